@@ -1,5 +1,5 @@
-//! Parses the command line into the global options and a subcommand (`Verb`). `--config` and the TLS options are
-//! rejected where they would have no effect.
+//! Parses the command line into the global options and a subcommand, which the code calls a *verb*. Rejects `--config`
+//! and the TLS options for subcommands on which they would have no effect.
 
 use super::help;
 use super::terminal::{CLUSTER_VARIABLE, ENDPOINTS_VARIABLE, Globals, version};
@@ -24,7 +24,8 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    /// Parses the command line, and reads the environment variables that can replace an option.
+    /// Parses the command line `words`, and reads the environment variables that can replace an option. `own_version`
+    /// is the version of the application that embeds Margay, if it has one. `--version` then shows both versions.
     ///
     /// # Errors
     /// Returns a `clap::Error` that describes the invalid argument. As usual with clap, a request for the help or the
@@ -48,7 +49,8 @@ impl Arguments {
             let named = std::env::var_os(ENDPOINTS_VARIABLE);
             globals.take_endpoints(named).map_err(refused)?;
         }
-        // `node move --all` does not use the endpoints, but it still checks the name of the cluster.
+        // Most `node` subcommands use the endpoints. `node move --all` does not, but it still needs the name of the
+        // cluster.
         if verb.asks_cluster() || matches!(verb, Verb::Node(_)) {
             let cluster = std::env::var_os(CLUSTER_VARIABLE);
             globals.take_cluster(cluster).map_err(refused)?;
@@ -70,8 +72,8 @@ impl Arguments {
         again.err().unwrap_or(refusal)
     }
 
-    /// Rejects the TLS options for subcommands that connect to no node, except for `dev` and `generate`. These options
-    /// configure a client, and the user might otherwise believe that they protect the node.
+    /// Rejects the TLS options if the subcommand connects to no node. They configure a client, and the user might
+    /// otherwise believe that they protect a node. `dev` and `generate` are exempt, because they read these options.
     fn reject_unused_tls(&self) -> Result<(), clap::Error> {
         let reads_them =
             self.verb.connects() || matches!(self.verb, Verb::Dev(_) | Verb::Generate(_));
@@ -99,8 +101,9 @@ impl Arguments {
     }
 }
 
-/// Returns whether the arguments contain `-o json`, in any of its spellings. This works on raw arguments, so that a
-/// command line that clap has rejected can still get its error as JSON.
+/// Returns whether the arguments contain `-o json`, in any spelling: `--output=json`, `-ojson`, or after the flags `-q`
+/// and `-v` as in `-qo json`. This works on raw arguments, so that a command line that clap has rejected can still get
+/// its error as JSON.
 pub(super) fn requests_json(words: &[OsString]) -> bool {
     let options = words.iter().take_while(|word| *word != "--");
     let options: Vec<_> = options.map(|word| word.to_string_lossy()).collect();

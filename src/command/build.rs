@@ -1,5 +1,6 @@
-//! Determines the git repository and the commit that this build comes from, for `margay generate project`. The
-//! environment variables `MARGAY_REPOSITORY` and `MARGAY_COMMIT` override the detected values.
+//! The build script. It determines the git repository and the commit that this build comes from, and passes them to the
+//! compiler as `MARGAY_BUILT_FROM` and `MARGAY_BUILT_AT`. `margay generate project` needs them. The environment
+//! variables `MARGAY_REPOSITORY` and `MARGAY_COMMIT` override the detected values.
 
 use std::path::Path;
 use std::process::Command;
@@ -20,8 +21,10 @@ fn main() {
     }
 }
 
-/// Returns the commit to embed in a release build. Other builds embed the path of their sources instead, and look the
-/// commit up at run time, so that a new commit does not trigger a rebuild.
+/// Returns the commit to embed, if this is a release build.
+///
+/// For other builds, returns `None`, so that a new commit does not trigger a rebuild. If the sources are a git
+/// repository, their path is embedded instead, as `MARGAY_SOURCES`. The program then looks the commit up at run time.
 fn commit(sources: &str) -> Option<String> {
     if std::env::var("PROFILE").as_deref() != Ok("release") {
         let is_repository = Path::new(sources).join(".git").exists();
@@ -30,15 +33,18 @@ fn commit(sources: &str) -> Option<String> {
     }
     let sources = Path::new(sources);
     let reflog = sources.join(git(sources, &["rev-parse", "--git-path", "logs/HEAD"])?);
-    // Cargo treats a missing file as changed, and would rerun this script in every build.
+    // Watch the reflog only if it exists. Cargo treats a missing file as changed, and would rerun this script in every
+    // build.
     if reflog.exists() {
         print_instruction(&format!("rerun-if-changed={}", reflog.display()));
     }
     git(sources, &["rev-parse", "HEAD"])
 }
 
+/// Runs git in `sources`, and returns its output. Returns `None` if git fails or prints nothing.
 fn git(sources: &Path, arguments: &[&str]) -> Option<String> {
-    // An unpacked source archive may be inside an unrelated repository, which git would then report on.
+    // Require a `.git` in this very directory. An unpacked source archive may be inside an unrelated repository, and
+    // git would then describe that repository.
     sources.join(".git").exists().then_some(())?;
     let mut git = Command::new("git");
     let output = git.current_dir(sources).args(arguments).output().ok()?;
@@ -50,12 +56,14 @@ fn print_instruction(instruction: &str) {
     println!("cargo::{instruction}");
 }
 
+/// Returns the address of the repository that the sources were cloned from, or their own path if they have no `origin`.
+/// Returns `None` if the sources are no git repository.
 fn repository(sources: &Path) -> Option<String> {
     sources.join(".git").exists().then_some(())?;
     let origin = git(sources, &["config", "remote.origin.url"]);
     let origin = origin.unwrap_or_else(|| sources.display().to_string());
-    // For a git dependency, `origin` is Cargo's local clone in `git/db`. The last fetch of that clone names the real
-    // URL.
+    // If Cargo fetched Margay as a git dependency, `origin` is Cargo's local clone in `git/db`. The real URL is then at
+    // the end of that clone's `FETCH_HEAD`.
     let copy = Path::new(origin.trim().trim_start_matches("file://"));
     if !copy.parent().is_some_and(|it| it.ends_with("git/db")) {
         return Some(origin.trim().to_owned());
@@ -64,8 +72,8 @@ fn repository(sources: &Path) -> Option<String> {
     Some(fetched.split_whitespace().last()?.to_owned())
 }
 
-/// Converts a git address or a local path into a URL that Cargo accepts. Except for SSH, it removes the part before the
-/// `@`, which may hold a password or token that must not be embedded in the binary.
+/// Converts a git address or a local path into a URL that Cargo accepts. Removes any `user:password@` part, so that no
+/// secret is embedded in the binary. An SSH address keeps its `user@`.
 fn url(address: &str) -> String {
     let Some((scheme, rest)) = address.split_once("://") else {
         return match address.split_once(':') {

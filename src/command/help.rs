@@ -3,7 +3,7 @@
 use clap::Command;
 use margay_engine::codes::program;
 
-/// The headings with their subcommands, in the order in which a new user needs them.
+/// Each heading with its subcommands, which are separated by spaces. The order is that in which a new user needs them.
 const HEADINGS: [(&str, &str); 4] = [
     ("Data", "kv lock queue call query listen keyspace"),
     (
@@ -28,7 +28,7 @@ pub(super) fn with_headings(command: Command) -> Command {
     let mut page = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
     for (heading, names) in HEADINGS {
         page += &format!("{header}{heading}:{header:#}\n");
-        // The subcommand `etcd` is missing in a build without that feature.
+        // Skip names that clap does not know: a build without the feature `etcd` lacks that subcommand.
         for verb in names
             .split(' ')
             .filter_map(|it| command.find_subcommand(it))

@@ -1,21 +1,20 @@
-//! The command line of a binary that contains Margay: parses the arguments, runs a subcommand, and returns the exit
-//! code. In the names of this crate, *verb* means subcommand.
+//! Implements the command line of a Margay binary: parses the arguments, runs a subcommand, and returns the exit code.
+//! In the names of this crate, *verb* means subcommand.
 //!
-//! ```text
-//!   arguments ──> verbs ──> exit code          verbs/      one file or folder for each subcommand
-//!                   │
-//!                   ├──> cluster/   the state of a cluster, combined from the answers of its nodes
-//!                   ├──> local/     a node on this host: settings, data directory, cores
-//!                   └──> terminal/  input from and output to the user
-//! ```
+//! The folders are:
+//!
+//! * `verbs/`: the subcommands, which use the other three folders
+//! * `cluster/`: the state of a cluster, combined from the answers of its nodes
+//! * `local/`: a node on this host, with its settings, data directory and cores
+//! * `terminal/`: input from the user and output to the user
 //!
 //! Invariants:
 //!
 //! * If a subcommand returns a `Failure`, this file prints it and turns it into the exit code. A subcommand may instead
-//!   print errors through `Console` and choose the exit code itself. Examples are usage errors, `inspect`, which goes
-//!   on after an unreadable log, and `lock`, which exits with the code of the program that it has run.
-//! * A subcommand does not report success if `Console` failed to print its result, unless the reader has closed the
-//!   pipe.
+//!   print its errors through `Console` and choose the exit code itself. For example, `inspect` continues after an
+//!   unreadable log, and `lock` exits with the code of the program that it has run.
+//! * If `Console` failed to print a subcommand's result, the process does not report success. The exception is a pipe
+//!   that its reader has closed.
 //! * A server that has failed exits even if printing its error blocks.
 
 mod arguments;
@@ -70,7 +69,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>)
     }
 }
 
-/// Starts a thread that exits the process after `ERROR_PRINT_TIMEOUT`. Dropping the returned sender cancels that. A
+/// Starts a thread that exits the process after `ERROR_PRINT_TIMEOUT`, unless the returned sender is dropped first. A
 /// failed server must exit even if printing blocks because its output is not being read.
 fn start_exit_watchdog(exit: Exit) -> Sender<()> {
     let (printed, dropped) = channel();
@@ -84,11 +83,12 @@ fn start_exit_watchdog(exit: Exit) -> Sender<()> {
     printed
 }
 
+/// Applies the global options, and runs the subcommand.
 fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Outcome {
     let Arguments { mut globals, verb } = arguments;
     interruption::exit_on_signals_as_init();
     if matches!(verb, Verb::Lock(_)) {
-        // Standard output belongs to the command that runs under the lock.
+        // Standard output belongs to the program that `lock` runs.
         console.reserve_output();
     }
     if let Some(parent) = globals.parent {
@@ -97,7 +97,8 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     if verb.connects() {
         globals.tls.apply()?;
     }
-    // A server must first set up its signal handling and bind its address, so it does not contact the cluster here.
+    // Selecting the cluster may contact it. Servers skip this step, because they must first set up their signal
+    // handling and bind their address.
     if verb.asks_cluster() && !verb.is_server() {
         cluster::select_cluster(console, &mut globals)?;
     }
@@ -109,7 +110,8 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     }
 }
 
-/// Prints the help, the version, or what is wrong with the arguments.
+/// Prints clap's message and returns the exit code. clap reports `--help` and `--version` as errors too, with the exit
+/// code 0.
 fn print_usage_error(refusal: &clap::Error, words: &[OsString]) -> Exit {
     // A write error is ignored: if the reader is gone, the text is not needed.
     let _ = refusal.print();

@@ -1,12 +1,15 @@
-//! Fetches and formats the time of each keyspace's last backup, for `margay status` and a node's web page.
+//! Fetches and formats the time of each keyspace's last backup, for `margay status` and a node's web page. A keyspace
+//! is a named set of Raft groups.
 
 use super::snapshot::ClusterSnapshot;
 use crate::terminal::{counted, date};
 use margay_client::operator::{Deadline, ask};
 use margay_wire::admin::backup_times::{BackupTimesRequest, LastBackup};
 
-/// Returns the last backup of each keyspace, as reported by the first node that answers. The list is empty if no node
-/// answers, for example because their version does not know the request.
+/// Returns the last backup of each keyspace, as reported by the first node that answers. The list is empty if the
+/// request fails on every node, for example because their version is too old for it.
+///
+/// Each node gets half of the remaining time, so that a silent node leaves time for the next.
 pub(crate) fn last_backups(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<LastBackup> {
     let mut answers = snapshot.up().map(|(node, _)| {
         ask(
@@ -18,8 +21,8 @@ pub(crate) fn last_backups(snapshot: &ClusterSnapshot, deadline: Deadline) -> Ve
     answers.find_map(Result::ok).unwrap_or_default()
 }
 
-/// Returns a line that names the keyspace with the oldest backup, and counts the keyspaces without one. Returns `None`
-/// if no keyspace has a backup.
+/// Returns a line that names the keyspace whose last backup is the oldest, and counts the keyspaces that have no
+/// backup. Returns `None` if no keyspace has a backup.
 pub(crate) fn backup_line(all: &[LastBackup]) -> Option<String> {
     let (seconds, name) = all
         .iter()

@@ -1,7 +1,7 @@
 //! Checks whether the nodes have enough memory and disk space, before a subcommand creates, moves or restores replicas.
 //!
-//! The check assumes that a replica needs the size of its state in memory, and the same amount on disk. A replica often
-//! needs more, so passing the check does not guarantee that it fits.
+//! If a Raft group's state has N bytes, the check assumes that each replica needs N bytes of memory and N bytes on
+//! disk. A replica often needs more, so passing the check does not guarantee that it fits.
 
 use super::named_node::node_name;
 
@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 pub(crate) struct CapacityNeeds(BTreeMap<NodeId, u64>);
 
 impl CapacityNeeds {
-    /// Returns the capacity that these replica moves need. A node that joins a group needs the size of the group's
-    /// state, unless the node already has that state.
+    /// Returns the capacity that these replica moves need. A node that joins a group needs room for the group's state,
+    /// unless it already has that state in memory. `usage` has the current sizes of the groups.
     pub(crate) fn of_moves(usage: &Usage, moves: &[Move]) -> Self {
         let nodes = |it: &Members| -> Vec<NodeId> {
             it.voters.iter().chain(&it.passive).copied().collect()

@@ -2,11 +2,14 @@
 //! members of Raft groups.
 //!
 //! * An *order* is an operator's request, such as to rebalance the replicas.
-//! * A *change* is the resulting work. It may involve many groups, and is identified by its `Cause`.
+//! * A *change* is the work that results from an order. It may involve many groups, and is identified by its `Cause`.
 //! * A *move* is the part of a change that concerns one group.
 //!
-//! The cluster carries out a change, directed by the leader of group 0 (the metadata group). The subcommand only polls
-//! the progress, so it can be interrupted at any time and run again.
+//! The cluster also begins changes by itself. A `Survey` asks groups for their members, and a `Refill` adds missing
+//! members.
+//!
+//! The leader of group 0 (the metadata group) directs each change. The subcommand only polls the progress, so it can be
+//! interrupted at any time and run again.
 
 use super::capacity_needs::CapacityNeeds;
 use super::cluster_choice::with_members;
@@ -52,11 +55,11 @@ pub(crate) struct ChangeOptions {
     pub(crate) no_wait: bool,
 }
 
-/// Sends a request about changes to the leader of group 0. If the leader refuses the change, the refusal is returned
-/// inside `Ok`.
+/// Sends a request about changes to the leader of group 0. If the leader refuses the change, returns
+/// `Ok(Err(refusal))`.
 ///
 /// # Errors
-/// Fails if the leader does not answer in time, or does not know the request.
+/// Fails if the request itself fails, for example because the leader does not answer in time or is too old to know it.
 pub(crate) fn ask<T, Q: Question<Answer = Result<T, ChangeRefusal>>>(
     globals: &Globals,
     question: &Q,
@@ -72,7 +75,7 @@ pub(crate) fn ask<T, Q: Question<Answer = Result<T, ChangeRefusal>>>(
 /// Returns the changes that are in progress.
 ///
 /// # Errors
-/// Fails if the cluster does not answer, or does not support changes until an upgrade is finalized.
+/// Fails if the cluster does not answer, or if the version in force is too old to support changes.
 pub(crate) fn list(globals: &Globals) -> Result<Vec<Change>, Failure> {
     ask(globals, &ChangeListRequest::default())?.map_err(|refusal| change_failure(&refusal, None))
 }
@@ -152,12 +155,11 @@ pub(crate) fn change_failure(refusal: &ChangeRefusal, map: Option<&Map>) -> Fail
     failure.with("changed", "nothing").remedy(remedy)
 }
 
-/// Returns whether it is pointless to wait for this change any longer. That is the case if all its remaining groups are
-/// stuck, and one of these holds:
+/// Returns whether `wait` should treat this change as ended. This requires that all its remaining groups are stuck, and
+/// that one of these holds:
 ///
-/// * The cluster began the change by itself, to add missing members (`Refill`) or to ask groups for their members
-///   (`Survey`).
-/// * The change removes a lost node, and no other node can take its replicas.
+/// * The change is a `Refill` or a `Survey`, which the cluster began by itself.
+/// * The change removes a lost node, and no other node can take over the lost replicas.
 fn is_hopeless(change: &Change) -> bool {
     let is_background = matches!(change.cause, Cause::Refill | Cause::Survey);
     let lacks_target_node = matches!(
@@ -173,8 +175,11 @@ fn awaits_empty_node(change: &Change) -> bool {
     matches!(change.cause, Cause::Leave(_)) && (change.left_count, change.stuck_count) == (1, 0)
 }
 
-/// Returns the combined progress of `changes`, in thousandths and as text. `count` is the total number of groups. The
-/// cluster reports only unfinished groups, so the caller passes the highest number that it has seen.
+/// Returns the combined progress of `changes`, in thousandths and as text. A group whose new replica is still catching
+/// up counts in proportion to the bytes copied.
+///
+/// `count` is the total number of groups in these changes. The cluster reports only how many are unfinished, so the
+/// caller uses the highest such number that it has seen.
 pub(crate) fn progress_of(changes: &[Change], count: u64) -> (u64, String) {
     let sum = |of: fn(&Change) -> u64| changes.iter().map(of).sum::<u64>();
     let done_count = count.saturating_sub(sum(|it| it.left_count.into()));
@@ -196,7 +201,7 @@ pub(crate) fn progress_of(changes: &[Change], count: u64) -> (u64, String) {
     (permille, text)
 }
 
-/// Waits until the changes with these causes have ended, and shows their progress.
+/// Waits until each change with one of these causes has ended or `is_hopeless`, and shows their progress.
 ///
 /// # Errors
 /// Returns `ChangeUnfinished` when `--timeout` has passed. Without `--timeout`, returns that error once the changes
@@ -204,8 +209,7 @@ pub(crate) fn progress_of(changes: &[Change], count: u64) -> (u64, String) {
 pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Result<(), Failure> {
     let deadline = Deadline::after(globals.timeout.unwrap_or(Duration::MAX));
     let (mut progress, mut count, mut last_progress) = (Progress::new(console), 0, Duration::ZERO);
-    // `Survey` asks groups for their members, and `Refill` adds missing members. A survey may reveal that a group
-    // lacks a member, so waiting for a refill includes waiting for the survey.
+    // A survey may reveal that a group lacks a member, so waiting for a refill includes waiting for the survey.
     let is_meant = |it: &Change| {
         causes.contains(&it.cause) || (it.cause == Cause::Survey && causes.contains(&Cause::Refill))
     };
@@ -271,7 +275,7 @@ struct Report {
     leader_changes: Vec<u32>,
 }
 
-/// The JSON output for a move: the members of one group before and after the change.
+/// The JSON output for a move: the nodes of one group before and after the change. Passive members do not vote.
 #[derive(Serialize)]
 pub(crate) struct ReportMove {
     group: u32,
@@ -325,7 +329,8 @@ pub(crate) struct ChangeJob {
 }
 
 impl ChangeJob {
-    /// Plans the change, begins it, waits for it, and prints the result. `options` can omit the later steps.
+    /// Plans the change, begins it, waits for it, and prints the result. With `--dry-run` it only plans, and with
+    /// `--no-wait` it does not wait.
     ///
     /// # Errors
     /// Fails if the change is refused, does not fit on the nodes, is cancelled meanwhile, or does not finish in time.
@@ -369,8 +374,10 @@ impl ChangeJob {
         Ok(Exit::Done)
     }
 
-    /// Sends the order, and returns its moves. If another change must end first, waits for that change and tries again,
-    /// except with `--no-wait` or `--dry-run`.
+    /// Sends the order, and returns its moves. `intent` says whether to plan or to begin the change.
+    ///
+    /// If another change must end first, waits for that change and tries again. It fails instead with `--no-wait` or
+    /// `--dry-run`, or if it has already waited for that same change.
     fn send(
         &self,
         console: &Console,
@@ -396,8 +403,9 @@ impl ChangeJob {
         }
     }
 
-    /// Checks that the change was completed. A cancelled change disappears from the list of changes just like a
-    /// completed one, but planning the order again then yields moves. A rebalancing is not checked.
+    /// Fails if the change has ended without being completed. A cancelled change disappears from the list of changes
+    /// just like a completed one. To tell them apart, this plans the order again: after a completed change, no moves
+    /// remain. `Order::Rebalance` is not checked.
     fn require_not_cancelled(&self, globals: &Globals) -> Result<(), Failure> {
         let request = ChangeRequest::new(self.order.clone(), Intent::Plan);
         if self.order == Order::Rebalance || ask(globals, &request)? == Ok(Vec::new()) {
@@ -408,6 +416,8 @@ impl ChangeJob {
             .remedy("margay group list   shows the groups as they are now"))
     }
 
+    /// Formats the result for people. `state` is that of `Report`, and `leader_count` is the number of groups that only
+    /// get another preferred leader.
     fn text(&self, state: &str, moves: &[Move], leader_count: usize) -> String {
         let last = match state {
             "planned" => format!(

@@ -1,4 +1,5 @@
-//! Converts errors of the client library into a `Failure`, which has a message code, facts and a remedy for the user.
+//! Converts errors of the client library into a `Failure`, the error that the user sees. A `Failure` has a message
+//! code, labelled details, and suggested remedies.
 
 use super::operator_failure::{refused, tls_failure};
 use crate::terminal::refused;

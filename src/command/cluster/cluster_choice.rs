@@ -1,9 +1,9 @@
-//! Checks, before a subcommand runs, that its endpoints all belong to one cluster, and that this is the cluster which
-//! the user named with `--cluster`.
+//! Checks, before a subcommand runs, that its endpoints (the node addresses that the user gave) lead to one cluster. If
+//! the user named a cluster with `--cluster`, it must be that one.
 //!
-//! It also finds the endpoints of nodes that a forced recovery has given up, so that `Globals::addresses` can skip
-//! them. In a forced recovery, an operator lets the cluster continue without its lost nodes. Such a node may still be
-//! running, with outdated data.
+//! This file also finds the endpoints of nodes that were *given up*, so that `Globals::addresses` can skip them. An
+//! operator gives nodes up in a *forced recovery*, which lets the cluster continue without them. Such a node may still
+//! be running, with outdated data.
 
 use super::map::read_map;
 use super::operator_failure::endpoint_failure;
@@ -15,16 +15,16 @@ use margay_engine::codes::{Code, Failure};
 use margay_wire::admin::{Formation, KnownNodesRequest, MapNode, NodeInfo};
 use std::time::Duration;
 
-/// How long `with_members` waits for the node at a member's address to identify itself. It asks because another node
-/// may have taken that address.
+/// How long `with_members` waits for a node to identify itself.
 const IDENTITY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Asks the endpoints which cluster they belong to, and records in `globals` which of them the subcommand may use. A
-/// single endpoint is asked only if `--cluster` is given.
+/// Asks the endpoints which cluster they belong to, and records in `globals` which of them the subcommand may use. If
+/// there is only one endpoint and no `--cluster`, no request is needed.
 ///
 /// # Errors
-/// With `--cluster`, fails unless the endpoints lead to exactly one cluster of that name. Endpoints of clusters with
-/// other names are skipped. Without `--cluster`, fails if the endpoints belong to different clusters.
+/// * With `--cluster`, fails unless exactly one of the clusters that answer has that name. Endpoints of clusters with
+///   other names are skipped.
+/// * Without `--cluster`, fails if the endpoints belong to different clusters.
 pub(crate) fn select_cluster(console: &Console, globals: &mut Globals) -> Result<(), Failure> {
     let expected = globals.cluster.clone();
     let chosen = choose_cluster(&globals.addresses(), expected.as_deref(), globals.timeout());
@@ -40,8 +40,11 @@ pub(crate) fn select_cluster(console: &Console, globals: &mut Globals) -> Result
     Ok(())
 }
 
-/// Returns the endpoints whose nodes were given up by a forced recovery. A node counts as given up if another endpoint
-/// knows of later recoveries than the node does, and lists the node as gone.
+/// Returns the endpoints whose nodes were given up. Each node has a table of the cluster's nodes, with a `history` of
+/// forced recoveries. A node counts as given up if another endpoint's table has a later history, and lists the node as
+/// gone.
+///
+/// The requests get a quarter of `timeout`.
 fn given_up_endpoints(endpoints: &[String], timeout: Duration) -> Vec<String> {
     if endpoints.len() < 2 {
         return Vec::new();
@@ -82,8 +85,11 @@ pub(crate) fn require_expected_cluster(
     }
 }
 
-/// Returns a copy of `globals` that falls back to the other members of the cluster if no endpoint answers. A subcommand
-/// needs this while it waits for a membership change, because its endpoints may fail or leave meanwhile.
+/// Returns a copy of `globals` that has the addresses of the cluster's other nodes as fallbacks for the endpoints. A
+/// subcommand needs this while it waits for a membership change, because its endpoints may fail or leave meanwhile.
+///
+/// An address is left out if a different node now answers there. Nodes are told apart by their *incarnation*, the id of
+/// their data directory.
 ///
 /// # Errors
 /// Fails if no endpoint answers.

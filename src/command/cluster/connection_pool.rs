@@ -1,10 +1,10 @@
-//! Reuses connections between requests, for subcommands that send a request for each of thousands of groups.
+//! Reuses connections between requests, for subcommands that send a request for each of thousands of Raft groups.
 
 use margay_client::operator::{Deadline, Line, OperatorError, Question};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The connections that no thread is using. A new connection to a node is opened only if this pool has none to that
-/// node.
+/// The connections that no thread is using. A `Line` is a connection to one node. It reconnects on the next request
+/// after a failure.
 static IDLE: Mutex<Vec<Line>> = Mutex::new(Vec::new());
 
 /// Sends a request to one node, on an idle connection if there is one. The request must be safe to repeat, because it
@@ -23,7 +23,7 @@ pub(crate) fn ask_pooled<Q: Question>(
     let was_kept = kept.is_some();
     let mut line = kept.unwrap_or_else(|| Line::to(address.to_owned()));
     let mut answer = line.ask(question, deadline);
-    // The node may have restarted since the last request, which leaves the pooled connection dead.
+    // Retry once, because the pooled connection is dead if the node has restarted since the last request.
     if was_kept
         && answer.as_ref().is_err_and(|it| it.refusal().is_none())
         && deadline.left().is_some()

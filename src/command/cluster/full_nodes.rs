@@ -8,8 +8,8 @@ use std::time::Duration;
 /// The timeout for asking the nodes whether they are full.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Adds to a `LittleSpace` failure which nodes are full, and which resource they lack. Returns any other failure
-/// unchanged.
+/// If `failure` has the code `LittleSpace`, asks the nodes which of them are full, and adds these nodes and the
+/// resource that they lack to the failure. Returns any other failure unchanged.
 pub(crate) fn name_full_nodes(failure: Failure, globals: &Globals) -> Failure {
     if failure.code() != Code::LittleSpace {
         return failure;

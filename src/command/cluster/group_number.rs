@@ -1,14 +1,14 @@
-//! Validates a group number that an operator has typed.
+//! Checks that a Raft group whose number an operator has typed exists.
 
 use crate::terminal::refused;
 use margay_engine::codes::Failure;
 use margay_types::GroupId;
 use margay_wire::admin::Map;
 
-/// Checks that the cluster map contains this group.
+/// Checks that `map`, the cluster's list of nodes and groups, contains this group.
 ///
 /// # Errors
-/// Returns `Refused`, with the range of group numbers, if there is no such group.
+/// Returns a failure with the code `Refused` if there is no such group. The failure shows the range of group numbers.
 pub(crate) fn require_known_group(group: GroupId, map: &Map) -> Result<(), Failure> {
     if map.group(group).is_some() {
         return Ok(());

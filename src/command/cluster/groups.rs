@@ -1,12 +1,13 @@
 //! Derives the state of each Raft group from the reports of the nodes. Each node reports only on its own replica.
 //!
-//! * The list of members comes from the leader, or else from the most up-to-date replica.
+//! * The list of members comes from the leader, or else from the most up-to-date replica. The last resort is the
+//!   cluster map, which lists the nodes of each group.
 //! * The state of each member comes from its own node, and is unknown if that node does not answer.
 //! * The state of the group depends mainly on whether it has a leader, and on how many voters answer.
 //!
-//! A replica counts as the leader only if it reports that role itself, because the followers' view may be outdated.
-//! There is one exception. If this host reaches the cluster through forwarded ports, and none of them leads to the
-//! leader, the followers are believed.
+//! A replica normally counts as the leader only if it reports that role itself, because the followers' view may be
+//! outdated. The exception is a leader that cannot be asked: this host may reach the cluster through forwarded ports,
+//! none of which leads to the leader's node. Then the leader that the followers name is accepted.
 
 use super::snapshot::ClusterSnapshot;
 use margay_machine::Stopped;
@@ -22,7 +23,8 @@ const SYSTEM_MACHINE: &str = "system";
 #[derive(Debug)]
 pub(crate) struct GroupOverview<'a> {
     pub(crate) group: GroupId,
-    /// The keyspace of the group; empty for group 0.
+    /// The name of the keyspace (a set of groups that run the same state machine) to which the group belongs. Empty for
+    /// group 0.
     pub(crate) keyspace: &'a str,
     pub(crate) machine: &'a str,
     pub(crate) state: GroupState,
@@ -41,11 +43,11 @@ pub(crate) struct GroupOverview<'a> {
 /// The state of a group, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum GroupState {
-    /// The group has a leader, and the replicas of all members were reported.
+    /// The group has a leader, and each member's node answers and has its replica.
     Ok,
     /// The group has a leader, but a member's node does not answer or lacks the replica.
     Degraded,
-    /// A quorum of voters answers, but there is no leader.
+    /// Enough voters for a quorum answer, but the group has no leader.
     NotLed,
     /// The state machine of a replica has stopped.
     Stopped,
@@ -57,7 +59,8 @@ pub(crate) enum GroupState {
 #[derive(Debug)]
 pub(crate) struct MemberOverview<'a> {
     pub(crate) node: NodeId,
-    /// The member's replica number in the group; `None` if no replica reported the configuration.
+    /// The number that identifies the member's replica within the group. `None` if the member is known only from the
+    /// cluster map.
     pub(crate) replica: Option<ReplicaNumber>,
     pub(crate) member_type: MemberType,
     /// The report of the member's own node; `None` if that node does not answer or has no such replica.
@@ -94,7 +97,7 @@ impl<'a> GroupOverview<'a> {
             .map(|group| {
                 let reports = reports.remove(&group.group).unwrap_or_default();
                 let mut overview = Self::new(group, keyspaces.get(&group.group).copied(), &reports);
-                // If the leader is out of reach of this host, accept its followers' report of who leads.
+                // If no forwarded port leads to the leader's node, accept the leader that the followers name.
                 let mut followed = reports.iter().filter_map(|(_, replica)| replica.leader);
                 let unasked = followed.find(|node| snapshot.is_out_of_reach(*node));
                 overview.leader = overview.leader.or(unasked);
@@ -104,6 +107,8 @@ impl<'a> GroupOverview<'a> {
             .collect()
     }
 
+    /// Builds the overview from the reports. `state` gets a placeholder, which `all` replaces once the leader is
+    /// settled.
     fn new(
         group: &'a MapGroup,
         keyspace: Option<&'a Keyspace>,
@@ -176,8 +181,8 @@ impl<'a> GroupOverview<'a> {
         self.voters().count() / 2 + 1
     }
 
-    /// Returns whether the state machine of any replica has stopped. A machine that is still being built from its
-    /// checkpoint does not count.
+    /// Returns whether the state machine of any replica has stopped. A replica also reports `stopped` while it is
+    /// loading its machine from a checkpoint, but that does not count.
     pub(crate) fn has_stopped_replica(&self) -> bool {
         let mut reports = self.members.iter().filter_map(|member| member.status);
         reports.any(|replica| {
@@ -202,14 +207,15 @@ impl GroupState {
     }
 }
 
-/// Returns whether this replica was removed from its group, which the replica itself may not know. The configuration
-/// that such a replica reports is outdated.
+/// Returns whether the replica in the first argument was removed from its group. The replica itself may not know that,
+/// and then reports an outdated configuration.
 fn is_removed(
     (node, own): &(NodeId, &GroupStatus),
     group: &MapGroup,
     reports: &ReplicaReports<'_>,
 ) -> bool {
-    // Replica numbers only increase, so a configuration that contains a higher number is the later one.
+    // Replica numbers are assigned in increasing order, so the configuration with the higher maximum is the later one.
+    // The replica was removed if a later configuration lacks it.
     let is_later = |other: &GroupStatus| {
         let greatest = |it: &GroupStatus| it.members.iter().map(|it| it.replica).max();
         greatest(other) > greatest(own).max(Some(own.replica))
@@ -224,7 +230,8 @@ fn members_by_replica<'a>(
     reports: &ReplicaReports<'a>,
 ) -> Vec<MemberOverview<'a>> {
     let member = |member: &MemberStatus| {
-        // Match the replica number too. During a replacement, the node may hold the member's predecessor or successor.
+        // Match the replica number too. While a replica is being replaced, the configuration may have both the old and
+        // the new replica on the same node.
         let mut reports = reports.iter();
         let own = reports.find(|(node, own)| (*node, own.replica) == (member.node, member.replica));
         MemberOverview {
@@ -241,7 +248,7 @@ fn members_by_replica<'a>(
 }
 
 /// Returns the members according to the cluster map. This is the fallback if no member has reported on the group. All
-/// members count as voters, because new groups have only voters.
+/// members are then assumed to be voters, as they are in a new group.
 fn members_by_map<'a>(group: &MapGroup) -> Vec<MemberOverview<'a>> {
     let member = |node: &NodeId| MemberOverview {
         node: *node,

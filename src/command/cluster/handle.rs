@@ -16,7 +16,8 @@ impl<'a> Cluster<'a> {
         Self(globals)
     }
 
-    /// Sends a request to the cluster, and returns the answer. Fails if no endpoint gives an answer.
+    /// Sends a request to the cluster, and returns the answer. Fails if no node answers in time, or if the cluster
+    /// refuses the request.
     pub(crate) fn ask<Q: Question>(&self, question: &Q) -> Result<Q::Answer, Failure> {
         self.try_ask(question).map_err(endpoint_failure)
     }

@@ -1,8 +1,10 @@
-//! Detects endpoints that belong to the cluster, but disagree with its other nodes about forced recoveries.
+//! Detects nodes that belong to the same cluster, but disagree about its forced recoveries.
 //!
-//! A forced recovery lets group 0 (the metadata group) continue without its quorum, and gives up the lost nodes. The
-//! group's *history* is the list of its recoveries. A node that was given up exits when it meets a survivor. Until then
-//! both sides keep running, and only a client that has addresses of both sides can notice the conflict.
+//! In a *forced recovery*, an operator lets group 0 (the metadata group) continue without its quorum, and excludes the
+//! lost nodes. A node's *history* is the list of the recoveries that it knows.
+//!
+//! An excluded node may in fact still run. It exits once it has contact with a node that took part in the recovery.
+//! Until then, only a client that has the addresses of both nodes can notice the conflict.
 
 use super::node_tables::fetch_table;
 
@@ -21,8 +23,11 @@ pub(super) fn history_at(address: &str, cluster: ClusterId, deadline: Deadline) 
     (known.cluster == cluster).then_some(known.table.revision.history)
 }
 
-/// Compares two histories, and returns `None` if they are equal. `own` is the history of the nodes that the subcommand
-/// reports on, and `other` is the history of the node at `endpoint`.
+/// Returns the conflict between two histories, or `None` if they are equal. `own` is the history of the nodes whose
+/// state the subcommand shows, and `other` is the history of the node at `endpoint`.
+///
+/// A history is greater than another if it has additional, later recoveries. Histories that have diverged are
+/// unordered.
 pub(super) fn compare_histories(
     own: &History,
     endpoint: &str,

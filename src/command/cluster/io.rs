@@ -23,7 +23,8 @@ pub(crate) struct IoOverview {
 }
 
 impl IoOverview {
-    /// Asks all nodes that are up. Nodes that fail to answer, such as those of older versions, are omitted.
+    /// Returns the overview of each node that is up in `snapshot`. Nodes that fail to answer, such as those of older
+    /// versions, are omitted.
     pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
         let nodes: Vec<&MapNode> = snapshot.up().map(|(node, _)| node).collect();
         let answers = in_parallel(&nodes, |node| {
@@ -43,8 +44,8 @@ impl IoOverview {
         answers.into_iter().flatten().collect()
     }
 
-    /// Returns one line for each distinct driver report. A line names its nodes unless it applies to all `node_count`
-    /// nodes.
+    /// Returns one line of text for each distinct driver report. The line lists the nodes that sent this report, unless
+    /// all `node_count` nodes did.
     pub(crate) fn lines(all: &[Self], node_count: usize) -> Vec<String> {
         by_nodes(
             all.iter()
@@ -53,6 +54,7 @@ impl IoOverview {
         )
     }
 
+    /// Returns the warnings in this node's report. Skips those whose code this version does not know.
     pub(crate) fn warnings(&self, snapshot: &ClusterSnapshot) -> impl Iterator<Item = Warning> {
         self.report.warnings.iter().filter_map(|(number, text)| {
             let code = Code::from_number(*number)?;

@@ -1,10 +1,10 @@
 //! Looks up a keyspace by name and connects a client to it, for the subcommands that read or write data.
 //!
-//! A keyspace is a named set of Raft groups that run the same state machine. Its *slots* determine which of these
-//! groups holds a key.
+//! A keyspace is a named set of Raft groups that run the same state machine ("machine" for short). Its *slots*
+//! determine which of these groups holds a key.
 //!
-//! Keyspaces are listed in the cluster *map*, which group 0 (the metadata group) maintains. A node's copy of the map
-//! may lag behind, so the lookups here retry.
+//! Keyspaces are listed in the cluster *map*, which group 0 (the metadata group) maintains. A `SlotMap` is that map
+//! together with the keyspaces' slots. A node's copy of the map may lag behind, so the lookups here retry.
 
 use super::client_failure::{call_failure, client_failure};
 use super::machine_types::{machine_trouble, with_stop_reason};
@@ -96,8 +96,8 @@ pub(crate) fn connect_with_map(
         None => Client::connect_with(&endpoints.join(","), options, left),
     };
     let client = client.map_err(failed)?;
-    // While connecting, the client tried to get a map that group 0 confirms. If that map is newer, use it: the
-    // keyspace may have been deleted, or its name reused.
+    // While connecting, the client fetched its own map. If that map is newer than the one above, use it: the keyspace
+    // may have been deleted meanwhile, or its name reused.
     if client.driver().map().version > known.map.version {
         known = client.driver().slot_map(name).map_err(failed)?;
     }
@@ -125,8 +125,8 @@ pub(crate) fn typed_keyspace<M: Machine>(
     retry_lookup(client, endpoints, name, deadline, || client.keyspace(name))
 }
 
-/// Runs `lookup` for a keyspace that is known to exist, and retries until the deadline while the client does not find
-/// the keyspace.
+/// Runs `lookup`, which looks up the keyspace `name` through `client`. The keyspace must be known to exist. Retries
+/// until the deadline as long as `lookup` fails with `NoKeyspace`.
 ///
 /// # Errors
 /// Returns the last error of `lookup`, converted into a `Failure`.
@@ -145,8 +145,8 @@ pub(crate) fn retry_lookup<T>(
         |it| matches!(it, Err(ClientError::NoKeyspace(missing)) if missing == name),
     );
     found.map_err(|error| {
-        // The lookup asks the keyspace's first group which machine it runs. That times out if the machine has stopped,
-        // so check for this cause.
+        // The lookup asks the keyspace's first group which machine it runs. That request times out if the machine has
+        // stopped. So after a timeout, ask the nodes whether it has.
         let map = client.driver().map();
         let keyspace = named(&map.keyspaces, name)
             .ok()
@@ -174,10 +174,11 @@ pub(crate) fn machine_call_failure(
     call_failure(client.driver(), endpoints, error)
 }
 
-/// Fetches a map that contains the keyspace `name`.
+/// Fetches a map that contains the keyspace `name`. Fails without retrying if the cluster's list of keyspaces lacks the
+/// name.
 ///
-/// A node may learn of a new keyspace shortly after the cluster has confirmed its creation, and a partitioned node does
-/// not learn of it at all. So this function retries, starting each attempt with the next endpoint.
+/// If the keyspace exists, a node's map may still lack it, because the keyspace is new or the node is partitioned. This
+/// function then retries, and starts each attempt with the next endpoint.
 fn find_slot_map(endpoints: &[String], name: &str, deadline: Deadline) -> Result<SlotMap, Failure> {
     let (mut is_there, mut in_turn) = (false, endpoints.to_vec());
     for () in attempts(deadline, PAUSE) {

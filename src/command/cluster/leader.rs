@@ -11,8 +11,8 @@ use margay_types::GroupId;
 use margay_wire::Refusal;
 use margay_wire::admin::Map;
 
-/// Sends a request to the leader of `group`. Retries until the deadline during an election or a move of the group.
-/// `map` may be outdated.
+/// Sends a request to the leader of `group`. While the group elects a leader or moves to other nodes, retries until the
+/// deadline. `map` is the cluster map, which lists the group's nodes. An outdated map is acceptable.
 ///
 /// # Errors
 /// See [`LeaderError`], which converts into a [`Failure`].
@@ -31,8 +31,10 @@ pub(crate) fn ask_leader<Q: Question>(
     }
 }
 
-/// Converts the error of a request to a leader into a `LeaderError`. A group without a leader may still have all its
-/// data, so the remedies do not suggest destructive commands.
+/// Converts the error of a request to a leader into a `LeaderError`. `is_being_restored` returns whether the group is
+/// being restored from a backup.
+///
+/// A group without a leader may still have all its data. The remedies therefore suggest no command that deletes data.
 fn classify_error(
     map: &Map,
     group: GroupId,

@@ -1,5 +1,5 @@
-//! Fetches each node's `LogsReport`. It says which shards have recently been full, and which state machines retain log
-//! entries as part of their state.
+//! Fetches each node's `LogsReport`. The report says which of the node's shards (worker threads, each with its own log)
+//! have recently been full. It also names the state machines that keep part of their state in log entries.
 
 use super::parallel::in_parallel;
 use margay_client::operator::{Deadline, ask};

@@ -1,10 +1,12 @@
-//! Asks the nodes which state machines and machine versions their binaries contain, and chooses the version for the
-//! first keyspace of a machine.
+//! Asks the nodes which state machines ("machines") their binaries contain, and in which versions. A node's *offer* is
+//! the range of versions that it supports for one machine. It is part of the node's `Upgrade` report.
 //!
-//! That version is then *in force*: it is the default for later keyspaces of the machine, until an operator raises it.
-//! So the choice must not exceed what a node that is down may support.
+//! The offers determine the version for the first keyspace (named set of Raft groups) that runs a machine. That version
+//! is then *in force*: later keyspaces of the machine get it by default, until an operator raises it. The choice must
+//! therefore also suit the nodes that are down at the moment.
 //!
-//! Apart from the machines' versions, the cluster as a whole has a version in force, which is called its *rules*.
+//! The cluster as a whole has a version in force too. This is separate from the machines' versions, and is called the
+//! *rules*.
 
 use super::logs::logs_of;
 use super::named_node::node_names;
@@ -16,12 +18,13 @@ use margay_wire::admin::{MachineOffer, Map, MapNode, Upgrade, UpgradeRequest};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The version number that leaves the choice to the cluster. The cluster takes the version in force. If there is none,
-/// it prefers the oldest version, and falls back to the newest.
+/// In a request to create a keyspace, this version number leaves the choice to the cluster. The cluster then takes the
+/// version in force. If there is none, it takes the oldest version, or the newest if the oldest is unfit for a new
+/// keyspace.
 const CHOSEN_BY_CLUSTER: u32 = 1;
 
-/// The minimum time that the nodes get to list their machines, unless the subcommand's whole timeout is shorter.
-/// Normally they get a quarter of that timeout.
+/// The nodes get a quarter of the subcommand's timeout to list their machines, but at least this long. They never get
+/// more than the whole timeout.
 const ASK_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The nodes' reports about the state machines in their binaries.
@@ -43,8 +46,8 @@ impl<'a> MachineOffers<'a> {
         Self { map, reports }
     }
 
-    /// Returns the version to request if the operator names none. This is the newest version that all answering nodes
-    /// support, or `CHOSEN_BY_CLUSTER` in these cases:
+    /// Returns the version to request for a new keyspace if the operator names none. Normally this is the newest
+    /// version that all answering nodes support. In these cases it is `CHOSEN_BY_CLUSTER` instead:
     ///
     /// * The machine already has a version in force.
     /// * An answering node lacks the machine.
@@ -65,8 +68,8 @@ impl<'a> MachineOffers<'a> {
         newest.unwrap_or(CHOSEN_BY_CLUSTER)
     }
 
-    /// Returns a note for the operator about the `version` that a keyspace got by default. The note says that a newer
-    /// version exists, or names the nodes whose versions are unknown because they did not answer.
+    /// Returns a note for the operator about the `version` that a new keyspace got by default, or `None` if there is
+    /// nothing to add. The note either says that a newer version exists, or names the nodes that did not answer.
     pub(crate) fn version_note(&self, machine: &str, version: u32) -> Option<String> {
         let silent_nodes = node_names(self.map, self.silent_nodes());
         let is_first = self.first_version(machine) != CHOSEN_BY_CLUSTER;
@@ -85,8 +88,8 @@ impl<'a> MachineOffers<'a> {
         }
     }
 
-    /// Returns whether the rules in force are too old for this machine. A machine that retains log entries as part of
-    /// its state, as `kv` does, needs `Rules::KEEPING` or later.
+    /// Returns whether the rules in force are too old for this machine. A machine that keeps part of its state in log
+    /// entries, such as the built-in `kv`, needs `Rules::KEEPING` or later.
     pub(crate) fn needs_newer_rules(&self, machine: &str, endpoints: &[String]) -> bool {
         if self
             .reports
@@ -166,7 +169,7 @@ mod tests {
         map
     }
 
-    /// The first nodes answer, with these newest versions of `map`.
+    /// Returns the reports of nodes 1 to `newest.len()`. `newest` has each node's newest version of the machine "map".
     fn offers<'a>(map: &'a Map, newest: &[u32], rules_in_force: Rules) -> MachineOffers<'a> {
         let reports = (1..).zip(newest).map(|(node, newest)| Upgrade {
             node: NodeId::new(node),

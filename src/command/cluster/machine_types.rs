@@ -1,8 +1,8 @@
-//! Fetches and compares the data types of the state machines in the nodes' binaries, and finds out why a machine does
-//! not answer.
+//! Fetches and compares the data types of the state machines ("machines") in the nodes' binaries. Also finds out why a
+//! machine does not answer.
 //!
 //! * A machine's *fingerprint* identifies the structure of its types. The fingerprint is *in force* once the cluster
-//!   allows groups to use these types.
+//!   allows Raft groups to use these types.
 //! * A *flaw* is a type whose values Margay's encoding cannot represent correctly.
 
 use super::named_node::node_names;
@@ -45,8 +45,8 @@ impl NodeTypes {
             .filter_map(move |(node, all)| Some((*node, all.iter().find(|it| it.name == machine)?)))
     }
 
-    /// Returns the fingerprint of `machine` if all nodes report the same one, and some node reports that it is not in
-    /// force yet.
+    /// Returns the fingerprint of `machine` if it is ready to be put in force: all nodes report the same one, and at
+    /// least one node reports that it is not in force yet.
     pub(crate) fn new_fingerprint(&self, machine: &str) -> Option<&str> {
         let first = &self.of(machine).next()?.1.fingerprint;
         let is_common = self
@@ -82,7 +82,7 @@ pub(crate) fn flaws_failure(machine: &str, flaws: &[String]) -> Failure {
     flaws.iter().fold(failure, |all, it| all.with("flaw", it))
 }
 
-/// Asks any one node for the flaws of `machine`. The list is empty if no node answers.
+/// Returns the flaws of `machine`, as reported by whichever node answers. The list is empty if no node answers.
 pub(crate) fn flaws_of(endpoints: &[String], machine: &str) -> Vec<String> {
     let answers = ask_cluster(endpoints, &TypesRequest, Deadline::after(DIAGNOSIS_TIMEOUT));
     let mut machines = answers.unwrap_or_default().into_iter();
@@ -92,11 +92,11 @@ pub(crate) fn flaws_of(endpoints: &[String], machine: &str) -> Vec<String> {
         .unwrap_or_default()
 }
 
-/// Asks the nodes why the machine of `group` does not answer. Returns the code and text of the first report of one of
-/// these kinds:
+/// Asks the nodes why the machine of `group` does not answer. Returns the code and text of the first health problem
+/// that is one of these:
 ///
 /// * The machine of this group has stopped, or a node's binary cannot run it.
-/// * A query has panicked. Such a report names no group, so it may concern another machine.
+/// * A query has panicked. This problem names no group, so it may concern another machine.
 pub(crate) fn machine_trouble(endpoints: &[String], group: GroupId) -> Option<(Code, String)> {
     let snapshot =
         ClusterSnapshot::of_group(endpoints, group, Deadline::after(DIAGNOSIS_TIMEOUT)).ok()?;
@@ -109,7 +109,8 @@ pub(crate) fn machine_trouble(endpoints: &[String], group: GroupId) -> Option<(C
     })
 }
 
-/// Adds to `failure` that the machine has stopped, if the result of [`machine_trouble`] says so.
+/// Adds the reason why the machine has stopped to `failure`. `trouble` is the result of [`machine_trouble`]. A panicked
+/// query is ignored.
 pub(crate) fn with_stop_reason(failure: Failure, trouble: Option<(Code, String)>) -> Failure {
     match trouble.filter(|(code, _)| *code != Code::QueryPanicked) {
         Some((code, text)) => failure

@@ -1,12 +1,12 @@
 //! The code that subcommands share to talk to a running cluster: it sends requests, converts errors for the user, and
 //! determines the state of the cluster.
 //!
-//! A node reports only on its own replicas, so all nodes are asked, and their answers are combined:
+//! A node reports only on its own replicas. The state of the cluster is therefore assembled in four steps:
 //!
-//! ```text
-//!   snapshot ──────────> groups ─────────────> reason ──────> overview
-//!   reports of nodes     state of each group   problems       summary
-//! ```
+//! * `snapshot` collects the reports of all nodes.
+//! * `groups` derives the state of each Raft group from these reports.
+//! * `reason` finds the problems.
+//! * `overview` summarizes the nodes, the groups and the problems.
 
 mod backups;
 mod capacity_needs;

@@ -1,5 +1,5 @@
 //! Parses and formats the names of nodes. An operator names a node by its number or by its address, and messages show
-//! both.
+//! both. The cluster *map* lists the number and the address of each node.
 
 use margay_client::input::Endpoint;
 use margay_client::operator::node_info;
@@ -57,7 +57,8 @@ impl NamedNode {
         self.resolve_or(map, Code::ValueRefused)
     }
 
-    /// Resolves the node like `resolve`, but fails with `code`, which determines the exit code of the subcommand.
+    /// Works like `resolve`, but an unknown node gives a failure with `code`. The code determines the subcommand's exit
+    /// status.
     pub(crate) fn resolve_or<'a>(&self, map: &'a Map, code: Code) -> Result<&'a MapNode, Failure> {
         let found = match self {
             Self::Number(node) => map.node(*node),
@@ -73,6 +74,7 @@ impl NamedNode {
     }
 }
 
+/// Finds the node with this address in the map. If no address matches as text, asks the node at `address` who it is.
 fn at_address<'a>(map: &'a Map, address: &str) -> Option<&'a MapNode> {
     let spelled_so = map.nodes.iter().find(|node| node.address == address);
     spelled_so.or_else(|| {
@@ -81,7 +83,7 @@ fn at_address<'a>(map: &'a Map, address: &str) -> Option<&'a MapNode> {
     })
 }
 
-/// Validates an address by which the cluster is to know a node.
+/// Validates an address that will be recorded in the cluster as the address of a node.
 ///
 /// # Errors
 /// Fails for a wildcard address such as `0.0.0.0`. A server can listen on it, but other hosts cannot use it to reach
@@ -89,7 +91,7 @@ fn at_address<'a>(map: &'a Map, address: &str) -> Option<&'a MapNode> {
 pub(crate) fn reject_wildcard_address(endpoint: &Endpoint) -> Result<(), Failure> {
     let text = endpoint.to_string();
     let is_any = |it: SocketAddr| it.ip().to_canonical().is_unspecified();
-    // The resolver also accepts `0` and `0.0` as the wildcard address.
+    // The system's name resolver also treats the hosts `0` and `0.0` as the wildcard address.
     let is_zeros = text.trim_start_matches(['0', '.']).starts_with(':');
     if !is_zeros && !text.parse().is_ok_and(is_any) {
         return Ok(());
@@ -121,8 +123,8 @@ pub(crate) fn node_names(map: &Map, nodes: impl IntoIterator<Item = NodeId>) -> 
     names.join(", ")
 }
 
-/// Adds the address after each phrase such as `node 2` in `text`. The nodes' own reports contain only numbers, because
-/// addresses may change.
+/// Expands each phrase such as `node 2` in `text` to `node 2 (10.0.0.2:7400)`, unless a parenthesis follows already.
+/// This is for texts that the nodes report, which name nodes only by number because addresses may change.
 pub(super) fn with_addresses(map: &Map, text: &str) -> String {
     let mut pieces = text.split("node ");
     let mut whole = pieces.next().unwrap_or_default().to_owned();

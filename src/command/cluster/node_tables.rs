@@ -1,10 +1,10 @@
 //! Reads and changes the node table, which has a row with the address and the state of each node of the cluster.
 //!
-//! Group 0 (the metadata group) owns the table, and each node stores a copy. The row of a node that has left stays in
-//! the table as a *tombstone*.
+//! Group 0 (the Raft group for metadata) owns the table, and each node stores a copy. The row of a node that has left
+//! stays in the table as a *tombstone*.
 //!
-//! The version that a cluster has put in force is called its *rules*. The table can be changed only under rules 6 or
-//! later.
+//! The *rules* are the cluster-wide feature version, which an operator raises after upgrading all nodes. The table can
+//! be changed only from version 6 (`Rules::MEMBERS`) on.
 
 use super::changes;
 use super::named_node::node_at;
@@ -24,8 +24,8 @@ use std::time::Duration;
 /// The pause between two polls of the table.
 pub(crate) const POLL_PAUSE: Duration = Duration::from_millis(100);
 
-/// Fetches one node's copy of the table, which works without a quorum. Returns `None` if the node's binary is too old
-/// to have a table.
+/// Fetches one node's copy of the table. This works even if group 0 has no quorum. Returns `None` if the node's binary
+/// is too old to have a table.
 ///
 /// # Errors
 /// Fails if the node does not answer.
@@ -40,8 +40,8 @@ pub(crate) fn fetch_table(
     }
 }
 
-/// Fetches the table from the leader of group 0, by asking for a dry run of an empty change. Returns `None` before
-/// rules 6.
+/// Fetches the table from the leader of group 0, by asking for a dry run of an empty change. Returns `None` if the
+/// leader refuses, as it does under rules older than `Rules::MEMBERS`.
 ///
 /// # Errors
 /// Fails if no leader answers.
@@ -54,7 +54,7 @@ pub(crate) fn leader_table(
     Ok(answer.ok().map(|changed| changed.table))
 }
 
-/// Plans or makes a change of the table, depending on `request`.
+/// Changes the table, or performs a dry run if `request` is a `Plan`.
 ///
 /// # Errors
 /// Fails if no leader of group 0 answers, or if the leader refuses the change.
@@ -65,7 +65,8 @@ pub(crate) fn change_table(
 ) -> Result<NodeChanged, Failure> {
     loop {
         let answer = ask_for_change(endpoints, request, deadline)?;
-        // The cluster may still be connected to a host that has just failed. Such connections close within seconds.
+        // The leader refuses to treat a node as dead while the cluster is connected to it. If the node's host has just
+        // failed, these connections close within seconds, so retry.
         let is_transient = answer == Err(NodeRefusal::Connected);
         if !is_transient || deadline.left() < Some(2 * POLL_PAUSE) || !deadline.pause(POLL_PAUSE) {
             return answer.map_err(|refusal| node_refused(&refusal));
@@ -84,15 +85,18 @@ fn ask_for_change(
     }
 }
 
+/// Returns whether the node's binary is too old to know the request.
 fn is_too_old(error: &OperatorError) -> bool {
     error.refusal() == Some(&Refusal::BadRequest)
 }
 
-/// Repairs the table after an operator has forced group 0 to continue without its quorum. Call this once the group has
-/// a leader again; the call can safely be repeated. Returns the new table, or `None` before rules 6.
+/// Repairs the table after a *forced recovery*, in which an operator has made group 0 continue without its quorum. Call
+/// this once the group has a leader again; the call can safely be repeated. Returns the new table, or `None` under
+/// rules older than `Rules::MEMBERS`.
 ///
 /// The recovery may have lost recent changes of the table. This function restores the missing rows and tombstones from
-/// the copies of the `survivors`. It also marks the `lost` data directories as given up.
+/// `survivors`, the copies on the surviving nodes. `lost` has the ids of the lost nodes' data directories, which are
+/// marked as excluded from the cluster.
 ///
 /// # Errors
 /// Fails if no leader of group 0 answers, or if the leader refuses the change.

@@ -1,5 +1,5 @@
-//! Converts the errors of administrative requests into a `Failure`, which has a message code, facts and a remedy for
-//! the user.
+//! Converts the error of an administrative request (`OperatorError`) into a `Failure`, the error that the user sees. A
+//! `Failure` has a message code, labelled details, and suggested remedies.
 
 use crate::terminal::refused;
 use margay_client::operator::OperatorError;

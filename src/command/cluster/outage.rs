@@ -2,9 +2,11 @@
 //! acknowledged writes. This serves `margay health`, and the `node` subcommands `stop-check`, `remove`, `replace` and
 //! `move`.
 //!
-//! * A voter is *intact* if its node answers, and reports no damage to the replica and no forgotten vote or entry.
+//! * A voter is *intact* if its node answers, and reports neither damage to the replica nor the loss of a vote or log
+//!   entry.
 //! * A voter is *ready* if it is intact and passes a test that the caller supplies, for example that it is up to date.
-//! * A set of voters keeps its quorum if some ready voter is connected to enough other ready voters to form a majority.
+//! * A set of voters *keeps its quorum* if some ready voter could lead it. That voter and the ready voters connected to
+//!   it must form a majority.
 //!
 //! A group stays available if each of its sets of voters keeps its quorum. A group normally has one set, and two in a
 //! joint configuration. If a membership change is pending, the future voters are checked as a further set.
@@ -26,13 +28,14 @@ const GROUPS_NAMED_MAX: usize = 16;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Outage {
     pub(crate) group: GroupId,
-    /// The keyspace of the group; empty for group 0 (the metadata group).
+    /// The name of the keyspace (a set of groups) to which the group belongs. Empty for group 0, the metadata group.
     pub(crate) keyspace: String,
-    /// The size of a quorum in the set of voters that would lack one.
+    /// The size of a majority in the *failing set*, which is the set of voters that would lose its quorum.
     pub(crate) needed: usize,
-    /// The best-connected ready voter of that set, together with the ready voters that it is connected to.
+    /// The most votes that a candidate could still get in the failing set: the best-connected ready voter, and the
+    /// ready voters connected to it.
     pub(crate) connected_ready: Vec<NodeId>,
-    /// The other voters of that set that are not taken away. They are not ready, or not connected.
+    /// The voters of the failing set that would remain, but are not in `connected_ready`.
     pub(crate) unready: Vec<NodeId>,
     /// Whether fewer than a quorum of intact voters would remain, so that waiting would not help.
     pub(crate) needs_recovery: bool,
@@ -61,8 +64,8 @@ pub(crate) fn outage(
             away,
         };
         let evaluate = |set: &Vec<NodeId>| voters.evaluate(set, |it| is_ready(group, it));
-        // The future voters of a pending change have acknowledged nothing as voters, and the change can be cancelled.
-        // So a missing quorum among them needs no recovery and loses no writes.
+        // The future voters of a pending change have not acknowledged any write as voters, and the change can be
+        // cancelled. If only they lack a quorum, no recovery is needed and no write is lost.
         let later = wanted.get(&group.group).and_then(evaluate);
         let later = later.map(|it| Outage {
             needs_recovery: false,
@@ -76,8 +79,8 @@ pub(crate) fn outage(
     groups.iter().filter_map(of_group).collect()
 }
 
-/// The groups that could lose writes if a node runs from a copy of its data directory, and the original never returns.
-/// Each group is listed with its keyspace.
+/// The groups that could lose writes if a node runs from a copy of its data directory, and the original directory is
+/// gone for good. Each group is listed with its keyspace.
 #[derive(Default)]
 pub(crate) struct CopyDataLoss<'a> {
     /// The groups whose replica is missing from the copy, or is known to be outdated there.
@@ -97,7 +100,8 @@ pub(crate) fn copy_data_loss<'a>(
         .filter(|it| it.may_lose_writes)
         .map(|it| it.group)
         .collect();
-    // A node reports an outdated replica as `OlderDiskInUse`, and after a restart as `CommandsMayBeLost`.
+    // A node reports an outdated replica as `OlderDiskInUse`. After a restart, it reports the same problem as
+    // `CommandsMayBeLost`.
     let codes = [Code::OlderDiskInUse, Code::CommandsMayBeLost].map(Code::number);
     let reasons = snapshot.status(node).into_iter().flat_map(|it| &it.health);
     let older: BTreeSet<GroupId> = reasons
@@ -119,7 +123,8 @@ pub(crate) fn copy_data_loss<'a>(
     lost
 }
 
-/// Returns whether the member's node answers, and has a replica that may vote.
+/// Returns whether the member is intact: its node answers, has the replica, and reports none of the problems listed
+/// below. (`Mutant` is a switch with which tests inject a deliberate bug.)
 pub(super) fn is_intact(
     snapshot: &ClusterSnapshot,
     group: GroupId,
@@ -145,7 +150,8 @@ struct Voters<'a> {
 }
 
 impl Voters<'_> {
-    /// Returns the sets of voters in each of which the group currently needs a majority.
+    /// Returns the group's current sets of voters: two in a joint configuration, and otherwise one. If the group has a
+    /// leader, only the leader's report of a joint configuration counts.
     fn sets(&self) -> Vec<Vec<NodeId>> {
         let informed = self.snapshot.quorums.iter();
         let informed = informed.filter(|(node, _)| self.group.leader.is_none_or(|it| it == **node));
@@ -168,7 +174,8 @@ impl Voters<'_> {
             .copied()
             .filter(|it| !self.away.contains(it))
             .collect();
-        // A future voter gets its vote only after it has caught up, so it counts if its node is available.
+        // A node that is not a voter yet will become one only after it has caught up. So it counts as intact and ready
+        // if `is_available` holds.
         let intact_where = |predicate: &dyn Fn(&MemberOverview<'_>) -> bool| -> Vec<NodeId> {
             let counts = |node: &NodeId| match self.voter(*node) {
                 Some(it) => is_intact(self.snapshot, self.group.group, it) && predicate(it),
@@ -215,15 +222,16 @@ impl Voters<'_> {
         self.snapshot.status(node).is_some() && !is_draining
     }
 
-    /// Returns the group's voter on `node`. While a replica is being replaced, the node has two voters, and the one
-    /// that the node reports is preferred.
+    /// Returns the group's voter on `node`. While a replica is being replaced, the configuration may have two voters on
+    /// that node. The one whose status the node has reported is then preferred.
     fn voter(&self, node: NodeId) -> Option<&MemberOverview<'_>> {
         let there = self.group.voters().filter(|it| it.node == node);
         there.max_by_key(|it| it.status.is_some())
     }
 
-    /// Returns whether `node` hears `other`. This is assumed unless `node` reports a silent connection to `other`, on
-    /// the shard (worker thread) that runs its replica of this group.
+    /// Returns whether `node` receives messages from `other`. Each shard (worker thread) of a node has its own
+    /// connections. The result is `true` unless the shard with this group's replica reports its connection to `other`
+    /// as silent.
     fn hears(&self, node: NodeId, other: NodeId) -> bool {
         let shard = self.voter(node).and_then(|it| it.status).map(|it| it.shard);
         let known = self.snapshot.quorums.get(&node).zip(shard);
@@ -240,9 +248,9 @@ pub(crate) struct LossPolicy<'a> {
 }
 
 impl LossPolicy<'_> {
-    /// Checks whether the subcommand may exclude a node or data directory from the cluster. `what` names it in
-    /// messages, and `groups` are the groups whose acknowledged writes may exist only there. If the operator has
-    /// accepted the loss, prints a warning for each affected keyspace.
+    /// Checks whether the subcommand may exclude a node or data directory from the cluster. `what` describes that node
+    /// or directory for messages. `groups` lists the groups, with their keyspaces, whose acknowledged writes may exist
+    /// only there. If the operator has accepted the loss, prints a warning for each affected keyspace.
     ///
     /// # Errors
     /// Returns `WouldLoseWrites` if `groups` is not empty, and the operator has not accepted the loss.

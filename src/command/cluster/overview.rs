@@ -1,5 +1,5 @@
-//! Summarizes the state of a cluster from the reports of its nodes: one record for each node, totals for the groups,
-//! and all problems and warnings.
+//! Summarizes the state of a cluster from the reports of its nodes. The summary has a record for each node, totals for
+//! the Raft groups, and the cluster's problems and warnings.
 
 use super::groups::{GroupOverview, GroupState};
 use super::reason::{Reason, own_reasons, reasons};
@@ -16,6 +16,7 @@ pub(crate) struct Overview {
     pub(crate) cluster: String,
     pub(crate) nodes: Vec<NodeOverview>,
     pub(crate) groups: GroupsOverview,
+    /// The problems of the cluster. Empty if the cluster is healthy.
     pub(crate) health: Vec<Reason>,
     pub(crate) warnings: Vec<Warning>,
 }
@@ -27,7 +28,8 @@ pub(crate) struct NodeOverview {
     pub(crate) address: String,
     /// `ok`, `unwell` if the node reports problems, or `down`.
     pub(crate) state: String,
-    /// The node's membership in group 0 (the metadata group): `voter`, `passive`, `reserve`, or empty if unknown.
+    /// The node's role in group 0 (the metadata group): `voter`, `passive` (a non-voter), `reserve` (a member without
+    /// data), or empty if unknown.
     pub(crate) role: String,
     /// The number of shards (worker threads, each with its own log).
     pub(crate) shards: usize,
@@ -42,7 +44,8 @@ pub(crate) struct NodeOverview {
     pub(crate) requests: u64,
     /// The number of requests that one shard of the node has forwarded to another.
     pub(crate) hopped_requests: u64,
-    /// How full the node's fullest log is: `free`, at its `soft` limit, at its `hard` limit, or empty if unknown.
+    /// The state of the node's fullest log: `free` if it has enough space, `soft` or `hard` if it has reached that
+    /// limit, or empty if unknown.
     pub(crate) space: String,
     pub(crate) up_ms: u64,
     pub(crate) version: String,
@@ -56,7 +59,7 @@ pub(crate) struct GroupsOverview {
     pub(crate) without_leader: Vec<u32>,
     /// Groups that cannot have a leader, because too few of their voters answer.
     pub(crate) without_quorum: Vec<u32>,
-    /// Groups in which the machine of a replica has stopped.
+    /// Groups in which the state machine of at least one replica has stopped.
     pub(crate) stopped: Vec<u32>,
 }
 
@@ -96,8 +99,7 @@ impl NodeOverview {
         self.state != DOWN
     }
 
-    /// Formats a table cell for a value that only the node itself can report. Returns a dash if the node does not
-    /// answer.
+    /// Formats `value` as a cell in this node's table row. Returns a dash instead if the node is down.
     pub(crate) fn cell(&self, value: impl ToString) -> String {
         if self.is_up() {
             value.to_string()
@@ -107,7 +109,7 @@ impl NodeOverview {
     }
 }
 
-/// The state of a node that does not answer.
+/// The value of `NodeOverview::state` for a node that does not answer.
 const DOWN: &str = "down";
 
 /// Shown in a table when a value is unknown.
@@ -136,6 +138,7 @@ impl GroupsOverview {
     }
 }
 
+/// Builds the record of a node that has answered with `status`.
 fn node_up(
     snapshot: &ClusterSnapshot,
     node: &MapNode,
@@ -170,6 +173,7 @@ fn node_up(
     }
 }
 
+/// Builds the record of a node that does not answer. Values that only the node could report are zero or empty.
 fn node_down(node: &MapNode) -> NodeOverview {
     NodeOverview {
         node: node.node.number(),
@@ -189,7 +193,8 @@ fn node_down(node: &MapNode) -> NodeOverview {
     }
 }
 
-/// Returns the node's membership in group 0, as the node's own replica reports it.
+/// Returns the label for the node's role in group 0, according to the node's own replica. The label is empty if
+/// `status` does not show that role.
 fn role(node: NodeId, status: &Status) -> &'static str {
     let system = status
         .groups

@@ -19,12 +19,13 @@ use margay_wire::admin::ChangeListRequest;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// Asks all nodes of `cluster` for their state, and returns it as JSON for a node's web page. The call blocks. It works
-/// without a quorum, except that the list of membership changes is then missing.
+/// Asks all nodes of `cluster` for their state, and returns it as JSON for a node's web page. The call blocks.
+///
+/// No quorum is needed, but without a quorum the list of membership changes is missing.
 ///
 /// # Errors
-/// Returns a message if none of the `endpoints` supplies a map, if the map is of another cluster, or if the nodes deny
-/// access.
+/// Returns a message if none of the `endpoints` supplies the cluster map (the list of nodes and groups), if that map
+/// belongs to another cluster, or if the nodes deny access.
 pub fn describe_cluster(
     cluster: ClusterId,
     endpoints: &[String],
@@ -45,8 +46,8 @@ pub fn describe_cluster(
         .member_rows()
         .map(|it| json!({ "node": it.node, "zone": it.zone }))
         .collect();
-    // Clients whose certificate has no role may read the page. They must not learn who the administrators are, so
-    // only these fields of the report are copied.
+    // The page is also open to clients whose certificate grants no role. They must not learn who the administrators
+    // are, so copy only these three fields of the security report.
     let security = SecurityOverview::all(&snapshot, deadline).into_iter();
     let shown = |it: SecurityOverview| {
         json!({
@@ -66,6 +67,7 @@ pub fn describe_cluster(
     })
 }
 
+/// Builds the part of the page's JSON that needs no further requests to the nodes.
 fn describe(snapshot: &ClusterSnapshot) -> Value {
     let (overview, groups) = (Overview::new(snapshot), GroupOverview::all(snapshot));
     let keyspaces = snapshot.map.keyspaces.iter();
@@ -83,6 +85,8 @@ fn describe(snapshot: &ClusterSnapshot) -> Value {
 }
 
 /// Encodes a group as a JSON array rather than an object, to save space: there may be ten thousand groups.
+///
+/// The fifth element lists the member nodes that have reported their replica. The sixth lists the other member nodes.
 fn group_row(group: &GroupOverview<'_>) -> Value {
     let nodes = |is_present: bool| {
         let members = group.members.iter();
@@ -104,8 +108,10 @@ fn group_row(group: &GroupOverview<'_>) -> Value {
     ])
 }
 
-/// Returns the rows of `margay health` that fit on the page, and the number of omitted rows. Each message code gets an
-/// equal share of the rows, so that a frequent problem does not hide the others.
+/// Formats the problems as `margay health` does. Returns the rows to show, and the number of omitted rows.
+///
+/// The limit `PAGE_REASONS_MAX` is divided equally among the message codes that occur, so that a frequent problem does
+/// not hide the others.
 fn limited_rows(reasons: &[Reason]) -> (Vec<Vec<String>>, usize) {
     let mut by_code: BTreeMap<u16, Vec<Reason>> = BTreeMap::new();
     for reason in reasons {
@@ -120,6 +126,7 @@ fn limited_rows(reasons: &[Reason]) -> (Vec<Vec<String>>, usize) {
     (shown, omitted)
 }
 
+/// Returns the help text for each known message code that occurs in `reasons`, keyed by the code.
 fn explanations(reasons: &[Reason]) -> Map<String, Value> {
     let is_there = |code: &&Code| reasons.iter().any(|it| it.code == code.number());
     let explained = Code::ALL.iter().filter(is_there).map(|code| {
@@ -136,8 +143,8 @@ fn explanations(reasons: &[Reason]) -> Map<String, Value> {
     explained.collect()
 }
 
-/// Returns the membership changes in progress, or null if the leader of group 0 (the metadata group) does not list
-/// them.
+/// Asks the leader of group 0 (the metadata group) for the membership changes in progress. Returns null if the request
+/// fails.
 fn fetch_changes(endpoints: &[String]) -> Value {
     let deadline = Deadline::after(PAGE_CHANGES_TIMEOUT);
     let Ok(Ok(changes)) = ask_cluster(endpoints, &ChangeListRequest::default(), deadline) else {

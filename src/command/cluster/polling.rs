@@ -10,7 +10,8 @@ pub(crate) fn attempts(deadline: Deadline, pause: Duration) -> impl Iterator<Ite
     std::iter::once(()).chain(later)
 }
 
-/// Repeats `attempt` until `is_transient` returns `false` for its result, or the time is up. Returns the last result.
+/// Calls `attempt` until it gives a result that is not transient, or until the deadline. Sleeps for `pause` between the
+/// calls. Returns the last result.
 pub(crate) fn retry<T>(
     deadline: Deadline,
     pause: Duration,

@@ -1,14 +1,14 @@
-//! Finds the problems of a cluster, as `margay health` lists them. Each problem is a `Reason` with a message code.
+//! Finds the problems of a cluster, as `margay health` lists them. Each problem is a `Reason` (a reason why the cluster
+//! is unhealthy), and has a message code.
 //!
-//! The nodes report their own problems, but some problems only show when the reports of all nodes are compared:
+//! Nodes report their own problems. This file adds the problems that show only when the answers of all nodes are
+//! compared. The main ones are:
 //!
-//! ```text
-//!   of a node      the problems that it reports, or the reason why it does not answer
-//!   of a group     it has no leader, because too few voters answer or they have not elected one
-//!                  it has a leader, but a voter's node is up without its replica
-//!   between nodes  both answer this command, but one does not hear the other
-//!                  their doors (etcd proxies) serve different keyspaces
-//! ```
+//! * A node does not answer.
+//! * A Raft group has no leader, because too few voters answer or because they have not elected one.
+//! * A group has a leader, but the node of one of its voters is up and lacks the replica.
+//! * Two nodes answer this command, but do not hear each other.
+//! * The *doors* (etcd proxies) of the nodes serve different keyspaces.
 
 use super::groups::{GroupOverview, GroupState, MemberOverview};
 use super::named_node::{node_at, node_name, node_names, with_addresses};
@@ -67,7 +67,8 @@ impl Reason {
         known.map_or("", |code| code.title())
     }
 
-    /// Returns the text without the title at its start, for output that shows the title separately.
+    /// Returns the details of the problem: `text` without its leading title. This is for output that shows the title
+    /// separately.
     fn facts(&self) -> &str {
         let title = self.title();
         match self.text.strip_prefix(title) {
@@ -96,7 +97,7 @@ pub(crate) fn reasons(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) 
     reasons
 }
 
-/// Completes a reason, so that each node in it is named by both its number and its address.
+/// Fills in a missing `node_number`, and adds the address after each `node N` in the text.
 fn name_nodes(snapshot: &ClusterSnapshot, reason: &mut Reason) {
     let mut nodes = snapshot.map.nodes.iter();
     let node = nodes.find(|node| Some(&node.address) == reason.node.as_ref());
@@ -108,6 +109,7 @@ fn name_nodes(snapshot: &ClusterSnapshot, reason: &mut Reason) {
     }
 }
 
+/// Returns why the node counts as down or, if it is up, the problems that it reports.
 fn of_node(snapshot: &ClusterSnapshot, node: NodeId) -> Vec<Reason> {
     let address = Some(snapshot.address(node));
     if let Some(failure) = snapshot.failure(node) {
@@ -141,8 +143,8 @@ fn of_node(snapshot: &ClusterSnapshot, node: NodeId) -> Vec<Reason> {
         .collect()
 }
 
-/// Returns the problems that a node reports itself. If the node reports a lagging member whose disk hangs, that report
-/// is omitted, because the member reports its disk itself.
+/// Returns the problems that a node reports itself. Omits a report that another node lags if that node's disk hangs,
+/// because that node already reports the cause.
 pub(super) fn own_reasons(
     snapshot: &ClusterSnapshot,
     node: NodeId,
@@ -160,6 +162,8 @@ pub(super) fn own_reasons(
     reported.filter(move |reason| !is_of_hung_disk(reason))
 }
 
+/// Returns the problem of a group that has no leader or lacks a voter's replica. Returns `None` for a leaderless group
+/// that is being restored from a backup, or whose quorum may merely be unreachable from this host.
 fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Reason> {
     let names = |members: &mut dyn Iterator<Item = &MemberOverview<'_>>| {
         node_names(&snapshot.map, members.map(|it| it.node))
@@ -225,7 +229,7 @@ fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Rea
             let text = format!("has {present} of {voters}; up, but without a replica: {lacking}");
             (Code::TooFewReplicas, text)
         }
-        // Nodes report stopped machines themselves, and a member that is down is reported as a problem of its node.
+        // These cases are reported as problems of nodes: a stopped state machine, and a member that is down.
         GroupState::Ok | GroupState::Degraded | GroupState::Stopped => return None,
     };
     Some(Reason {
@@ -234,9 +238,11 @@ fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Rea
     })
 }
 
-/// Returns whether the member's node is up but lacks the replica, and does not report that itself. The replica may be
-/// about to be created, so this is `false` until the leader has not heard from the member for `CUT_OFF_MS`. It is
-/// always `false` for group 0, which `of_unsynced_nodes` covers.
+/// Returns whether to report that the member's node is up but lacks its replica. Returns `false` in these cases:
+///
+/// * The node reports the lost or damaged replica itself.
+/// * The member has been silent for less than `CUT_OFF_MS`. Its replica may be about to be created.
+/// * The group is group 0 (the metadata group), which `of_unsynced_nodes` checks.
 fn lacks_replica(
     snapshot: &ClusterSnapshot,
     group: &GroupOverview<'_>,
@@ -259,7 +265,7 @@ fn has_hung_disk(snapshot: &ClusterSnapshot, node: NodeId) -> bool {
     reported.any(|reason| reason.code == Code::DiskHangs.number())
 }
 
-/// Returns a problem for each answering node that may lack an unknown amount of data. There are two kinds:
+/// Returns problems for nodes that are up, but are behind by an unknown amount. There are two cases:
 ///
 /// * The node has no replica of group 0 (the metadata group).
 /// * The node has not heard from the leaders of some of its groups yet.
@@ -316,12 +322,14 @@ fn of_empty_node(snapshot: &ClusterSnapshot, node: NodeId) -> Reason {
     }
 }
 
+/// Returns whether the replica knows of no leader. A replica whose state machine has stopped does not count.
 fn has_no_leader(status: &GroupStatus) -> bool {
     status.leader.is_none() && status.role != ReplicaRole::Leader && status.stopped.is_none()
 }
 
-/// Returns one problem for each pair of nodes that both answer this command, but do not hear each other. A pair is
-/// found through a member that is silent towards its leader, or by `of_dead_links`.
+/// Returns problems for pairs of nodes that both answer this command, but do not hear each other.
+///
+/// This function finds the pairs in which a leader gets no answer from a member. `of_dead_links` adds the other pairs.
 fn of_links(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let mut cut: BTreeMap<(NodeId, NodeId), (u64, usize)> = BTreeMap::new();
     for group in groups {
@@ -355,8 +363,8 @@ fn of_links(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Rea
         .collect()
 }
 
-/// Finds pairs of nodes that answer this command, but report a silent connection between them. `is_reported` names the
-/// pairs to skip, because the caller has already found them through a leader.
+/// Returns a problem for each pair of nodes that are up, but whose connection one of them reports as silent. Skips the
+/// pairs for which `is_reported` returns `true`.
 fn of_dead_links(
     snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],
@@ -366,6 +374,7 @@ fn of_dead_links(
         .quorums
         .iter()
         .flat_map(|(node, it)| it.silent.iter().map(|(_, other)| (*node, *other)));
+    // A node that has just started, or whose disk hangs, may be silent although the network works.
     let is_well = |node| {
         snapshot
             .status(node)
@@ -418,8 +427,8 @@ fn of_dead_links(
     pairs.into_iter().map(reason).collect()
 }
 
-/// Formats problems as table rows with four cells: the code (such as `M212`), its title, the location, and the facts.
-/// Problems that differ only in their group share a row.
+/// Formats problems as table rows with four cells: the code (such as `M212`), its title, the location, and the details.
+/// Problems that differ only in their group or their duration share a row.
 pub(crate) fn rows(reasons: &[Reason]) -> Vec<Vec<String>> {
     let mut folded: Vec<(&Reason, Vec<u32>)> = Vec::new();
     for reason in reasons {
@@ -439,6 +448,7 @@ pub(crate) fn rows(reasons: &[Reason]) -> Vec<Vec<String>> {
         .collect()
 }
 
+/// Formats one table row. `groups` lists the groups of all problems that share the row.
 fn row(reason: &Reason, groups: &[u32]) -> Vec<String> {
     let node = reason.node.iter().map(|address| match reason.node_number {
         Some(number) => node_at(NodeId::new(number), address),
@@ -459,6 +469,7 @@ fn row(reason: &Reason, groups: &[u32]) -> Vec<String> {
     ]
 }
 
+/// Formats a list of groups, as in `groups 1 2 3`. Returns `None` if the list is empty.
 fn groups_named(groups: &[u32]) -> Option<String> {
     let named: Vec<String> = groups
         .iter()
@@ -477,8 +488,8 @@ fn groups_named(groups: &[u32]) -> Option<String> {
     Some(text)
 }
 
-/// Returns whether this host gets no answer from the node, although other nodes hear it. The node is reported as a
-/// problem of its own, and the state of its replicas is unknown.
+/// Returns whether the node does not answer this command, although other nodes hear it. Its replicas may then be
+/// working.
 fn is_only_heard(snapshot: &ClusterSnapshot, node: NodeId) -> bool {
     snapshot.status(node).is_none() && snapshot.is_heard(node)
 }

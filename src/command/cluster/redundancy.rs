@@ -1,11 +1,14 @@
-//! Warns of Raft groups that have too few voters to survive the loss of one node, although the cluster has more nodes.
+//! Warns of Raft groups that have too few voters to survive the loss of one node, although the cluster has nodes for
+//! more voters. There is one warning for each affected keyspace (a named set of groups), and one if group 0 (the
+//! metadata group) is affected.
 //!
-//! Such a group serves normally, so no node reports a problem. The check counts the current voters of each group,
-//! including group 0 (the metadata group). It therefore does not depend on the cause, which may be:
+//! Such a group serves normally, so no node reports a problem. The check counts the current voters of each group. A
+//! shortage has several possible causes:
 //!
-//! * an explicit `--replicas 1`
-//! * new replicas that are still catching up
-//! * a keyspace that was created before the cluster's version reached 13
+//! * The keyspace was created with `--replicas 1`.
+//! * New replicas are still catching up.
+//! * The keyspace was created before cluster version 13, the first in which the default number of replicas grows with
+//!   the cluster.
 
 use super::groups::GroupOverview;
 use super::snapshot::ClusterSnapshot;
@@ -16,23 +19,23 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::{MemberType, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum number of keyspaces that get a warning of their own. The last warning counts the remaining keyspaces.
-/// Test: `many_keyspaces_are_counted_and_not_all_named`.
+/// The maximum number of warnings. If more keyspaces are affected, the last warning says how many more. Test:
+/// `many_keyspaces_are_counted_and_not_all_named`.
 const KEYSPACES_NAMED_MAX: usize = 16;
 
 /// A keyspace whose groups have too few voters.
 struct Shortage {
-    /// The smallest set of voters that any group of the keyspace depends on.
+    /// The voters of the keyspace's weakest group, as `smallest_voter_set` returns them.
     voters: BTreeSet<NodeId>,
     /// Whether each affected group already has a pending change that gives it enough voters.
     is_catching_up: bool,
-    /// The value to which `--passive` must be lowered, if passive (non-voting) replicas occupy nodes that new voters
-    /// need.
+    /// The value to which the option `--passive` must be lowered to free nodes for new voters. `None` if the passive
+    /// (non-voting) replicas leave enough nodes.
     passive_limit: Option<usize>,
 }
 
-/// Returns a warning text for each keyspace with too few voters, together with a node that the keyspace cannot afford
-/// to lose.
+/// Returns the warnings about keyspaces with too few voters. Each text is paired with a node whose loss would stop a
+/// group of that keyspace.
 pub(super) fn shortages(
     snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],
@@ -75,11 +78,11 @@ pub(super) fn shortages(
     warnings
 }
 
-/// Returns the maximum number of passive replicas that leaves enough nodes for `needed` voters. Returns `None` if the
-/// group is within that limit.
+/// Returns how many passive replicas the group can keep if it is to have `needed` voters. Returns `None` if it has no
+/// more than that.
 ///
-/// Each replica needs a node of its own. So if a group has too many passive replicas, `keyspace alter --replicas` is
-/// refused unless `--passive` is lowered too.
+/// Each replica of a group needs a node of its own. If passive replicas occupy too many nodes,
+/// `keyspace alter --replicas` is refused unless `--passive` is lowered too.
 fn passive_limit(
     snapshot: &ClusterSnapshot,
     group: &GroupOverview<'_>,
@@ -100,18 +103,19 @@ fn passive_limit(
     };
     let nodes = &snapshot.map.nodes;
     let usable_count = nodes.iter().map(|it| it.node).filter(is_usable).count();
-    // If the usable nodes do not even suffice for the voters, the suggested command can work only after the other
-    // nodes are back. So count all nodes.
+    // If fewer than `needed` nodes are usable, the command that the warning suggests cannot work until other nodes
+    // return. In that case, compute the limit from all nodes.
     let limit = usable_count
         .checked_sub(needed)
         .unwrap_or(nodes.len() - needed);
     (passive.count() > limit).then_some(limit)
 }
 
-/// Returns the smallest set of voters in which the group needs a majority.
+/// Returns the group's voters. If any answering voter is in a joint configuration, returns the smallest of the old, the
+/// new and the current set.
 ///
-/// During a change of its voters, a group needs a majority of both the old and the new set. So a group that grows from
-/// one voter to three depends on the original voter until all members have left the joint configuration.
+/// A joint configuration needs a majority of both the old and the new set. For example, a group that grows from one
+/// voter to three depends on the original voter until the joint configuration has ended.
 fn smallest_voter_set(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> BTreeSet<NodeId> {
     let reports = group
         .voters_present()

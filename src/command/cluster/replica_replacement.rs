@@ -14,13 +14,15 @@ use margay_types::{GroupId, NodeId, ReplicaNumber, Rules};
 use margay_wire::admin::{Intent, Map, ReplaceRefusal, ReplaceStep, Replacement, ReplicaReplace};
 use std::time::Duration;
 
-/// The first pause between two polls of the progress. Replacing the replica of an empty group takes hardly longer.
+/// The first pause between two polls of the progress. It is short, because replacing a replica without data takes only
+/// slightly longer than this.
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(25);
 
 /// The longest pause between two polls.
 const POLL_PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// Identifies the replica to replace, by its group and its node. `globals` and `map` serve to reach the group's leader.
+/// Identifies the replica to replace, by its group and its node. The command's global options (`globals`) and the
+/// cluster map (`map`) are used to reach the group's leader.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplaceTarget<'a> {
     pub(crate) globals: &'a Globals,
@@ -39,7 +41,8 @@ pub(crate) struct ReplaceTimeouts {
 }
 
 impl ReplaceTarget<'_> {
-    /// Returns what a replacement would do, or how far a running replacement has got. Changes nothing.
+    /// Returns what a replacement would do, or the progress of a running one. Changes nothing. `replica` is the replica
+    /// to replace, or `None` for the node's current replica.
     ///
     /// # Errors
     /// Fails if the replica cannot be replaced, or if no leader answers.
@@ -49,8 +52,8 @@ impl ReplaceTarget<'_> {
             .map
             .group(group)
             .and_then(|it| self.map.node(it.leader?.node));
-        // First try the leader that the map names, on a pooled connection. The map is usually right, and a caller may
-        // ask about each of a node's thousands of groups.
+        // Fast path: ask the node that the map names as leader, on a pooled connection. The map is usually right. Speed
+        // matters, because a caller may ask about thousands of groups.
         let request = ReplicaReplace {
             group,
             node,
@@ -84,7 +87,8 @@ impl ReplaceTarget<'_> {
                 Deadline::after(self.globals.timeout().min(left.max(POLL_PAUSE_MAX)));
             let replacement = match self.ask(Some(old), Intent::Begin, poll_deadline) {
                 Ok(Replacement::Done { replica }) => return Ok(replica),
-                // This poll had less than the normal timeout, so its failure says nothing about the group.
+                // The overall deadline was near when this poll began, so the poll may just have run out of time. Report
+                // the last progress instead of the error.
                 Err(LeaderError::Failed(_))
                     if !last_progress.is_empty() && left < self.globals.timeout() =>
                 {
@@ -97,6 +101,8 @@ impl ReplaceTarget<'_> {
                 on_progress(&now);
                 last_progress = now;
             }
+            // `Birth` is the step in which the new replica is created. After that step, each poll renews the creation
+            // deadline, so that it does not limit the copying.
             if let Replacement::UnderWay { step, .. } = replacement
                 && step != ReplaceStep::Birth
             {
@@ -109,8 +115,8 @@ impl ReplaceTarget<'_> {
         }
     }
 
-    /// Sends the request to the leader. If the leader refuses for a reason that may pass, retries until the deadline.
-    /// Such reasons are another replacement in progress, and too few up-to-date voters.
+    /// Sends the request to the leader. Retries until the deadline if the refusal is temporary: either another
+    /// replacement is in progress, or too few voters are up to date.
     fn ask(
         &self,
         replica: Option<ReplicaNumber>,
@@ -125,8 +131,8 @@ impl ReplaceTarget<'_> {
         };
         let mut last = None;
         loop {
-            // A retry gets a full timeout. If it had too little time for its answer, it would turn a definite refusal
-            // into an unknown outcome.
+            // A retry gets the full timeout, even beyond `deadline`. Otherwise it could time out, and the user would
+            // see "outcome unknown" instead of the earlier refusal.
             let time = last.map_or(deadline, |_| self.globals.deadline());
             let answer = ask_leader(self.globals, self.map, self.group, &request, time);
             let refusal = match (answer, last) {
@@ -150,13 +156,14 @@ impl ReplaceTarget<'_> {
         }
     }
 
-    /// Returns whether the leader refused because the group's quorum consists of all its voters. Such a group cannot
-    /// spare a voter even if all are healthy.
+    /// Returns whether the refusal is `QuorumLost` in a group that needs all its members for a quorum. Retrying cannot
+    /// help, because such a group can never spare a voter.
     fn needs_all_voters(&self, refusal: ReplaceRefusal) -> bool {
         let members = self.map.group(self.group).map(|group| group.members.len());
         matches!(refusal, ReplaceRefusal::QuorumLost { needed, .. } if members == Some(needed.into()))
     }
 
+    /// Builds the error for a replacement that is still running when the caller stops waiting.
     fn unfinished(&self, last_progress: &str) -> LeaderError {
         let remedy = format!(
             "the group continues by itself: `margay group show {}` tells how far it is",
@@ -166,6 +173,7 @@ impl ReplaceTarget<'_> {
         LeaderError::Failed(failure.remedy(remedy))
     }
 
+    /// Converts the leader's refusal into a failure for the user.
     fn refused(&self, refusal: ReplaceRefusal) -> Failure {
         let group = self.group;
         let failure = refused::group(group).with("node", node_name(self.map, self.node));

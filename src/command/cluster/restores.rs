@@ -26,8 +26,8 @@ pub(crate) fn groups_being_restored(globals: &Globals) -> BTreeSet<GroupId> {
 
 /// Returns whether the group is still being restored.
 ///
-/// The leader must report this state. If there is no leader, all voters that answer must report it. The report of a
-/// single follower is not enough, because it may just have missed the log entry that ended the restore.
+/// If the group has a leader, the leader's report decides. Otherwise all voters that answer must report the restore. A
+/// follower alone could be wrong, because it may have missed the log entry that ended the restore.
 pub(crate) fn awaits_restore(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> bool {
     let says = |node: NodeId| {
         let mut reasons = snapshot.status(node).into_iter().flat_map(|it| &it.health);

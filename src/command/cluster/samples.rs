@@ -17,7 +17,7 @@ pub(crate) const ONE: NodeId = NodeId::new(1);
 pub(crate) const TWO: NodeId = NodeId::new(2);
 const CLUSTER: ClusterId = ClusterId::new([0xab; 16]);
 
-/// A map with two nodes, which both have these groups.
+/// Returns a cluster map with two nodes. Both nodes are members of each of `groups`.
 pub(crate) fn map(groups: &[u32]) -> Map {
     let node = |node: NodeId| MapNode {
         node,
@@ -47,7 +47,7 @@ pub(crate) fn map(groups: &[u32]) -> Map {
     }
 }
 
-/// A keyspace with the machine `map`.
+/// Returns a keyspace that consists of `groups`, and uses the state machine named `map`.
 pub(crate) fn keyspace(name: &str, groups: &[u32]) -> Keyspace {
     Keyspace {
         name: name.to_owned(),
@@ -58,7 +58,8 @@ pub(crate) fn keyspace(name: &str, groups: &[u32]) -> Keyspace {
     }
 }
 
-/// A replica with both nodes as voters.
+/// Returns the status of one replica of `group`. Both nodes are voters. The replica number is 1, a placeholder that
+/// `up` fills in.
 pub(crate) fn group(group: u32, role: ReplicaRole, commit: u64, applied: u64) -> GroupStatus {
     let member = |node: NodeId| MemberStatus {
         node,
@@ -86,7 +87,8 @@ pub(crate) fn group(group: u32, role: ReplicaRole, commit: u64, applied: u64) ->
     }
 }
 
-/// Returns the answer of a node that has these replicas. A replica number of 1 is replaced with the number of the node.
+/// Returns the answer of a running node whose replicas are `groups`. Each replica with the placeholder number 1 gets
+/// the node's number instead.
 pub(crate) fn up(node: NodeId, mut groups: Vec<GroupStatus>) -> NodeAnswer {
     for group in groups.iter_mut().filter(|it| it.replica.number() == 1) {
         group.replica = ReplicaNumber::new(node.number());
@@ -109,7 +111,7 @@ pub(crate) fn up(node: NodeId, mut groups: Vec<GroupStatus>) -> NodeAnswer {
     }))
 }
 
-/// Node 2, which does not answer.
+/// Returns the answer that stands for an unreachable node. Its text names the address of node 2.
 pub(crate) fn down() -> NodeAnswer {
     let failure = Failure::new(Code::Unreachable)
         .with("node", "n2:7400")
@@ -117,7 +119,7 @@ pub(crate) fn down() -> NodeAnswer {
     NodeAnswer::Down(failure)
 }
 
-/// Returns a snapshot of two nodes that have these groups.
+/// Returns a snapshot of a cluster with `groups`. `one` and `two` are the answers of nodes 1 and 2.
 pub(crate) fn snapshot(groups: &[u32], one: NodeAnswer, two: NodeAnswer) -> ClusterSnapshot {
     ClusterSnapshot {
         map: map(groups),

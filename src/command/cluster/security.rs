@@ -1,5 +1,5 @@
 //! Fetches and formats how the nodes use TLS, for `margay status`, `margay access` and a node's web page. Also has two
-//! helpers for requests about roles.
+//! helpers for requests about access roles.
 //!
 //! A node may run two child processes that have their own certificates: a *door* (etcd proxy) and a *gateway* (JSON
 //! proxy).
@@ -27,14 +27,15 @@ pub(crate) struct SecurityOverview {
     exposed: bool,
     /// Whether the node has TLS, but runs a door without TLS.
     plain_door: bool,
-    /// The earliest expiry among the certificates of the node's door and gateway, in seconds since 1970.
+    /// The earliest expiry among the certificates of both child processes (door and gateway), in seconds since 1970.
     door_expiry_seconds: Option<u64>,
     #[serde(flatten)]
     pub(crate) report: SecurityReport,
 }
 
 impl SecurityOverview {
-    /// Asks all nodes that are up. A node whose version does not know the request has no TLS, and gets the mode `off`.
+    /// Asks all nodes that are up for their TLS state. A node that is too old to know the request has no TLS, and is
+    /// listed with the mode `off`. After any other error, the mode is `unknown`.
     pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
         let nodes: Vec<_> = snapshot.up().collect();
         in_parallel(&nodes, |(node, status)| {
@@ -71,8 +72,13 @@ impl SecurityOverview {
         of_node.into_iter().chain(of_child).min()
     }
 
-    /// Returns a line for each TLS mode in use, one for the earliest expiry, and one for each peer or door that does
-    /// not use TLS. Returns no lines for a cluster without TLS that listens only on loopback.
+    /// Formats the TLS state of the cluster, with these lines:
+    ///
+    /// * one for each TLS mode in use
+    /// * one for the certificate that expires first
+    /// * one for each reported use of plain text, by a remote host or by a door
+    ///
+    /// Returns no lines if no node has a certificate or listens beyond loopback.
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {
         if all
             .iter()
@@ -130,6 +136,7 @@ impl SecurityOverview {
     }
 }
 
+/// Formats the line about a remote host that has, or recently had, connections to `node` without TLS.
 fn plain_line(node: u16, who: &PlainSpeaker) -> String {
     let when = match who.connections {
         0 => format!("until {} ago", time(who.closed_ms.next_multiple_of(1_000))),
@@ -141,8 +148,9 @@ fn plain_line(node: u16, who: &PlainSpeaker) -> String {
     )
 }
 
-/// Converts the error of a request about role grants or the audit log into a `Failure`. If the cluster does not know
-/// the request, the failure says that the cluster version `needed` must be put in force.
+/// Converts the error of a request about role grants or the audit log into a `Failure`. `needed` is the cluster version
+/// that introduced the request. If the request is refused as unknown, the failure tells the user to upgrade the cluster
+/// to that version.
 pub(crate) fn access_failure(error: OperatorError, needed: Rules) -> Failure {
     if error.refusal() != Some(&Refusal::BadRequest) {
         return endpoint_failure(error);
@@ -152,7 +160,7 @@ pub(crate) fn access_failure(error: OperatorError, needed: Rules) -> Failure {
         .remedy("margay upgrade finalize   puts them in force once all nodes run the new version")
 }
 
-/// Starts to track the cluster's role grants, for a door or gateway that enforces them on its clients
+/// Starts to track the cluster's role grants. A door or gateway needs them to check the roles of its own clients
 /// (`--caller-roles`).
 ///
 /// # Errors

@@ -1,5 +1,5 @@
-//! Asks nodes for the state of their *services*: the automatic founding of the cluster, the door (etcd proxy) and the
-//! gateway (JSON proxy).
+//! Asks nodes for the state of their *services*. These are the automatic founding of a new cluster, the etcd proxy and
+//! the JSON proxy.
 
 use super::parallel::in_parallel;
 use margay_client::operator::{Deadline, Line, OperatorError};
@@ -10,12 +10,12 @@ use margay_wire::admin::{Map, MapNode, ServiceState, ServiceStateRequest, Servic
 /// A node of the cluster map, and the answer that came from its address.
 pub(crate) struct ServiceAnswer {
     pub(crate) node: MapNode,
-    /// The state of the services at that address. After a disk was replaced, it comes from another data directory than
-    /// the one that `node` names.
+    /// The state that the process at the node's address has reported. That process need not be `node`: after a disk was
+    /// replaced, it runs on another data directory.
     pub(crate) state: Result<ServiceState, OperatorError>,
 }
 
-/// Asks a node for the state of its services. A node of version 0.1.2 supplies only the field `services`.
+/// Asks a node for the state of its services. A node of version 0.1.2 can report only `ServiceState::services`.
 ///
 /// # Errors
 /// Fails if the node does not answer, or is older than 0.1.2.
@@ -27,7 +27,8 @@ pub(crate) fn ask_service_state(
         Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
             let mut state = ServiceState::default();
             state.services = line.ask(&ServicesRequest::default(), deadline)?;
-            // Such a node cannot report `has_listened`, and the founding of a cluster would wait for that flag forever.
+            // Version 0.1.2 does not report `has_listened`. Assume that it is true, or the founding of a cluster would
+            // wait for this node forever.
             state.has_listened = true;
             Ok(state)
         }

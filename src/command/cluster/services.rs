@@ -1,11 +1,13 @@
-//! Finds inconsistencies between the settings of the nodes, and between the endpoints of a command and the cluster.
+//! Finds risks that show only when the settings and child processes of all nodes are compared.
 //!
-//! Each node can be healthy by itself while the cluster as a whole is unsafe. For example, the nodes' doors (etcd
-//! proxies) may serve different keyspaces, a host may have the configuration file of another cluster, or the operator
-//! may count on a node that never joined. Only a command that asks all nodes can see that.
+//! Each node can be healthy while the cluster as a whole is unsafe. For example:
 //!
-//! A node runs its door and its gateway (JSON proxy) as child processes, which are identified here by their
-//! subcommands, `etcd` and `gateway`.
+//! * The nodes' *doors* (etcd proxies) serve different keyspaces.
+//! * A host has the configuration file of another cluster.
+//! * An *endpoint* (an address that the user gave to the command) leads to a node that never joined.
+//!
+//! A node runs its door and its *gateway* (JSON proxy) as child processes. This file identifies them by their
+//! subcommands: `etcd` for the door, and `gateway`.
 
 use super::parallel::in_parallel;
 use super::service_state::service_states;
@@ -19,10 +21,10 @@ use margay_wire::admin::{Formation, Map, NodeInfoRequest, ServiceState};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long to wait for the node at an unknown endpoint to identify itself. `taken_port_warning` uses this timeout too.
+/// How long `mismatch_warnings` and `taken_port_warning` wait for answers.
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Describes which nodes' doors are configured for which keyspace. Returns `None` if all doors have the same keyspace.
+/// Returns a message if the doors are configured for different keyspaces. It lists each keyspace with its nodes.
 pub(crate) fn door_disagreement<'a>(
     states: impl Iterator<Item = (NodeId, &'a ServiceState)>,
 ) -> Option<String> {
@@ -58,9 +60,11 @@ pub(crate) fn name_mismatch(configured: &str, actual: &str) -> Option<String> {
     })
 }
 
-/// Returns a warning for each member whose `cluster.name` is wrong, and for each endpoint at which no member answers.
-/// An endpoint that is a member's own address is skipped, because the snapshot already shows whether that member is
-/// down.
+/// Returns warnings of two kinds:
+///
+/// * A member's setting `cluster.name` is wrong.
+/// * No member answers at one of the endpoints. Endpoints that are a member's own address are not checked, because
+///   `snapshot` already shows whether that member is down.
 pub(crate) fn mismatch_warnings(snapshot: &ClusterSnapshot, globals: &Globals) -> Vec<Warning> {
     let mut warnings: Vec<Warning> = Vec::new();
     for (node, status) in snapshot.up() {
@@ -91,8 +95,8 @@ pub(crate) fn mismatch_warnings(snapshot: &ClusterSnapshot, globals: &Globals) -
     warnings
 }
 
-/// Describes the node that answers at an endpoint, or says that none does. Returns `None` if it is one of the nodes in
-/// the map.
+/// Asks who is at `endpoint`. Returns `None` if it is one of the nodes in `map`. Otherwise returns a text that
+/// describes the node there, or says that nothing answers.
 fn describe_outsider(endpoint: &str, map: &Map, deadline: Deadline) -> Option<String> {
     let info = ask(endpoint, &NodeInfoRequest, deadline);
     if info.as_ref().is_ok_and(|info| {
@@ -117,8 +121,7 @@ fn describe_outsider(endpoint: &str, map: &Map, deadline: Deadline) -> Option<St
     }
 }
 
-/// Returns the warning that the cluster would have no serving door or gateway without a certain node. `verb` is the
-/// subcommand of that child process.
+/// Returns the warning for stopping the last node that has a serving door or gateway. `verb` is `etcd` or `gateway`.
 pub(crate) fn last_child_warning(verb: &str) -> String {
     let (code, child) = (Code::DoorDown, if verb == "etcd" { "door" } else { verb });
     format!(
@@ -126,8 +129,8 @@ pub(crate) fn last_child_warning(verb: &str) -> String {
     )
 }
 
-/// Returns the kinds of child process (`etcd`, `gateway`) that serve on one of `nodes`, and would serve nowhere once
-/// both `nodes` and `also_stopped` have stopped.
+/// Returns the kinds of child process (`etcd`, `gateway`) that the cluster would lose by stopping `nodes`. The nodes in
+/// `also_stopped` count as already stopped.
 pub(crate) fn last_serving_children(
     snapshot: &ClusterSnapshot,
     nodes: &[NodeId],
@@ -137,8 +140,8 @@ pub(crate) fn last_serving_children(
         let Some((state, status)) = snapshot.services.get(&node).zip(snapshot.status(node)) else {
             return Vec::new();
         };
-        // A node of version 0.1.2 reports only the URL of its door. If the door is down, that shows in its health
-        // report.
+        // A node of version 0.1.2 reports the URL of its door, but not whether the door serves. Assume that it does,
+        // unless the node's health report says that the door is down.
         let is_older = state.services.door_url.is_some() && state.door_keyspace.is_none();
         match is_older
             && status
@@ -162,8 +165,10 @@ pub(crate) fn last_serving_children(
     last
 }
 
-/// Returns a warning if an etcd may still be running beside a door that is configured for one of `keyspaces`. That is
-/// suspected if another program listens on the port of a door, or if a node does not answer.
+/// Returns a warning if an etcd server may still be running on the port of a door. That is the case if another program
+/// has taken the port, or if a node does not answer.
+///
+/// Returns `None` unless some door is configured for one of `keyspaces`.
 pub(crate) fn taken_port_warning(
     map: &Map,
     keyspaces: &[&str],

@@ -1,20 +1,17 @@
 //! Collects the state of a cluster by asking all its nodes in parallel. The result is a `ClusterSnapshot`, which has
 //! nothing to do with Raft's snapshots.
 //!
-//! ```text
-//!   any endpoint ──> map ──> each node in the map: its state (in pages) and its own map,
-//!                            or the reason why the node counts as down
-//! ```
+//! The *map* lists the nodes, keyspaces and groups of the cluster. The *endpoints* are the addresses that the user has
+//! named. The steps are:
 //!
-//! The *map* lists the nodes, keyspaces and groups of the cluster. A node's map is only as recent as its replica of
-//! group 0 (the metadata group), so the newest of all maps is used. With an older map, a new group that has no leader
-//! could go unnoticed.
+//! * Fetch the map from any endpoint.
+//! * Ask each node in the map for its state, and for its own copy of the map. These requests get half of the remaining
+//!   time, so that an unresponsive node leaves time for later requests.
+//! * Keep the newest map, and ask the nodes that are new in it. A node's map is only as recent as its replica of group
+//!   0 (the metadata group), and an old map could hide a new group that has no leader.
 //!
-//! The *endpoints* are the addresses that the user has named. If a node answers at an endpoint but not at its own
-//! address, for example because its port is forwarded, it is contacted at the endpoint.
-//!
-//! The nodes get half of the remaining time to report their state, so an unresponsive node leaves time for the later
-//! requests.
+//! A node may answer at an endpoint but not at its own address, for example because its port is forwarded. Such a node
+//! is contacted at the endpoint.
 
 use super::history_conflicts::{HistoryConflict, compare_histories, history_at};
 use super::operator_failure::{AddressSource, endpoint_failure, operator_failure};
@@ -45,20 +42,19 @@ pub(crate) struct ClusterSnapshot {
     pub(crate) answers: BTreeMap<NodeId, NodeAnswer>,
     /// For each node that does not answer at its own address, the endpoint at which it answers.
     pub(super) alternate_addresses: BTreeMap<NodeId, String>,
-    /// The endpoints that belong to this cluster, but disagree with its nodes about which forced recoveries have
-    /// happened.
+    /// A message for each endpoint whose node belongs to this cluster, but knows a different list of forced recoveries.
     pub(super) history_conflicts: Vec<HistoryConflict>,
-    /// Each answering node's report on its connections and on pending changes of voters. Nodes of older versions are
-    /// missing.
+    /// Each answering node's report on its connections and on pending changes of voters. A node that is too old to
+    /// report this has no entry.
     pub(super) quorums: BTreeMap<NodeId, QuorumsReport>,
-    /// Each answering node's report on its services: founding the cluster, the etcd proxy and the JSON gateway. Nodes
-    /// of older versions are missing.
+    /// Each answering node's report on its services (cluster founding, etcd proxy, JSON gateway). A node that is too
+    /// old to report this has no entry.
     pub(crate) services: BTreeMap<NodeId, ServiceState>,
     /// The newest node table that any node has. It holds the state of each node, such as joining, draining or gone.
     pub(super) table: Option<NodeTable>,
 }
 
-/// The state of a node.
+/// The result of asking a node for its state.
 #[derive(Clone, Debug)]
 pub(crate) enum NodeAnswer {
     /// The node answered with this state.
@@ -78,7 +74,7 @@ impl ClusterSnapshot {
         )
     }
 
-    /// Calls [`Self::of`] with the endpoints and the full timeout of the global options.
+    /// Takes a snapshot like [`Self::of`], using the endpoints and the timeout from the command's global options.
     pub(crate) fn ask(globals: &Globals) -> Result<Self, Failure> {
         Self::of(&globals.addresses(), globals.deadline())
     }
@@ -110,6 +106,8 @@ impl ClusterSnapshot {
         })
     }
 
+    /// Fetches the newest map and the state of each node in it. The function `status` fetches the state from one
+    /// address.
     fn collect_with(
         endpoints: &[String],
         deadline: Deadline,
@@ -165,8 +163,8 @@ impl ClusterSnapshot {
         Ok(snapshot)
     }
 
-    /// Fills in `quorums`, `services` and `table`. A node that fails to answer is marked as down, because a missing
-    /// report must not be taken to mean that its connections work.
+    /// Fills in `quorums`, `services` and `table`. A node that fails to answer is marked as down. Otherwise it would
+    /// appear to have no broken connections.
     fn fetch_node_reports(&mut self, deadline: Deadline) {
         let nodes: Vec<(NodeId, String)> = self
             .up()
@@ -199,8 +197,7 @@ impl ClusterSnapshot {
         self.table = (!tables.is_empty()).then(|| newest_table(&tables));
     }
 
-    /// Replaces the answer of `node` with the state of the node at `address`. The map may still have another address
-    /// for it.
+    /// Fetches the state of `node` again from `address`, which may differ from its address in the map.
     ///
     /// # Errors
     /// Fails if no node answers at `address`.
@@ -226,8 +223,8 @@ impl ClusterSnapshot {
         self.quorums.values().any(|it| it.heard.contains(&node))
     }
 
-    /// Fails if no node is up and some node has denied access. Any certificate may read the map, but reading a node's
-    /// state needs a role. A user without that role must not be told that all nodes are down.
+    /// Fails if no node is up and some node has denied access. A user whose certificate grants no role can read the
+    /// map, but not the state of the nodes. That user must see the denial, and not a report that all nodes are down.
     fn require_access(&self) -> Result<(), Failure> {
         let is_up = |it: &NodeAnswer| matches!(it, NodeAnswer::Up(_));
         if self.answers.values().any(is_up) {
@@ -254,10 +251,10 @@ impl ClusterSnapshot {
         }
     }
 
-    /// Examines the nodes that answer only at an endpoint, and not at their own address. There are two causes:
+    /// Handles the nodes that answer only at an endpoint, and not at their address in the map. There are two cases:
     ///
-    /// * The node was started with a wrong `listen` setting. It is marked as down.
-    /// * The node's port is forwarded. Then the addresses of the other nodes may not work from this host either, so the
+    /// * The node listens on the wrong address. It is marked as down.
+    /// * The node's port is forwarded. This host may then be unable to reach the other nodes' addresses too, so the
     ///   nodes that did not answer are marked as out of reach.
     fn check_alternate_addresses(&mut self, deadline: Deadline) {
         let mut is_outside = false;
@@ -284,10 +281,10 @@ impl ClusterSnapshot {
         }
     }
 
-    /// Returns the endpoints that disagree with the cluster about its history, which is its list of forced recoveries.
+    /// Returns a conflict for each endpoint whose *history* (its list of forced recoveries) differs from the cluster's.
+    /// For example, a node that a forced recovery has removed may still be running there.
     ///
-    /// Checks only the endpoints that differ, as strings, from the contact addresses of all nodes in the map. A node
-    /// that a recovery gave up may still run at such an endpoint.
+    /// Skips the endpoints that are the contact address of a node in the map. Addresses are compared as strings.
     fn find_history_conflicts(
         &self,
         endpoints: &[String],
@@ -324,7 +321,8 @@ impl ClusterSnapshot {
             .unwrap_or(&node.address)
     }
 
-    /// Returns whether the node may be healthy although it does not answer, because no forwarded port leads to it.
+    /// Returns whether the node is out of reach: this host reaches other nodes through forwarded ports, but no endpoint
+    /// leads to this node. The node may well be healthy.
     pub(crate) fn is_out_of_reach(&self, node: NodeId) -> bool {
         self.failure(node).map(Failure::code) == Some(Code::OutOfReach)
     }
@@ -363,7 +361,7 @@ impl ClusterSnapshot {
     }
 }
 
-/// Turns the refusal of a node whose version does not know the request into `Ok(None)`.
+/// Converts the error to `Ok(None)` if the node is too old to know the request.
 fn unless_too_old<T>(answer: Result<T, OperatorError>) -> Result<Option<T>, OperatorError> {
     match answer {
         Err(error) if error.refusal() == Some(&Refusal::BadRequest) => Ok(None),
@@ -379,6 +377,7 @@ fn out_of_reach(node: &MapNode) -> Failure {
         .with("reason", reason)
 }
 
+/// Builds the failure for a node that listens on another address than the map says.
 fn other_address(known: &MapNode, listens: &str) -> Failure {
     let reason = format!(
         "the cluster knows it as {}, but it listens on {}; correct its `listen` and restart it, or if it has \
@@ -390,6 +389,7 @@ fn other_address(known: &MapNode, listens: &str) -> Failure {
         .with("reason", reason)
 }
 
+/// Counts the node as up if the request succeeded and the expected node answered. Otherwise counts it as down.
 fn classify_answer(map: &Map, node: &MapNode, answer: Result<Status, OperatorError>) -> NodeAnswer {
     match answer {
         Ok(status) => match identity_mismatch(map, node, &status) {
@@ -428,6 +428,7 @@ fn identity_mismatch(map: &Map, node: &MapNode, status: &Status) -> Option<Failu
     }
 }
 
+/// Fetches a node's state with all its groups, page by page.
 fn fetch_status(address: &str, deadline: Deadline) -> Result<Status, OperatorError> {
     let mut status = fetch_page(address, GroupId::SYSTEM, PAGE_GROUPS, deadline)?;
     while let Some(from_group) = status.more_from {

@@ -20,7 +20,8 @@ pub(crate) struct TimingOverview {
 }
 
 impl TimingOverview {
-    /// Asks all nodes that are up. Nodes that fail to answer, such as those of older versions, are omitted.
+    /// Asks all nodes that are up for their timing. Omits nodes that fail to answer, such as those too old to know the
+    /// request.
     pub(crate) fn all(snapshot: &ClusterSnapshot, deadline: Deadline) -> Vec<Self> {
         let nodes: Vec<&MapNode> = snapshot.up().map(|(node, _)| node).collect();
         let answers = in_parallel(&nodes, |node| {
@@ -46,7 +47,8 @@ impl TimingOverview {
         answers.into_iter().flatten().collect()
     }
 
-    /// Returns one line if all nodes agree. Otherwise returns a line for each combination of values, naming its nodes.
+    /// Formats the timings. Returns one line if all nodes agree. Otherwise returns one line for each distinct timing,
+    /// with the nodes that use it.
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {
         let line = |it: &Self| {
             let because = it.leases_off_because;
@@ -61,8 +63,8 @@ impl TimingOverview {
     }
 }
 
-/// Merges identical lines from different nodes. Each resulting line names its nodes, unless it came from all
-/// `node_count` nodes.
+/// Takes pairs of a node number and a line, and merges identical lines. Appends the node numbers to each line, unless
+/// all `node_count` nodes have that line.
 pub(super) fn by_nodes(
     lines: impl Iterator<Item = (u16, String)>,
     node_count: usize,

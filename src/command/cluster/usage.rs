@@ -1,4 +1,5 @@
-//! Fetches and formats the memory and disk usage of each node, and how full each keyspace is.
+//! Fetches and formats the memory and disk usage of each node, and how full each keyspace (a named set of Raft groups)
+//! is.
 
 use super::parallel::in_parallel;
 
@@ -46,7 +47,7 @@ pub(crate) struct KeyspaceUsage {
     full_percent: Option<u16>,
 }
 
-/// How much more state a node can take before it is full.
+/// How many more bytes of memory and of disk space a node can use before it counts as full.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FreeCapacity {
     pub(super) memory_bytes: u64,
@@ -64,6 +65,7 @@ impl Usage {
         )
     }
 
+    /// Asks each node for its usage, at the address given with it.
     pub(super) fn ask(nodes: &[(NodeId, &str)]) -> Self {
         let answers = in_parallel(nodes, |(node, address)| {
             Some((
@@ -108,6 +110,7 @@ impl Usage {
         }
     }
 
+    /// Returns the JSON output for each node that has answered.
     pub(crate) fn nodes(&self) -> Vec<NodeUsage> {
         let node = |(node, it): (&NodeId, &UsageReport)| NodeUsage {
             node: node.number(),
@@ -129,6 +132,7 @@ impl Usage {
         })
     }
 
+    /// Returns the JSON output for each keyspace in `map` whose usage is known.
     pub(crate) fn keyspaces(&self, map: &Map) -> Vec<KeyspaceUsage> {
         map.keyspaces
             .iter()
@@ -169,8 +173,9 @@ impl NodeUsage {
 }
 
 impl KeyspaceUsage {
-    /// Returns a line for each of up to `KEYSPACES_NAMED_MAX` keyspaces, and a line that counts the rest. Keyspaces
-    /// that are more than half full come first, and then the largest. Empty keyspaces are omitted.
+    /// Returns one line for each non-empty keyspace. Keyspaces that are more than half full come first, and otherwise
+    /// larger ones come before smaller ones. After `KEYSPACES_NAMED_MAX` lines, a last line counts the remaining
+    /// keyspaces.
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {
         let mut filled: Vec<&Self> = all.iter().filter(|it| it.state_bytes > 0).collect();
         filled.sort_by_key(|it| std::cmp::Reverse((it.full_percent > Some(50), it.state_bytes)));

@@ -17,10 +17,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// The maximum time that a subcommand spends on finding warnings after it has done its work.
+/// The maximum time that `print_shortages` spends on asking the nodes for their state.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// A risk that concerns one node, or the zone of that node.
+/// A risk that concerns a node, a zone (a set of nodes that may fail together), or an endpoint (an address that the
+/// user has named).
 #[derive(Debug, Serialize)]
 pub(crate) struct Warning {
     code: u16,
@@ -33,6 +34,7 @@ pub(crate) struct Warning {
 }
 
 impl Warning {
+    /// Returns the warnings about data that is not durable, drained nodes, keyspaces with too few voters, and zones.
     pub(super) fn all(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
         let disks = snapshot.up().filter_map(|(node, status)| {
             let shard = status.shards.first()?;
@@ -62,8 +64,8 @@ impl Warning {
             .collect()
     }
 
-    /// Prints a warning for each keyspace that has too few voters. The calling subcommand has already succeeded, so it
-    /// is not an error if the cluster does not answer.
+    /// Prints a warning for each keyspace that has too few voters. Prints nothing if the cluster does not answer,
+    /// because the calling subcommand has already done its work.
     pub(crate) fn print_shortages(console: &Console, globals: &Globals) {
         let deadline = Deadline::after(globals.timeout().min(SNAPSHOT_TIMEOUT));
         if let Ok(snapshot) = ClusterSnapshot::of(&globals.addresses(), deadline) {
@@ -73,6 +75,7 @@ impl Warning {
         }
     }
 
+    /// Returns a warning for each keyspace that has too few voters.
     fn of_shortages(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
         let warning = |(node, text)| Self::new(snapshot, Code::NodeStopsGroups, node, Some(text));
         shortages(snapshot, groups)
@@ -81,8 +84,8 @@ impl Warning {
             .collect()
     }
 
-    /// Returns a warning for each zone (a set of nodes that may fail together) whose failure would stop groups. Only
-    /// groups that a better placement could protect are counted.
+    /// Returns a warning for each zone whose failure would cost groups their quorum. Counts only groups for which a
+    /// better placement of the voters would avoid that.
     fn of_zones(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
         let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
         for NodeRow { zone, node, .. } in snapshot.member_rows().filter(|it| !it.zone.is_empty()) {
@@ -101,8 +104,8 @@ impl Warning {
                     >= voters
         };
         let warning = |(zone, nodes): (&&str, &Vec<NodeId>)| {
-            // Count only groups that have too few voters outside the zone. The other groups would stop because a voter
-            // is unhealthy, which is reported separately.
+            // Count only groups that have too few voters outside the zone. `outage` also lists groups that have enough
+            // voters there, but unhealthy ones. That problem is reported separately.
             let outages = outage(snapshot, groups, nodes, |_, _| true).into_iter();
             let misplaced = outages.filter(|it| {
                 it.connected_ready.len() + it.unready.len() < it.needed && is_avoidable(it.group)

@@ -1,5 +1,5 @@
-//! Determines how many shards (threads with a log of their own) the free disk space and the limit of open files allow.
-//! A starting node and `margay check` both use this code.
+//! Determines how many shards a node can run, given the free disk space and the limit of open files. A *shard* is a
+//! thread with a log of its own. A starting node and `margay check` both use this code.
 
 use super::placement::{PlacementError, placements};
 use crate::terminal::counted;
@@ -11,19 +11,19 @@ use margay_node::runtime::{HostCores, ShardPlacement};
 use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path};
 
-/// The shards of a node, fitted to its host.
+/// The shards that a node will run, within the limits of its host.
 pub(crate) struct ShardPlan {
     pub(crate) shards: Vec<ShardPlacement>,
     /// A message for the user if a limit of the host has reduced the number of shards. This happens only with
     /// `shards.cores = auto`.
     pub(crate) fewer_because: Option<String>,
-    /// Set if the disk is too small for the logs that the first start must create.
+    /// The error to report if the disk is too small for the logs that the node's first start must create.
     pub(crate) shortage: Option<PlacementError>,
 }
 
 impl ShardPlan {
-    /// Plans the shards. `fixed_count` is the number of shards of a data directory that already has its logs. Such a
-    /// directory keeps all its shards, even on a full disk.
+    /// Plans the shards. If the data directory already has its logs, `fixed_count` is its number of shards. That number
+    /// is then kept, even if the disk is full.
     pub(crate) fn new(
         config: &Config,
         host: &HostCores,
@@ -64,7 +64,8 @@ impl ShardPlan {
         Ok(this)
     }
 
-    /// Reduces the number of shards to the highest count that `fits`, but not below one, and records `cause`.
+    /// Reduces the number of shards to the highest count for which `fits` is true, but not below one. If that removes
+    /// shards, stores a message that names `cause`.
     fn limit_shards(&mut self, cause: &str, fits: impl Fn(usize) -> bool) {
         let count = (1..=self.shards.len()).rfind(|it| fits(*it)).unwrap_or(1);
         if count < self.shards.len() {

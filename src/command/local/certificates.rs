@@ -21,7 +21,7 @@ use tempfile::NamedTempFile;
 /// The file name of the authority's certificate and key, without the extension.
 pub(crate) const AUTHORITY: &str = "ca";
 
-/// The hosts that are added to every node certificate, because commands on the node's own host connect to 127.0.0.1.
+/// The host names and addresses that are added to every node certificate, so that commands can connect over loopback.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// A folder of certificates.
@@ -31,7 +31,7 @@ pub(crate) struct CertificateFolder(pub(crate) PathBuf);
 /// The kind of party that a certificate is issued to.
 #[derive(Clone, Copy)]
 pub(crate) enum Holder<'a> {
-    /// A node of the named cluster. `None` means the cluster that the authority's certificate names.
+    /// A node, with the name of its cluster. If the name is `None`, it is taken from the authority's certificate.
     Node(Option<&'a str>),
     Client,
 }
@@ -41,8 +41,8 @@ pub(crate) fn days(count: u16) -> Duration {
     Duration::from_hours(24 * u64::from(count))
 }
 
-/// Returns a warning for each of these risks: a port that other hosts can reach without TLS, and a key file that every
-/// user can read.
+/// Returns a warning if other hosts can reach the node's port without TLS, and a warning if every user can read its key
+/// file.
 pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = (Code, String)> + use<> {
     let mode = config.security.as_ref().map_or("off", |it| it.mode.name());
     let is_open = mode != "required" && !config.listen.ip().to_canonical().is_loopback();
@@ -75,7 +75,7 @@ impl CertificateFolder {
         files.find(|it| it.symlink_metadata().is_ok())
     }
 
-    /// Creates the folder if it is missing, and a new authority in it that is valid for `time`.
+    /// Creates a new authority that is valid for `time`, and saves it. Creates the folder if it is missing.
     pub(crate) fn init(&self, cluster: &str, time: Duration) -> Result<IssuedCertificate, Failure> {
         let made = DirBuilder::new()
             .recursive(true)
@@ -141,6 +141,8 @@ impl CertificateFolder {
     }
 }
 
+/// Returns the cluster name for a node certificate: `named` if given, or else the name in the authority's certificate.
+/// `path` is that certificate's file, for the error message.
 fn cluster_of<'a>(
     authority: &'a Authority,
     named: Option<&'a str>,

@@ -1,24 +1,26 @@
 //! Lists the files of a node's data directory, and checks whether a directory is empty or belongs to a node.
 //!
-//! Several files concern the *door*, which is the etcd proxy that a node can run, and its *store*, which is the
-//! keyspace that the door serves. A store is identified by the number of its Raft group. A *blank* node is formatted,
-//! but belongs to no cluster yet.
+//! The list below uses three terms:
+//!
+//! * A *blank* node is formatted, but belongs to no cluster yet.
+//! * The *door* is the etcd proxy that a node can run. It may take over the port of a real etcd.
+//! * The *store* is the keyspace that the door serves. It is identified by the number of its Raft group.
 //!
 //! ```text
-//!   <data>/manifest.a  manifest.b   the identity of the node
-//!   <data>/manifest.new             an unfinished copy, left when `format` was interrupted
-//!   <data>/nodes.a  nodes.b         the table of the cluster's nodes, once they have changed
+//!   <data>/manifest.a  manifest.b   two copies of the node's identity
+//!   <data>/manifest.new             an unfinished copy, left when `margay format` was interrupted
+//!   <data>/nodes.a  nodes.b         two copies of the cluster's node table, if its nodes have ever changed
 //!   <data>/lock                     locked by the process that uses the directory
-//!   <data>/lock.*                   identifies the mount through which that process uses it
+//!   <data>/lock.*                   identifies the mount through which that process uses the directory
 //!   <data>/probe                    a temporary file that tests the disk when a server starts
-//!   <data>/contacted-by-member      a cluster has contacted this blank node, so it must not found another
-//!   <data>/creates-store            the door may create the first, empty store of the cluster being founded
-//!   <data>/opened-store             the store for which the door was last started
-//!   <data>/store-refused-by         a store that no door has served yet, and the nodes that object to it
-//!   <data>/store-permitted          created by an operator, to open that store in spite of the objections
-//!   <data>/awaits-import            an etcd may have used the port of a door, so no empty store is created
-//!   <data>/port-taken-<port>        another program used this port; names the store that must not be served
-//!   <data>/log-<id>/                one log per shard
+//!   <data>/contacted-by-member      a cluster has contacted this blank node, so it must not start a new one
+//!   <data>/creates-store            the node may create an empty store while its cluster is first formed
+//!   <data>/opened-store             names the store for which the door was last started
+//!   <data>/store-refused-by         names a store not yet served, and the nodes that object to serving it
+//!   <data>/store-permitted          created by an operator to override those objections
+//!   <data>/awaits-import            an etcd's data may have to be imported, so no empty store is created
+//!   <data>/port-taken-<port>        another program used the door's port; names the store not to serve
+//!   <data>/log-<id>/                the log of one shard (worker thread)
 //!   <data>/lost+found               belongs to the file system, if the directory is a mount point
 //! ```
 //!
@@ -42,7 +44,7 @@ pub(crate) const UNFINISHED_FILE: &str = "manifest.new";
 /// The file with which the runtime tests the disk. An interrupted start leaves it behind, and the next start overwrites
 /// it.
 const PROBE_FILE: &str = "probe";
-/// The file that names the cluster whose member contacted this node while the node was blank.
+/// The file that records that a cluster contacted this node while the node was blank. It names that cluster.
 pub(crate) const CONTACTED_FILE: &str = "contacted-by-member";
 /// The file that permits the node to create an empty store while its cluster is first formed. `StorePermit` writes and
 /// removes it.
@@ -152,6 +154,7 @@ pub(crate) fn io_failure(path: &Path, error: &io::Error) -> Failure {
     }
 }
 
+/// Returns the names of the directory's entries, sorted.
 fn names(directory: &Path) -> Result<Vec<String>, Failure> {
     let entries = fs::read_dir(directory).map_err(|error| io_failure(directory, &error))?;
     let mut names = Vec::new();
@@ -163,6 +166,7 @@ fn names(directory: &Path) -> Result<Vec<String>, Failure> {
     Ok(names)
 }
 
+/// Returns whether `name` is an expected entry of a data directory. The `lock.*` files are not covered.
 pub(super) fn is_ours(name: &str) -> bool {
     let is_log = |id: &str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_digit());
     MANIFEST_FILES.contains(&name)
@@ -178,7 +182,7 @@ pub(super) fn is_ours(name: &str) -> bool {
             PERMITTED_FILE,
             AWAITS_IMPORT_FILE,
         ]
-        // A crash can leave the draft of such a file behind (see `Marker::write`).
+        // A crash can leave a temporary `NAME.new` of any of these files (see `Marker::write`).
         .contains(&name.strip_suffix(".new").unwrap_or(name))
         || name.starts_with(PORT_TAKEN_PREFIX)
         || name == LOST_AND_FOUND
@@ -195,6 +199,7 @@ fn not_formatted(directory: &Path) -> Failure {
         ))
 }
 
+/// Joins the first `NAMES_MAX` names for a message, and says how many more there are.
 fn names_text(names: &[&str]) -> String {
     let shown = names.get(..NAMES_MAX).unwrap_or(names).join(" ");
     match names.len().saturating_sub(NAMES_MAX) {

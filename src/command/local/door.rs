@@ -1,5 +1,8 @@
 //! Code that the etcd proxy and the JSON gateway share: their options for TLS and memory, binding their port, and
-//! handling signals. In this file, *door* means either of these servers, and *callers* are their clients.
+//! handling signals.
+//!
+//! In this file, *door* means either of these servers, and *callers* are their clients. A `Store` holds a set of TLS
+//! certificates.
 
 use super::runtime_failure;
 
@@ -18,7 +21,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The memory that a door process needs in addition to the budget for its callers.
+/// The memory that a door needs for itself, in addition to the budget for serving its callers.
 pub(crate) const PROCESS_BYTES: u64 = 128 << 20;
 
 /// Who may reach a door, and how much its callers may use.
@@ -107,14 +110,14 @@ impl Admission {
         Ok(Some(Arc::new(store)))
     }
 
-    /// Loads the certificates like `certificates`, and reloads them whenever their files change. The certificate with
-    /// which the door connects to the cluster is reloaded too.
+    /// Loads the door's certificates like `certificates`, and starts a thread that reloads them when their files
+    /// change. That thread also reloads the certificate with which the door connects to the cluster.
     ///
-    /// A reload must not lose a host of `addresses`: if the current certificate is valid for that host, a new
-    /// certificate is rejected unless it is valid for the host too.
+    /// `addresses` lists `host:port` pairs. If the current certificate is valid for one of these hosts, a new
+    /// certificate is rejected unless it is valid for that host too.
     ///
     /// # Errors
-    /// Fails if a file is unreadable or invalid, or if the thread that watches the files cannot be started.
+    /// Fails if a file is unreadable or invalid, or if the thread cannot be started.
     pub(crate) fn watched_certificates(
         &self,
         addresses: Vec<String>,
@@ -195,8 +198,8 @@ pub(crate) fn bind(
     Ok((listener, address))
 }
 
-/// Blocks the stop signals, and returns a function that reports whether one has arrived. Call this before any thread is
-/// started, because threads inherit the signal mask.
+/// Blocks the signals that ask the process to stop, and returns a function that reports whether one has arrived. Call
+/// this before any thread is started, because threads inherit the signal mask.
 ///
 /// # Errors
 /// Fails if the kernel refuses to block the signals.

@@ -1,19 +1,20 @@
-//! Decides whether a door (the node's etcd proxy) may *open* a store, that is, begin to serve it. A *store* is the
+//! Decides whether a *door* (the node's etcd proxy) may *open* a store, that is, begin to serve it. A *store* is the
 //! keyspace behind a door, and is identified by the number of its Raft group.
 //!
-//! An operator who migrates from etcd one host at a time leaves etcd running on the other hosts. If the door on the
-//! first host opened, both the door and etcd would accept writes. So a node *objects* to the first opening of a store
-//! if another program listens on the port of its door, or did so while the store existed.
+//! An operator may migrate from etcd one host at a time, while etcd still runs on the other hosts. If the door on the
+//! first host opened, both the door and etcd would accept writes. These rules prevent that:
 //!
-//! The etcd may keep running while the objecting node is stopped, has its door disabled, or leaves the cluster. So each
-//! node records the objections that it receives, and copies those that other nodes have recorded. A node that has no
-//! record may have missed an objection, so it needs answers from a majority of the nodes.
+//! * A node *objects* to a store if another program listens on its door's port, or did so while the store existed.
+//! * An objecting node may stop or leave while its etcd keeps running. So each node records the objections that it
+//!   receives, and also copies the records of other nodes.
+//! * A node may have missed an objection. So it needs answers from a majority of the nodes before it opens the store.
+//! * A recorded objection is *withdrawn* when its node answers again, has a door for the keyspace, and no longer
+//!   objects. A node that was replaced or moved cannot withdraw, because its new host may never have had the etcd.
+//! * A node that times out when the store first appears may be recorded as objecting (see `unchecked_nodes`).
 //!
-//! A recorded objection holds until its node withdraws it, or until an operator creates the file `store-permitted`. A
-//! node that was replaced or moved cannot withdraw, because it may now run on a host that never had the etcd. A node
-//! that hangs while the store appears may be recorded too, because it had no chance to object (see `unchecked_nodes`).
+//! An operator can override the recorded objections and the need for a majority by creating the file `store-permitted`.
 //!
-//! Once any door has served the store, the check no longer applies: a stray listener on one host must not keep the
+//! Once any door has served the store, these rules no longer apply: a stray listener on one host must not keep the
 //! other doors closed.
 
 use super::data_directory::{OPENED_STORE_FILE, PERMITTED_FILE, REFUSED_BY_FILE};
@@ -28,7 +29,7 @@ use std::path::Path;
 /// The group of a store, and the nodes that object to opening it.
 type ObjectionRecord = (GroupId, Vec<Objector>);
 
-/// The records of a node about the first opening of its store.
+/// The state that this node keeps to decide on the first opening of a store.
 #[derive(Clone)]
 pub(super) struct FirstOpening {
     /// The file that names the store that this node last served.
@@ -37,7 +38,7 @@ pub(super) struct FirstOpening {
     refused_by: Marker,
     /// The file with which an operator overrides the recorded objections.
     permitted: Marker,
-    /// Whether the store was missing or being restored at the last poll.
+    /// Whether `note_no_store` was called since `open` last asked the nodes. If so, the next store is a new one.
     was_store_missing: bool,
 }
 
@@ -65,8 +66,8 @@ impl FirstOpening {
         }
     }
 
-    /// Records that the store is missing or being restored, so the next store that this node sees is a new one. An
-    /// operator's permission does not carry over to that store.
+    /// Records that the store is missing or being restored, so the next store is a new one. Deletes `store-permitted`,
+    /// because the operator's permission was not given for that new store.
     pub(super) fn note_no_store(&mut self) {
         self.permitted.remove();
         self.was_store_missing = true;
@@ -81,7 +82,7 @@ impl FirstOpening {
     /// Checks that the store with this group may open, and records that it has opened.
     ///
     /// # Errors
-    /// Returns the objection if no door has served the store yet, and a node objects.
+    /// Fails if no door has served the store yet, and `require_consent` fails.
     pub(super) fn open(
         &mut self,
         keyspace: &str,
@@ -104,8 +105,12 @@ impl FirstOpening {
         Ok(())
     }
 
-    /// Fails if a node objects now. Unless an operator has permitted the store, also fails if any node has recorded an
-    /// objection that was not withdrawn, or if no majority of the nodes has answered.
+    /// Updates this node's record of objectors, and fails if a node objects now.
+    ///
+    /// Unless `store-permitted` exists, it also fails in these cases:
+    ///
+    /// * Some node has recorded an objection that was not withdrawn.
+    /// * Fewer than a majority of the nodes have answered.
     fn require_consent(
         &self,
         nodes: &[ServiceAnswer],
@@ -113,7 +118,7 @@ impl FirstOpening {
         group: GroupId,
         is_new_store: bool,
     ) -> Result<(), Objection> {
-        // An objector that watches its port again speaks for itself: it either objects now, or has withdrawn.
+        // Drop a recorded objector that is watching its port again. If it still objects, its answer says so below.
         let unwithdrawn = |record: Option<&ObjectionRecord>| -> Vec<Objector> {
             let record = record.filter(|(store, _)| *store == group);
             let objectors = record.into_iter().flat_map(|(_, objectors)| objectors);
@@ -133,8 +138,8 @@ impl FirstOpening {
         for state in nodes.iter().filter_map(member_state) {
             objectors.extend(unwithdrawn(state.recorded_objections.as_ref()));
         }
-        // Nodes that hang count as objectors only for a new store. An older store may have been served for years, by a
-        // release that did not record its opening.
+        // Nodes that time out count as objectors only if the store is new. An existing store may have been served for
+        // years by an old release, which did not record the opening.
         let unchecked = unchecked_nodes(nodes).filter(|_| is_new_store);
         objectors.extend(present.iter().map(|(it, _)| it.clone()).chain(unchecked));
         // With a fixed order, the file is written only when the set of objectors changes.
@@ -158,6 +163,7 @@ impl FirstOpening {
         objection.map_or(Ok(()), Err)
     }
 
+    /// Reads this node's record of objectors. Returns `None` if the file is missing or invalid.
     fn read_record(&self) -> Option<ObjectionRecord> {
         serde_json::from_str(&self.refused_by.read()?).ok()
     }
@@ -173,14 +179,16 @@ impl FirstOpening {
     }
 }
 
-/// Returns the answer of a node, unless it is missing or comes from another data directory than the cluster map names.
-/// A node of version 0.1.2 does not name its directory, and its answer is accepted.
+/// Returns the state that a node has reported. Returns `None` if the node has not answered, or if its incarnation (the
+/// id of its data directory) differs from the one in the cluster map. Version 0.1.2 reports a zero incarnation, which
+/// is accepted.
 fn member_state(answer: &ServiceAnswer) -> Option<&ServiceState> {
     let state = answer.state.as_ref().ok();
     state.filter(|it| it.incarnation == answer.node.incarnation || it.incarnation.is_zero())
 }
 
-/// Identifies the node that has answered. If none has, it identifies the node that the cluster map has at that address.
+/// Builds the `Objector` for a node. Uses the incarnation from its answer, or the one from the cluster map if it has
+/// not answered.
 fn objector_at(answer: &ServiceAnswer) -> Objector {
     let node = &answer.node;
     let state = answer.state.as_ref();
@@ -188,8 +196,10 @@ fn objector_at(answer: &ServiceAnswer) -> Objector {
     Objector::new(node.node, incarnation, node.address.clone())
 }
 
-/// Returns why the port on the host of `objector` is not known to be watched, as a phrase about the node. Returns
-/// `None` if the same data directory answers at the same address, and has a door for this keyspace.
+/// Returns `None` if `objector` is still watching its door's port. That requires an answer from the same data directory
+/// at the same address, with a door for `keyspace`.
+///
+/// Otherwise returns the reason as a phrase for a message, such as "does not answer now".
 fn why_unwatched(
     objector: &Objector,
     nodes: &[ServiceAnswer],
@@ -212,11 +222,11 @@ fn why_unwatched(
     }
 }
 
-/// Returns the nodes that did not answer in time. Unlike a node that refuses the connection, such a node may be
-/// running, and another program may have the port of its door.
+/// Returns the nodes that timed out, as objectors. Such a node may be running, with an etcd on its door's port. A node
+/// that refuses the connection is not included.
 ///
-/// Returns no nodes unless some node awaits the import of an etcd's data, because nothing else suggests that an etcd
-/// exists.
+/// The result is empty unless some node is waiting for an etcd's data to be imported. Without that, there is no sign of
+/// an etcd.
 fn unchecked_nodes(nodes: &[ServiceAnswer]) -> impl Iterator<Item = Objector> {
     let mut states = nodes.iter().flat_map(|it| &it.state);
     let is_import = states.any(|it| it.services.awaits_import);
@@ -226,8 +236,11 @@ fn unchecked_nodes(nodes: &[ServiceAnswer]) -> impl Iterator<Item = Objector> {
     timed_out.map(objector_at)
 }
 
-/// Returns an objection that a node still has in its record, although it looks withdrawn from here. A copy of the
-/// objector's directory on another host reaches itself under the old address, and so cannot notice that it has moved.
+/// Returns an objection if any answering node still has an objector to this store in its record.
+///
+/// The objection may look withdrawn to this node and still hold. Suppose that this node is the objector, and its
+/// directory was copied to another host. It then still reaches itself under its old address, so only other nodes can
+/// notice the move.
 fn listed_objection(nodes: &[ServiceAnswer], group: GroupId) -> Option<Objection> {
     nodes.iter().find_map(|answer| {
         let (store, objectors) = member_state(answer)?.recorded_objections.as_ref()?;
@@ -246,6 +259,7 @@ fn missing_majority(nodes: &[ServiceAnswer]) -> Option<Objection> {
     })
 }
 
+/// Builds the `Objection` for a recorded objector. `situation` says why its objection still holds.
 fn recorded_objection(node: NodeId, situation: &str) -> Objection {
     Objection {
         reason: format!("an etcd may have the port of the door on node {node}, which {situation}"),
@@ -268,6 +282,8 @@ fn has_opened(state: &ServiceState, keyspace: &str, group: GroupId) -> bool {
         || (is_serving && state.door_keyspace.as_deref() == Some(keyspace))
 }
 
+/// Returns the objection of a node whose door's port is taken now, or was taken while this store or a newer one
+/// existed. Newer stores have higher group numbers.
 fn objection_of(
     node: NodeId,
     state: &ServiceState,

@@ -1,12 +1,12 @@
 //! Heartbeats by which a child process shows its parent node that it is serving. The child is a door (etcd proxy) or a
 //! gateway (JSON proxy).
 //!
-//! That the process exists proves little, because it may still be starting, or be suspended. An open port proves little
-//! too, because another program may own it. So the child's standard input is a socket, to which the child sends a
-//! datagram in each iteration of its serving loop.
+//! A running process may still be starting, or be suspended. An open port may belong to another program. So the node
+//! relies on neither. Instead, the child's standard input is a socket, and the child sends a datagram to it in each
+//! iteration of its serving loop.
 //!
-//! The datagram says why the child refuses its clients, if it does, and what is wrong with its certificates. The node
-//! and the child always run the same binary, so the format needs no version.
+//! The datagram also reports the child's problems: a missing keyspace, or faults of its certificates. The node and the
+//! child run the same binary, so the format needs no version.
 
 use margay_client::tls;
 use margay_engine::codes::Code;
@@ -20,16 +20,17 @@ use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 use std::sync::Arc;
 
-/// The length to which the texts in a heartbeat, except for `server_fault`, are truncated.
+/// The maximum number of characters of each text in a heartbeat. Longer texts are truncated, except for `server_fault`.
 const TEXT_CHARACTERS_MAX: usize = 512;
-/// The size of the receive buffer. It holds a heartbeat with five texts of the maximum length, even if JSON escapes
-/// every character.
+/// The size of the receive buffer. It suffices for five texts of the maximum length, even if JSON escapes every
+/// character. The five are `missing_store`, and up to two each in `expiring` and `refused_files`.
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
 
 /// The content of one datagram.
 #[derive(Default, Serialize, Deserialize)]
 struct HeartbeatMessage {
-    /// The reason why a door has no store (keyspace) to serve.
+    /// Set if the child is a door whose *store* (the keyspace that it serves) is unavailable. The text gives the
+    /// reason.
     missing_store: Option<String>,
     /// The warnings about certificates that expire soon, or have expired.
     expiring: Vec<String>,
@@ -42,6 +43,8 @@ struct HeartbeatMessage {
 }
 
 impl HeartbeatMessage {
+    /// Builds a heartbeat. A `Store` holds TLS certificates, and is unrelated to `missing_store`. Two of them are
+    /// checked: `for_clients`, and the default one, which is used to connect to the cluster.
     fn new(missing_store: Option<String>, for_clients: Option<&Arc<Store>>) -> Self {
         let stores: Vec<Arc<Store>> = for_clients
             .cloned()
@@ -80,7 +83,7 @@ impl HeartbeatMessage {
             .map(|why| format!("has no store to serve: {why}"));
         let unfit = self.server_fault.map(|it| (Code::CertificateUnfit, it));
         report.certificate_problems = expiring.chain(refused).chain(unfit).collect();
-        // A child may use the same certificate towards its clients and towards the cluster.
+        // Both sets of certificates may contain the same certificate, so a problem may be listed twice.
         report.certificate_problems.dedup();
         report.expiry_seconds = self.expiry_seconds;
         report
@@ -112,8 +115,11 @@ impl HeartbeatReceiver {
     }
 }
 
-/// Wraps `should_stop`, which a serving loop calls in each iteration. If `parent` is set, each call of the wrapper also
-/// sends a heartbeat. `for_clients` holds the certificate that this process presents to its clients.
+/// Wraps `should_stop`, which a serving loop calls in each iteration. If this process is a child (`parent` is set),
+/// each call of the wrapper also sends a heartbeat.
+///
+/// `missing_store` supplies the heartbeat's field of that name. `for_clients` holds the certificate that this process
+/// presents to its clients.
 pub(crate) fn with_heartbeat(
     parent: Option<i32>,
     missing_store: impl Fn() -> Option<String>,

@@ -6,6 +6,8 @@
 //! * The *founders* are the nodes with which the cluster was formed. They are listed in the *genesis*, a part of the
 //!   manifest.
 //! * The *node table* is a separate file that records later changes of the cluster's nodes.
+//!
+//! The manifest and the node table are each stored in two copies.
 
 use super::data_directory::{MANIFEST_FILES, io_failure};
 use margay_engine::codes::{Code, Failure};
@@ -34,8 +36,9 @@ pub(crate) fn blank_manifest(incarnation: Incarnation) -> Vec<u8> {
 /// Reads the manifest of the node.
 ///
 /// # Errors
-/// Returns `NewerFormat`, with both format versions, if a later version wrote the manifest. Returns `IdentityDamaged`
-/// if neither copy is usable, or else the error of the file system.
+/// * `NewerFormat` if a later version of Margay wrote the manifest.
+/// * `IdentityDamaged` if neither copy is usable.
+/// * The error of the file system if a file exists but cannot be read.
 pub(crate) fn read(directory: &Path) -> Result<NodeManifest, Failure> {
     let [first, second] =
         MANIFEST_FILES.map(|name| read_copy(&directory.join(name), ManifestKind::Node));
@@ -43,6 +46,7 @@ pub(crate) fn read(directory: &Path) -> Result<NodeManifest, Failure> {
     NodeManifest::parse(&chosen.copy.body).map_err(|error| manifest_failure(directory, error))
 }
 
+/// Reads the file with the node table. Returns `None` if it has no usable copy.
 fn stored_nodes(directory: &Path) -> Result<Option<KeptNodes>, Failure> {
     let [first, second] =
         NODES_FILE_NAMES.map(|name| read_copy(&directory.join(name), ManifestKind::Nodes));
@@ -50,8 +54,8 @@ fn stored_nodes(directory: &Path) -> Result<Option<KeptNodes>, Failure> {
     Ok(chosen.and_then(|chosen| KeptNodes::decode(&chosen.copy.body)))
 }
 
-/// Returns the rows of the node table in this directory, with their newest addresses. The table is empty until the
-/// nodes of the cluster have changed.
+/// Returns the rows of the node table, each with the node's newest address. There are no rows if the cluster's nodes
+/// have never changed. Returns `None` after an I/O error.
 fn node_rows(directory: &Path) -> Option<Vec<NodeRow>> {
     let mut kept = stored_nodes(directory).ok()?.unwrap_or_default();
     for address in &kept.addresses {
@@ -76,8 +80,8 @@ pub(crate) fn known_address(directory: &Path) -> Option<String> {
     row.map(|it| it.address).or_else(|| founder_address(&node))
 }
 
-/// Returns the addresses that founders once had, and that no member has now. These founders have left, have been
-/// removed or replaced, or have moved to another address.
+/// Returns the former addresses of founders, if no member has them now. Such a founder has left, was removed or
+/// replaced, or has moved. The result may also contain the address of a departed node that joined early.
 pub(crate) fn departed_founders(directory: &Path) -> Vec<String> {
     let rows = node_rows(directory).unwrap_or_default();
     let manifest = read(directory).ok();
@@ -85,8 +89,8 @@ pub(crate) fn departed_founders(directory: &Path) -> Vec<String> {
     // An empty table means that the nodes have never changed, so no founder has departed.
     let founders = genesis.iter().flat_map(Genesis::nodes);
     let founders = founders.filter(|_| !rows.is_empty()).map(|it| &it.address);
-    // A directory of an old format has no genesis. Founders are numbered from 1 to at most `NODES_MAX`, so treat every
-    // node with such a number as a possible founder.
+    // A directory of an old format has no genesis. So also treat each node numbered up to `NODES_MAX` as a possible
+    // founder: that is the highest number that a founder can have.
     let early_nodes = rows
         .iter()
         .filter(|it| usize::from(it.node.number()) <= NODES_MAX)
@@ -126,8 +130,8 @@ pub(crate) fn membership(directory: &Path) -> Result<Option<Membership>, Failure
     }))
 }
 
-/// Checks that this node may still run in its cluster. It may not if its directory records that it is gone, for example
-/// because it has left or was replaced.
+/// Checks that this node is still a member, as far as its own node table knows. For example, a node that has left or
+/// was replaced must not run again.
 ///
 /// # Errors
 /// Returns `NodeGone` with the cause, or the error of the file system.
@@ -149,11 +153,14 @@ pub(crate) fn require_not_gone(directory: &Path, node: &NodeManifest) -> Result<
         .remedy(format!("to use this host again, start it with a new directory, then: margay node {verb} ADDRESS")))
 }
 
-/// Returns the number of shards that the directory's logs were created for, or `None` if the node was never started.
+/// Returns the number of shards (worker threads, each with its own log) that the node's first start has fixed. Returns
+/// `None` if the node has no logs yet.
 pub(crate) fn fixed_shard_count(node: &NodeManifest) -> Option<usize> {
     (!node.logs.is_empty()).then_some(usize::from(node.shard_count))
 }
 
+/// Reads one copy of the manifest or of the node table. The outer error is an I/O error. The inner error means that the
+/// copy is missing or unusable.
 fn read_copy(
     path: &Path,
     kind: ManifestKind,

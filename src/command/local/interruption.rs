@@ -1,8 +1,8 @@
-//! Makes SIGINT and SIGTERM end a command, even if it runs as process 1 of a container.
+//! Makes SIGINT and SIGTERM end a subcommand, even if it runs as process 1 of a container.
 //!
 //! The kernel discards a signal for process 1 unless the process has a handler for it. So process 1 installs a handler
-//! that exits, with the exit code that a shell would report for that signal. Servers block these signals and read them
-//! explicitly, so the handler does not affect them.
+//! that exits, with the exit code that a shell would report for that signal. The handler does not affect subcommands
+//! that run a server, because they block these signals and read them explicitly.
 
 use rustix::process::getpid;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -39,6 +39,7 @@ pub(crate) fn disable_default_exit() {
 /// Fails if the kernel refuses a handler.
 pub(crate) fn catch_first(is_signalled: &Arc<AtomicBool>) -> io::Result<()> {
     for signal in [SIGINT, SIGTERM] {
+        // Handlers run in the order of registration, so `end_if` still sees `false` on the first signal.
         end_if(signal, is_signalled)?;
         flag::register(signal, Arc::clone(is_signalled))?;
     }
@@ -54,6 +55,8 @@ pub(crate) fn is_ignored(signal: i32) -> bool {
     mask.is_some_and(|it| it & (1 << (signal - 1)) != 0)
 }
 
+/// Registers a handler that ends the process if `condition` is true when `signal` arrives. Process 1 exits explicitly,
+/// and any other process takes the signal's default action.
 fn end_if(signal: i32, condition: &Arc<AtomicBool>) -> io::Result<()> {
     let condition = Arc::clone(condition);
     match getpid().is_init() {

@@ -11,6 +11,8 @@ const PATH_SETTINGS: [&str; 4] = ["data", "security.ca", "security.cert", "secur
 pub(super) fn likely_mistakes(layers: &Layers) -> Vec<String> {
     let value = |key: &str| layers.get(key).map_or("", |(text, _)| text.trim());
     let mut warnings: Vec<String> = Vec::new();
+    // A single number names a core, but may have been meant as a count. Warn only while the first start has not yet
+    // fixed the number of shards (worker threads).
     if let Ok(core @ 1..) = value("shards.cores").parse::<usize>()
         && !identity::read(Path::new(value("data")))
             .is_ok_and(|it| fixed_shard_count(&it).is_some())
@@ -43,11 +45,11 @@ pub(super) fn likely_mistakes(layers: &Layers) -> Vec<String> {
     warnings
 }
 
-/// Warns if no entry of `cluster.nodes` has the port on which this node listens. While forming the cluster, the other
-/// nodes would then look for this node at another port, and wait forever.
+/// Returns a warning if no entry of `cluster.nodes` has the port on which this node listens. The nodes that form the
+/// cluster would then wait for this node at the wrong port. It is not an error, because the port may be forwarded, as
+/// for a container.
 ///
-/// The difference can be intended, as with the published port of a container. After the deadline for forming the
-/// cluster (`cluster.found_until`), the list has no effect, so there is no warning.
+/// Warns only if the deadline for forming the cluster (`cluster.found_until`) is set and has not passed.
 fn unlisted_port(layers: &Layers) -> Option<String> {
     let config = Config::new(layers).ok()?;
     let (founding, port) = (config.services.founding?, config.listen.port());

@@ -1,4 +1,4 @@
-//! Sets up the text log of a server. A separate thread writes it, so that no shard (worker thread) ever blocks on a
+//! Sets up the diagnostic log of a server. A separate thread writes it, so that worker threads do not block on a
 //! terminal.
 //!
 //! If standard error goes to systemd's journal, each line is a JSON object for log collectors. Otherwise it is plain
@@ -25,8 +25,8 @@ pub(crate) fn start(globals: &Globals) -> WorkerGuard {
         .with_max_level(level(globals))
         .with_target(false)
         .with_ansi(io::stderr().is_terminal());
-    // Suppress glommio's warnings. It prints several lines if it fails to lock its I/O buffers in memory, although
-    // these buffers are never used.
+    // Suppress the warnings of glommio, the io_uring runtime. It warns at length if it cannot lock its I/O buffers in
+    // memory, but Margay does not use these buffers.
     let sources = Targets::new()
         .with_default(level(globals))
         .with_target("glommio", LevelFilter::ERROR);

@@ -1,5 +1,5 @@
-//! Small files in a data directory with which a node remembers a fact across restarts. The facts concern the founding
-//! of the cluster and the node's door (etcd proxy).
+//! Markers are small files in a data directory. A node uses them to remember facts across restarts, such as facts about
+//! the founding of its cluster or about its etcd proxy.
 
 use margay_engine::codes::Code;
 use std::fs::{self, File};
@@ -25,7 +25,7 @@ impl Marker {
             .map(|it| it.trim().to_owned())
     }
 
-    /// Returns whether the file is known not to exist. An I/O error does not count as a removal.
+    /// Returns whether the file is known not to exist. Returns `false` after an I/O error.
     pub(crate) fn is_absent(&self) -> bool {
         matches!(self.0.try_exists(), Ok(false))
     }
@@ -36,14 +36,16 @@ impl Marker {
         let sync = |path: &Path| File::open(path)?.sync_all();
         let line = format!("{text}\n");
         let written = if self.is_absent() {
-            // A full disk may refuse the text, and still create the file, whose existence records the main fact.
+            // Write in place. On a full disk this may still create an empty file, and the file's existence matters more
+            // than its text.
             fs::write(&self.0, line)
         } else {
-            // A crash or a full disk must not erase the earlier text.
+            // Replace the file atomically, so that a crash or a full disk cannot erase the earlier text.
             let draft = self.0.with_extension("new");
             let drafted = fs::write(&draft, line).and_then(|()| sync(&draft));
             drafted.and_then(|()| fs::rename(&draft, &self.0))
         };
+        // Sync the file and its directory.
         if let Err(error) = written.and_then(|()| self.0.ancestors().take(2).try_for_each(sync)) {
             tracing::warn!(code = %Code::DirectoryFailed, %error, "cannot create {}", self.0.display());
         }

@@ -1,5 +1,6 @@
-//! The code that subcommands share to run or examine a node on this host: its settings, data directory, identity, cores
-//! and text log. It also supports the node's child processes, the door (etcd proxy) and the gateway (JSON proxy).
+//! The code that subcommands share to run or examine a node on this host. It covers the node's settings, data
+//! directory, identity, CPU cores and diagnostic log. It also supports the node's two child processes: the door (etcd
+//! proxy) and the gateway (JSON proxy).
 
 pub(crate) mod capacity;
 pub(crate) mod certificates;

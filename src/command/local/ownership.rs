@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Returns a warning if this process runs as root, and the directory belongs to another user. This is not an error,
-/// because containers are often set up that way, and then always run as root.
+/// because many containers always run as root on such a directory.
 pub(crate) fn warning(data: &Path) -> Option<(Code, String)> {
     let found = fs::metadata(data).ok()?;
     let (user, group) = (found.uid(), found.gid());
@@ -39,7 +39,8 @@ pub(crate) fn require_access(data: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Checks access to `folder` and to the entries whose names `is_wanted` accepts. Returns the paths of these entries.
+/// Checks that this user may read and write `folder`, and each entry whose name `is_wanted` accepts. Returns the paths
+/// of these entries.
 fn usable_entries(
     folder: &Path,
     is_wanted: impl Fn(&str) -> bool,
@@ -54,6 +55,7 @@ fn usable_entries(
         .collect()
 }
 
+/// Checks that this user has read and write access to `path`, and also the access in `more`.
 fn check_path(path: &Path, more: Access) -> Result<(), Failure> {
     match accessat(
         CWD,
@@ -61,7 +63,7 @@ fn check_path(path: &Path, more: Access) -> Result<(), Failure> {
         Access::READ_OK | Access::WRITE_OK | more,
         AtFlags::EACCESS,
     ) {
-        // A running node may have removed the file, a log segment, since the folder was listed.
+        // A missing file is fine: a running node may have deleted a log segment since the folder was listed.
         Ok(()) | Err(Errno::NOENT) => Ok(()),
         Err(error) => Err(io_failure(path, &error.into())),
     }

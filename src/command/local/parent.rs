@@ -2,7 +2,7 @@
 //!
 //! The nodes that `margay dev` or the load generator starts must end with their parent, even if the parent is killed. A
 //! child can ask the kernel for this (`PR_SET_PDEATHSIG`). However, the kernel watches the *thread* that started the
-//! child, not the whole parent process. So that thread must outlive the child, as the main thread does.
+//! child, not the whole parent process. So start children from a thread that outlives them, such as the main thread.
 
 use margay_engine::codes::{Code, Failure};
 use rustix::process::{Pid, Signal, getpid, getppid, set_parent_process_death_signal};
@@ -28,8 +28,8 @@ pub(crate) fn end_with(parent: i32) -> Result<(), Failure> {
     Err(Failure::new(Code::ParentEnded).with("parent", parent))
 }
 
-/// Returns a command that runs this program again with these arguments. The child is killed when the thread that spawns
-/// it ends.
+/// Returns a command that runs this program again with these arguments. It adds `--parent`, which makes the child call
+/// `end_with`. The child is therefore killed when the thread that spawned it ends.
 ///
 /// # Errors
 /// Fails if the path of this program cannot be determined.

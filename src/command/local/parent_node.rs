@@ -1,8 +1,8 @@
 //! Makes a door (etcd proxy) or a gateway (JSON proxy) connect to the node that runs it as a child process.
 //!
-//! The cluster knows the node by an address that may not work from the node's own host. That address may even lead to a
-//! node of another cluster with the same name. So the child connects to the node's `listen` address instead, and checks
-//! the id of the cluster that answers there.
+//! The cluster knows the node by an address that may not work from the node's own host. That address may even lead to
+//! another cluster that has the same cluster name. So the child connects to the node's `listen` address instead, and
+//! checks the id of the cluster that answers there.
 
 use clap::Args;
 use margay_client::operator::set_local_route;
@@ -33,7 +33,8 @@ impl ParentNode {
     /// Describes a node of `cluster`. The cluster knows the node by `address`, and the node listens on `listen`.
     pub(crate) fn new(cluster: ClusterId, address: String, listen: SocketAddr) -> Self {
         let mut local_address = listen;
-        // Use the IPv4 loopback even for `[::]`. Such a node accepts IPv4 too, and IPv6 may be disabled on this host.
+        // Use the IPv4 loopback even for `[::]`. A node that listens on `[::]` accepts IPv4 too, and IPv6 may be
+        // disabled on this host.
         if listen.ip().is_unspecified() {
             local_address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
@@ -49,7 +50,7 @@ impl ParentNode {
         &self.address
     }
 
-    /// Returns the argument that passes this value to a child.
+    /// Returns the `--parent-node` argument that passes this description to a child.
     pub(crate) fn argument(&self) -> String {
         let id = u128::from_be_bytes(self.cluster.bytes());
         format!(
@@ -58,15 +59,16 @@ impl ParentNode {
         )
     }
 
-    /// Redirects this process's connections to the node, so that they go to the node's local address.
+    /// Makes this process connect to `local_address` whenever it is asked to connect to `address`.
     pub(crate) fn route_locally(&self) {
         set_local_route(&self.address, self.local_address);
     }
 
-    /// Checks that the cluster that has answered is the cluster of the parent node.
+    /// Checks that `answered`, the cluster id that a contacted node has reported, is the id of the parent node's
+    /// cluster.
     ///
     /// # Errors
-    /// Returns `WrongCluster`, with both ids, if it is another cluster.
+    /// Returns `WrongCluster`, with both ids, if they differ.
     pub(crate) fn require_cluster(&self, answered: ClusterId) -> Result<(), Failure> {
         if answered == self.cluster {
             return Ok(());

@@ -1,8 +1,8 @@
 //! Assigns the shards of a node to CPU cores according to the setting `shards.cores`, or explains why that is
 //! impossible. A starting node and `margay check` both use this code.
 //!
-//! A shard is a worker thread with its own log. The first start therefore fixes the number of shards of a data
-//! directory, which is passed around here as `fixed_count`.
+//! A *shard* is a worker thread with its own log. A node's first start creates the logs, and the number of shards
+//! cannot change afterwards. The parameter `fixed_count` is that number, or `None` before the first start.
 
 use crate::terminal::counted;
 use margay_engine::codes::{Code, Failure};
@@ -28,7 +28,7 @@ impl PlacementError {
         }
     }
 
-    /// Converts the error into the `Failure` with which the start of a node ends.
+    /// Converts the error into a `Failure` for the user. `cores` is the value of the setting.
     pub(crate) fn failure(self, cores: &Cores) -> Failure {
         Failure::new(self.code)
             .with("setting", "shards.cores")
@@ -77,10 +77,11 @@ pub(crate) fn placements(
     Ok(list.iter().copied().map(ShardPlacement::Core).collect())
 }
 
-/// Returns the placement for `auto`: one shard for each physical core, except for the cores left to helper threads.
+/// Returns the placements for `auto`. By default there is one shard for each physical core, except for the cores left
+/// to helper threads. `core_of` maps a hardware thread to its physical core.
 ///
-/// A data directory keeps its number of shards even if the host has changed. The second hardware threads of cores are
-/// used only if that number requires them.
+/// If `fixed_count` is set, it gives the number of shards instead. Two shards are pinned to the same physical core only
+/// if there are more shards than physical cores.
 fn automatic(
     host: &HostCores,
     fixed_count: Option<usize>,
@@ -94,8 +95,8 @@ fn automatic(
     let usable = first.len().min(host.quota);
     let count = fixed_count.unwrap_or((usable - usable / CORES_PER_HELPER_CORE).min(SHARDS_MAX));
     check_shard_count(count, fixed_count)?;
-    // Do not pin if there are more shards than cores, or under a CPU quota. With a quota, the cores are shared with
-    // other containers, which would all pin their shards to the same cores.
+    // Do not pin if there are more shards than hardware threads. Do not pin under a CPU quota either: other containers
+    // share the cores, and each would pin its shards to the same ones.
     if count > host.allowed.len() || host.quota < host.allowed.len() {
         return Ok(vec![ShardPlacement::Anywhere; count]);
     }
@@ -107,7 +108,11 @@ fn automatic(
         .collect())
 }
 
-/// Returns a warning if the node can start, but will be slower than its operator expects.
+/// Returns a warning in these cases, in which the node can start but will be slower than expected:
+///
+/// * There are more shards than usable cores, unless the setting is `anywhere`.
+/// * `auto` leaves isolated cores (`isolcpus`) unused.
+/// * The process may run only on isolated cores.
 pub(crate) fn contention_warning(
     cores: &Cores,
     host: &HostCores,
@@ -144,12 +149,13 @@ pub(crate) fn contention_warning(
     })
 }
 
-/// `auto` leaves one core out of this many without a shard, for checkpoints and other helper threads.
+/// `auto` leaves one core in every eight without a shard, for helper threads such as those that write checkpoints.
 const CORES_PER_HELPER_CORE: usize = 8;
 
 /// The maximum number of shards of a node.
 const SHARDS_MAX: usize = margay_engine::limits::SHARDS_MAX as usize;
 
+/// Checks that `count` is within the limits, and equals `fixed_count` if that is set.
 fn check_shard_count(count: usize, fixed_count: Option<usize>) -> Result<(), PlacementError> {
     if count == 0 || count > SHARDS_MAX {
         let reason = format!("a node has 1 to {SHARDS_MAX} shards");
@@ -181,7 +187,7 @@ fn check_shard_count(count: usize, fixed_count: Option<usize>) -> Result<(), Pla
 mod tests {
     use super::*;
 
-    /// Not with the topology of the host that runs the tests.
+    /// Like `super::placements`, but treats each hardware thread as a physical core, whatever the test host has.
     fn placements(
         cores: &Cores,
         host: &HostCores,
@@ -193,7 +199,7 @@ mod tests {
         }
     }
 
-    /// A host of 7 cores, of which the process runs on these.
+    /// Returns a host with 7 cores. `allowed` is the affinity mask of the process.
     fn host(allowed: &[usize]) -> HostCores {
         HostCores {
             allowed: allowed.to_vec(),

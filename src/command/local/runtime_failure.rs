@@ -68,6 +68,8 @@ pub(crate) fn runtime_failure(error: RuntimeError) -> Failure {
     }
 }
 
+/// Describes an error from listening on `address`. Adds the facts to `failure`, except that a denied permission gets a
+/// new failure with its own code.
 fn listen_refused(failure: Failure, address: SocketAddr, source: &std::io::Error) -> Failure {
     if source.kind() == ErrorKind::PermissionDenied {
         Failure::new(Code::PermissionDenied)

@@ -45,7 +45,8 @@ impl SettingOptions {
     }
 }
 
-/// Returns the settings of all sources except the subcommand's own options: defaults, profile, file and environment.
+/// Returns the settings from the defaults, the profile, the configuration file and the environment. Options such as
+/// `--set` and `--data` are not included.
 pub(crate) fn base_layers(globals: &Globals, profile: Option<&str>) -> Layers {
     let mut layers = Layers::new();
     if let Some(profile) = profile {
@@ -73,8 +74,8 @@ pub(crate) fn resolve(console: &Console, layers: &Layers) -> Result<Config, Fail
 
 /// Returns warnings about three kinds of settings:
 ///
-/// * A line of the file that an environment variable overrides. A person who edits the file does not see the variables
-///   of the service.
+/// * A setting in the configuration file that an environment variable overrides. This is easy to miss when editing the
+///   file of a service.
 /// * A certificate that is not used, because TLS is off.
 /// * A value that is probably a mistake.
 pub(crate) fn warnings(layers: &Layers) -> impl Iterator<Item = (Code, String)> {

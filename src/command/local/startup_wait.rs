@@ -1,17 +1,19 @@
 //! Lets a starting node wait for two things that may appear late while its host boots: the mount of the data directory,
 //! and the IP address to listen on.
 //!
-//! If the node failed instead, its exit code would say that an operator must intervene. After a power cut, that could
-//! happen to all nodes at once.
+//! Without the wait, the node would fail with an exit code that calls for an operator. After a power cut, all nodes
+//! could fail that way at once.
+//!
+//! The first row that applies gives the timeouts:
 //!
 //! | how the node was started | waits for the directory | waits for the address |
 //! | --- | --- | --- |
-//! | at a terminal, or by `margay dev` or a test | no | no |
-//! | by a script | no | [`ADDRESS_WAIT_TIMEOUT`] |
-//! | as a service that only logs to the journal | [`SERVICE_WAIT_TIMEOUT`] | [`SERVICE_WAIT_TIMEOUT`] |
+//! | at a terminal, or with `--parent` (as by `margay dev`) | no | no |
 //! | by a service manager that expects notifications | without a limit | without a limit |
+//! | with standard error going to systemd's journal | [`SERVICE_WAIT_TIMEOUT`] | [`SERVICE_WAIT_TIMEOUT`] |
+//! | in any other way, as by a script | no | [`ADDRESS_WAIT_TIMEOUT`] |
 //!
-//! After the timeout, the start continues, and fails with the same error as without the wait.
+//! A timeout is not an error here. The start continues, and fails later when it needs the directory or the address.
 
 use super::data_directory::require_formatted;
 use super::runtime_failure;
@@ -29,7 +31,7 @@ use std::time::Duration;
 
 /// The pause between two polls.
 const PAUSE: Duration = Duration::from_millis(250);
-/// The number of polls after which the log repeats what the node is waiting for. This is once a minute.
+/// The number of polls between two log messages about the wait. With `PAUSE`, this gives one message a minute.
 const POLLS_PER_LINE: u32 = 240;
 
 /// How long this start waits for the data directory and for the address.
@@ -56,7 +58,7 @@ impl StartupTimeouts {
         Self { directory, address }
     }
 
-    /// Waits until `data` is the formatted directory of a node.
+    /// Waits until `data` is the formatted directory of a node, or until the timeout.
     pub(crate) fn wait_for_directory(&self, data: &Path, signals: &Signals) -> WaitResult {
         // Before the disk is mounted, the empty mount point may be readable only by root.
         let is_denied =
@@ -76,7 +78,7 @@ impl StartupTimeouts {
         wait(&what, self.directory, signals, is_missing)
     }
 
-    /// Waits until a network interface of this host has the IP address of `listen`.
+    /// Waits until a network interface of this host has the IP address of `listen`, or until the timeout.
     pub(crate) fn wait_for_address(&self, listen: SocketAddr, signals: &Signals) -> WaitResult {
         let mut any_port = listen;
         any_port.set_port(0);
@@ -87,6 +89,8 @@ impl StartupTimeouts {
     }
 }
 
+/// Polls until `is_missing` returns `false`, the timeout expires, or a stop signal arrives. `what` describes the
+/// missing thing for the log.
 fn wait(
     what: &str,
     timeout: Duration,

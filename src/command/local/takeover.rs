@@ -1,16 +1,16 @@
-//! Prevents a node's door (etcd proxy) from serving the wrong data to the clients of an etcd that used the same port.
+//! Prevents a node's *door* (etcd proxy) from serving the wrong data when it takes over the port of a real etcd.
 //!
 //! The door serves a *store*, which is a keyspace, identified by the number of its Raft group. If a door began to serve
 //! while an etcd still runs, clients would write to two different databases without noticing. So a node polls the
-//! door's ports while the door is not running. A port is *taken* if another program listens on it. That has two
+//! door's ports while the door is not running. A port is *taken* if another program listens on it. A taken port has two
 //! consequences:
 //!
 //! * The nodes do not create an empty store, but wait for the etcd's data to be imported.
-//! * The door refuses to serve the store that existed at the time, because that store may lack writes of the etcd. For
-//!   each taken port, a file in the data directory names that store. An operator who wants the store served anyway
-//!   removes the file.
+//! * The door *refuses* any store that existed while the port was taken, because that store may lack some of the etcd's
+//!   writes. A file for each taken port names the newest such store. An operator can delete the file to have the store
+//!   served anyway.
 //!
-//! The etcd may also still run on other hosts, which [`FirstOpening`] checks.
+//! This file checks the ports of this host. [`FirstOpening`] checks those of the other hosts.
 
 use super::data_directory::{AWAITS_IMPORT_FILE, PORT_TAKEN_PREFIX};
 use super::first_opening::FirstOpening;
@@ -29,30 +29,33 @@ use std::time::Duration;
 /// the kernel has freed the door's memory.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_PAUSE: Duration = Duration::from_millis(50);
-/// A group number that stands for a missing store. It is lower than the group of any store. Newer stores have higher
-/// group numbers.
+/// The group number that stands for "no store". It is lower than the group number of any store. Newer stores have
+/// higher numbers, so comparing two numbers shows which store is newer.
 const NO_STORE: GroupId = GroupId::new(0);
 
-/// A node's knowledge of other programs on the ports of its door.
+/// Tracks whether other programs use, or have used, the ports of this node's door.
 #[derive(Clone)]
 pub(crate) struct PortConflicts {
+    /// The file that records that an etcd's data may still have to be imported.
     awaits_import: Marker,
     first_opening: FirstOpening,
     ports: Vec<Port>,
 }
 
+/// The state of one port of the door.
 #[derive(Clone)]
 struct Port {
     address: SocketAddr,
     /// The file that records that the port was taken, and names the refused store.
     file: Marker,
-    /// Whether `file` was seen to exist. If the file could not be written, its absence does not mean that an operator
-    /// has removed it.
+    /// Whether `file` is known to have existed. This distinguishes a file that an operator has deleted from one that
+    /// could not be written.
     has_file: bool,
-    /// The group of the newest store that existed while the port was taken; `None` if the port was not taken.
+    /// The newest store that existed while the port was taken. It is `Some(NO_STORE)` if no such store is known, and
+    /// `None` if the port was not taken.
     refused_group: Option<GroupId>,
-    /// Whether the port was found taken since the node last learned which store exists. An empty `file` records this
-    /// state across restarts.
+    /// Whether the port was found taken since the last call of `note_store`, so that the current store must still be
+    /// marked as refused. After a restart, this is set if `file` names no store.
     is_newly_taken: bool,
     /// Whether the port was taken at the last poll.
     is_taken_now: bool,
@@ -73,6 +76,7 @@ impl PortConflicts {
                 &config.data,
                 &format!("{PORT_TAKEN_PREFIX}{}", address.port()),
             );
+            // `None` means that there is no file. `Some(None)` means that the file names no store yet.
             let group: Option<Option<GroupId>> = file.read().as_deref().map(parse_group);
             while group.is_none() && is_taken(address) && release.pause(POLL_PAUSE) {}
             ports.push(Port {
@@ -111,15 +115,15 @@ impl PortConflicts {
                 tracing::warn!(%code, "another program has {address}, perhaps an etcd: the door waits for its data");
             }
         }
-        // A node without a door polls only once. It must not publish its recorded objections, because it would not
-        // notice when they are withdrawn.
+        // A node without a door has no ports, and polls only once. It would never notice that another node has
+        // withdrawn its objection to a store, so it must not publish the objections that it has recorded.
         if !self.ports.is_empty() {
             self.first_opening.publish_record();
         }
         self.publish();
     }
 
-    /// Records that another node awaits the import of an etcd's data. This node stores the fact too, because the other
+    /// Records that another node awaits the import of an etcd's data. This node writes its own file, because the other
     /// node may lose its disk.
     pub(crate) fn await_import(&self) {
         if !service_state::current().services.awaits_import {
@@ -133,8 +137,7 @@ impl PortConflicts {
         self.note_store(NO_STORE);
     }
 
-    /// Records that `group` is the current store. Each port that was found taken since the last call marks this store
-    /// as refused.
+    /// Marks `group`, the current store, as refused for each port that was found taken since the last call.
     fn note_store(&mut self, group: GroupId) {
         for port in self.ports.iter_mut().filter(|it| it.is_newly_taken) {
             port.is_newly_taken = false;
@@ -151,12 +154,12 @@ impl PortConflicts {
         self.publish();
     }
 
-    /// Checks that the door may serve the store with this group, and records that it does. `ask_nodes` is called only
-    /// if this node has not served that store before.
+    /// Checks that the door may serve the store with this group, and records that it does. `ask_nodes` fetches the
+    /// state of all nodes. It is not called if this is the store that the node last served.
     ///
     /// # Errors
     /// Fails if the store may have existed while a port of this node was taken. If no door has served the store yet,
-    /// the ports of all nodes count.
+    /// also fails if `FirstOpening` does not allow it.
     pub(crate) fn open_for(
         &mut self,
         keyspace: &str,
@@ -191,7 +194,7 @@ impl PortConflicts {
             .iter_mut()
             .filter(|it| it.refused_group.is_some())
         {
-            // If the removal fails, the file is harmless, because it names an earlier store.
+            // The file names an older store than `group`, so it is harmless if the removal fails.
             port.file.remove();
             port.clear();
         }
@@ -229,6 +232,7 @@ fn parse_group(text: &str) -> Option<GroupId> {
     text.parse().ok().map(GroupId::new)
 }
 
+/// Records in `file`, and publishes to the other nodes, that an etcd's data must be imported.
 fn await_import(file: &Marker) {
     service_state::update(|it| it.services.awaits_import = true);
     file.write("");

@@ -39,7 +39,8 @@ pub(crate) fn time_or_zero(text: &str) -> Result<Duration, String> {
 /// Parses a message code such as `M212`. The letter may be in lower case, or missing.
 ///
 /// # Errors
-/// Fails if there is no such code. The message suggests the code that the user probably meant.
+/// Fails if there is no such code. If `text` is a process exit code, the error lists the message codes that cause it.
+/// For other text with a digit, the error suggests the most similar code.
 pub(crate) fn code(text: &str) -> Result<Code, String> {
     let digits = text.trim().trim_start_matches(['m', 'M']);
     let number = digits.parse().ok();
@@ -68,6 +69,7 @@ pub(crate) fn code(text: &str) -> Result<Code, String> {
     }
 }
 
+/// Returns the message codes for which the process fails with the exit code `number`.
 fn codes_of_exit(number: u16) -> Vec<String> {
     let codes = Code::ALL
         .iter()

@@ -1,8 +1,8 @@
-//! Reads and prints keys, values and queue items, which are arbitrary bytes. They can be written raw, with backslash
-//! escapes, or as hexadecimal digits.
+//! Reads and prints keys, values and queue items, which are arbitrary bytes. There are three formats: raw, with
+//! backslash escapes (`--escaped`), and as hexadecimal digits (`--hex`).
 //!
-//! An argument or a file is taken as raw bytes, unless `--hex` or `--escaped` is given. Output in lines and tables uses
-//! escapes, so that different bytes never give the same text. `--escaped` reads that form back.
+//! By default, arguments and files are read as raw bytes. Lines and tables are printed with escapes by default, so that
+//! different bytes never give the same text. `--escaped` reads such text back.
 
 use super::shell_word;
 use clap::Args;
@@ -26,7 +26,8 @@ pub(crate) struct ByteFormat {
     escaped: bool,
 }
 
-/// Bytes in the JSON output. One field is set: `text` for valid UTF-8, and `hex` for other bytes or with `--hex`.
+/// Bytes in the JSON output. Exactly one field is set. It is `hex` if the bytes are not valid UTF-8 or `--hex` is
+/// given, and otherwise `text`.
 pub(crate) struct JsonBytes {
     pub(crate) text: Option<String>,
     pub(crate) hex: Option<String>,
@@ -42,9 +43,10 @@ impl ByteFormat {
         decoded.ok_or_else(|| self.refusal(what, &argument.to_string_lossy()))
     }
 
-    /// Reads and decodes a file, or standard input for `-`. Returns `None` if the input is too long for any command.
-    /// Reading stops at that limit, because a pipe may never end.
+    /// Reads and decodes a file, or standard input for `-`. Returns `None` if the input is longer than
+    /// `FILE_BYTES_MAX`. Reading stops at that limit, because a pipe may never end.
     pub(crate) fn read_path(self, file: &Path) -> Result<Option<Vec<u8>>, Failure> {
+        // Enough for the largest command that a cluster accepts, even if each byte is escaped as `\xNN`.
         const FILE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
         let mut bytes = Vec::new();
         let mut read = |source: &mut dyn Read| {
@@ -81,6 +83,7 @@ impl ByteFormat {
         decoded.ok_or_else(|| self.refusal("file", name))
     }
 
+    /// Decodes bytes from the selected format. Returns `None` if they are malformed.
     fn decoded(self, written: &[u8]) -> Option<Vec<u8>> {
         match (self.hex, self.escaped) {
             (true, _) => written.chunks(2).map(byte_of).collect(),
@@ -89,6 +92,7 @@ impl ByteFormat {
         }
     }
 
+    /// Builds the failure for input that is malformed. It is shown with the label `what` and the value `name`.
     fn refusal(self, what: &'static str, name: &str) -> Failure {
         let (option, rule) = match self.hex {
             true => ("--hex", "each byte is written as two digits of 0-9 a-f"),
@@ -112,7 +116,8 @@ impl ByteFormat {
         }
     }
 
-    /// Formats the bytes as one line of text. Characters that would disturb a terminal or are invisible are escaped.
+    /// Formats the bytes as one line of text. With `--hex`, it consists of digits. Otherwise backslashes, invalid
+    /// UTF-8, and control or invisible characters are escaped.
     pub(crate) fn line(self, bytes: &[u8]) -> String {
         if self.hex {
             return hex(bytes);
@@ -146,8 +151,8 @@ impl ByteFormat {
         cell
     }
 
-    /// Formats `option` with these bytes as its value, for the user to paste into a shell. Puts `--escaped` in front if
-    /// the value has escapes, unless the user has already given that option.
+    /// Formats `option=value` for the user to paste into a shell, with `bytes` as the value. If the value contains
+    /// escapes, `--escaped` is put in front, unless the user has already given it.
     pub(crate) fn option(self, option: &str, bytes: &[u8]) -> String {
         let line = self.line(bytes);
         let needs_form = !self.escaped && line.contains('\\');
@@ -192,10 +197,12 @@ fn unescaped(mut rest: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
+/// Formats a byte as `\xNN`.
 fn escaped(byte: u8) -> String {
     format!("\\x{byte:02x}")
 }
 
+/// Parses exactly two hexadecimal digits.
 fn byte_of(digits: &[u8]) -> Option<u8> {
     let [high, low] = digits else { return None };
     let value = |digit: &u8| char::from(*digit).to_digit(16);

@@ -1,8 +1,8 @@
 //! Prints the output of subcommands, as text or as JSON (`-o json`). Results go to standard output, and messages go to
 //! standard error.
 //!
-//! With `-o json`, the error that ends a subcommand is also printed to standard output, unless a result has already
-//! been printed there.
+//! With `-o json`, the error that ends a subcommand is printed as a JSON object. The object goes to standard output if
+//! that is still unused, and otherwise to standard error.
 
 use super::globals::{Color, Globals, Output};
 use margay_engine::codes::{Code, Exit, Failure};
@@ -19,8 +19,7 @@ use std::time::Duration;
 const RED: &str = "\x1b[1;31m";
 const PLAIN: &str = "\x1b[0m";
 
-/// How long `note_with_timeout` waits for its message to be written. If the reader resumes later, the message is still
-/// written.
+/// How long `note_with_timeout` waits for its write. A write that takes longer continues in the background.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The standard output and standard error of a subcommand, with the user's options for format, colour and verbosity.
@@ -32,8 +31,8 @@ pub(crate) struct Console {
     is_verbose: bool,
     /// The first error from printing a result; `None` if all results were printed.
     output_failure: RefCell<Option<Failure>>,
-    /// Whether a result was printed, or standard output was reserved for another writer. A JSON error object then goes
-    /// to standard error instead.
+    /// Whether standard output is in use, because a result was printed or `reserve_output` was called. A JSON error
+    /// object then goes to standard error.
     is_output_taken: Cell<bool>,
 }
 
@@ -93,7 +92,8 @@ impl Console {
         self.output
     }
 
-    /// Prints a result: `report` in an `Envelope` with `-o json`, and otherwise the string that `text` returns.
+    /// Prints a result. With `-o json`, prints `report` in an `Envelope`. Otherwise prints the string that `text`
+    /// returns.
     pub(crate) fn result<T: Serialize>(&self, report: &T, text: impl FnOnce(&T) -> String) {
         self.print_bare_result(&Envelope::new(report), |_| text(report));
     }
@@ -120,14 +120,14 @@ impl Console {
         self.record_print_result(printed.and_then(|()| out.flush()));
     }
 
-    /// Prints bytes that must not be lost. Unlike the other methods, this one also treats a closed pipe as an error.
+    /// Prints bytes that must not be lost. Returns a write error at once, and treats a closed pipe as an error too.
     ///
     /// # Errors
     /// Returns `ResultLost` if the bytes could not be written.
     pub(crate) fn try_print(&self, bytes: &[u8]) -> Result<(), Failure> {
         self.is_output_taken.set(true);
-        // Write to a duplicate of the descriptor. If the descriptor is not open for writing, `stdout()` would hide the
-        // error.
+        // Rust's `stdout()` ignores the error from a descriptor that is not open for writing (`EBADF`). So write
+        // through a `File` on a duplicate of the descriptor.
         let mut out = stdout().lock();
         let file = out.flush().and_then(|()| out.as_fd().try_clone_to_owned());
         let printed = file.and_then(|file| File::from(file).write_all(bytes));
@@ -151,7 +151,7 @@ impl Console {
     /// Checks that all results were printed.
     ///
     /// # Errors
-    /// Returns `ResultLost`, with the first write error, if one was not.
+    /// Returns `ResultLost` with the first write error, if there was any.
     pub(crate) fn require_printed(&self) -> Result<(), Failure> {
         self.output_failure.borrow_mut().take().map_or(Ok(()), Err)
     }
@@ -210,13 +210,14 @@ impl Console {
         self.print_last_error(failure, &self.text_of(failure));
     }
 
-    /// Prints an error to standard error, for a subcommand that may print results as well.
+    /// Prints an error to standard error. Unlike `print_fatal`, this never uses standard output, which stays free for
+    /// results.
     pub(crate) fn print_failure(&self, failure: &Failure) {
         self.print_error(failure, &self.text_of(failure));
     }
 
-    /// Prints the error that ends a subcommand. With `-o json`, the error object goes to standard output if that is
-    /// still unused, and `text` then goes to standard error.
+    /// Prints the error that ends a subcommand. With `-o json` and an unused standard output, prints the JSON object
+    /// there and `text` to standard error. Otherwise acts like `print_error`.
     fn print_last_error(&self, failure: &Failure, text: &str) {
         if self.output == Output::Json && !self.is_output_taken.get() {
             print_error_object(failure);
@@ -225,6 +226,7 @@ impl Console {
         self.print_error(failure, text);
     }
 
+    /// Prints an error to standard error: as a JSON object with `-o json`, and otherwise as `text`.
     fn print_error(&self, failure: &Failure, text: &str) {
         match self.output {
             Output::Json => self.warn(&object_of(failure)),
@@ -232,6 +234,7 @@ impl Console {
         }
     }
 
+    /// Formats a failure as text. If colours are on, its message code is red.
     fn text_of(&self, failure: &Failure) -> String {
         let (text, code) = (failure.to_string(), failure.code().to_string());
         match self.is_coloured {

@@ -1,10 +1,10 @@
-//! The options that all subcommands accept, and the list of node addresses that follows from them.
+//! Defines the options that all subcommands accept, and derives from them the node addresses to contact.
 //!
 //! The user names *endpoints*, the addresses at which to contact the cluster. If there are several, or `--cluster` is
 //! given, most subcommands first ask the endpoints which cluster they belong to.
 //!
-//! That also reveals nodes that were *given up*: an operator has forced the cluster to continue without them, so their
-//! data is outdated. The list of such forced recoveries is the cluster's *history*.
+//! That step also finds the nodes that were *given up*: in a *forced recovery*, an operator has made the cluster
+//! continue without them. Their data is outdated.
 
 use super::argument_value;
 use super::tls::TlsOptions;
@@ -40,14 +40,15 @@ pub(crate) struct Globals {
     #[command(flatten)]
     pub(crate) tls: TlsOptions,
 
-    /// What the endpoints have said about their cluster.
+    /// The cluster that was selected by asking the endpoints, with the endpoints that belong to it. `None` if they were
+    /// not asked.
     #[arg(skip)]
     chosen: Option<ChosenCluster>,
-    /// The endpoints whose nodes a forced recovery has given up, according to another endpoint.
+    /// The endpoints whose nodes were given up, as reported by another endpoint.
     #[arg(skip)]
     given_up: Vec<String>,
 
-    /// Members that are asked when no endpoint answers.
+    /// The fallback addresses from `with_fallbacks`. `addresses` lists them after the endpoints.
     #[arg(skip)]
     others: Vec<String>,
 
@@ -55,7 +56,7 @@ pub(crate) struct Globals {
     #[arg(skip)]
     passed_over: Vec<String>,
 
-    /// Whether the command line has `--`, after which no word has a special meaning.
+    /// Whether the command line contains the separator `--`, after which all arguments are taken literally.
     #[arg(skip)]
     pub(crate) has_separator: bool,
 
@@ -155,7 +156,7 @@ impl Globals {
         Ok(())
     }
 
-    /// Records which endpoints belong to the cluster, and which of them a forced recovery has given up.
+    /// Records the result of asking the endpoints: the selected cluster, and the endpoints whose nodes were given up.
     pub(crate) fn take_choice(&mut self, chosen: ChosenCluster, given_up: Vec<String>) {
         (self.chosen, self.given_up) = (Some(chosen), given_up);
     }
@@ -166,8 +167,13 @@ impl Globals {
         [self.addresses(), self.given_up.clone()].concat()
     }
 
-    /// Returns the addresses of the nodes to contact, beginning with the endpoints that have answered as members. With
-    /// `--cluster`, the other endpoints are omitted, because they may belong to any cluster.
+    /// Returns the addresses of the nodes to contact, in this order:
+    ///
+    /// * the endpoints that have answered as members, or all endpoints if they were not asked
+    /// * the endpoints whose cluster is unknown, unless `--cluster` is given
+    /// * the fallback addresses
+    ///
+    /// Omits the endpoints of nodes that were given up, and the addresses excluded by `without`.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let mut addresses = match (&self.chosen, &self.cluster) {
             (Some(chosen), Some(_)) => chosen.members.clone(),
@@ -190,16 +196,16 @@ impl Globals {
         }
     }
 
-    /// Returns a copy of the options in which `addresses` omits these addresses. `addresses_for_client` is not
-    /// affected.
+    /// Returns a copy of the options that excludes the given addresses from the method `addresses`. They are not
+    /// excluded from `addresses_for_client`.
     pub(crate) fn without(&self, addresses: impl Iterator<Item = String>) -> Self {
         let mut without = self.clone();
         without.passed_over.extend(addresses);
         without
     }
 
-    /// Returns a copy of the options for contacting the nodes that this process has started. The endpoints and the
-    /// cluster name that the user has given are replaced.
+    /// Returns a copy of the options for contacting the nodes that this process has started. The copy has `addresses`
+    /// as its endpoints, and no `--cluster`.
     pub(crate) fn for_own_nodes(&self, addresses: &[String]) -> Self {
         Self {
             endpoints: addresses.iter().filter_map(|it| it.parse().ok()).collect(),
@@ -208,9 +214,10 @@ impl Globals {
         }
     }
 
-    /// Returns the name of the cluster if it is known, and the addresses to pass to the client library. These include
-    /// endpoints that have not answered, so the client must verify the cluster's name itself. They also include the
-    /// endpoints of nodes that were given up.
+    /// Returns the name of the cluster if it is known, and the addresses to pass to the client library.
+    ///
+    /// The addresses include endpoints that have not answered, so the client must verify the cluster's name itself.
+    /// Unlike `addresses`, this method keeps the endpoints of nodes that were given up.
     pub(crate) fn addresses_for_client(&self) -> (Option<&str>, Vec<String>) {
         match &self.chosen {
             Some(it) => (it.name.as_deref(), [&it.members[..], &it.unknown].concat()),

@@ -6,10 +6,11 @@ use super::quantity::time;
 use std::io::{Write, stderr};
 use std::time::Duration;
 
+/// The width of the bar, in characters.
 const BAR_COLUMNS: u64 = 20;
-/// The maximum width of the line with the bar. A line that wraps could not be redrawn in place.
+/// The maximum width of the line with the bar, in characters. A line that wraps could not be redrawn in place.
 const LINE_COLUMNS_MAX: usize = 79;
-/// The minimum time between two plain lines. A task that takes less time prints none.
+/// The minimum time before the first plain line, and between two plain lines.
 const LINE_PAUSE: Duration = Duration::from_secs(2);
 /// The terminal sequence that returns to the start of the line and clears it.
 const CLEAR: &str = "\r\x1b[K";
@@ -42,7 +43,7 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Erases the bar, and prints a line that is not overwritten.
+    /// Erases the bar, and prints `text` as a line that stays on the screen.
     pub(crate) fn note(&self, text: &str) {
         self.clear();
         self.console.note(text);
@@ -61,6 +62,7 @@ impl Drop for Progress<'_> {
     }
 }
 
+/// Returns `text`, followed by the estimated remaining time if that is known and at least a second.
 fn line(elapsed: Duration, permille: u64, text: &str) -> String {
     let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
     match elapsed_ms

@@ -25,7 +25,8 @@ const SIZES: [(u64, &str); 4] = [
     (1 << 10, "KiB"),
 ];
 
-/// Formats a size exactly, in a form that options accept: `64MiB`, or `1000` if no unit divides it.
+/// Formats a size exactly, in the syntax of command-line options: `64MiB`, or plain bytes such as `1000` if the size is
+/// not a multiple of any unit.
 pub(crate) fn exact_size(bytes: u64) -> String {
     let fits = |(unit, _): &&(u64, &str)| bytes > 0 && bytes.is_multiple_of(*unit);
     match SIZES.iter().find(fits) {

@@ -1,10 +1,10 @@
-//! Builds the failures with which a subcommand reports a refusal. Such a failure usually names its subject first, such
-//! as a node or a group, and then the reason.
+//! Builds the errors (`Failure`) with which a subcommand refuses to do what the user asked. Such an error is a list of
+//! labelled values. It usually names the subject first, such as a node or a group, and then the reason.
 
 use margay_engine::codes::{Code, Failure};
 use std::fmt::Display;
 
-/// A refusal that has its subject, but not yet its reason.
+/// A refusal under construction. It lacks the reason, which `because` adds.
 pub(crate) struct RefusalBuilder(Failure);
 
 /// Returns a refusal that has only a reason, and no subject.
@@ -12,14 +12,17 @@ pub(crate) fn because(reason: impl Display) -> Failure {
     RefusalBuilder(Failure::new(Code::Refused)).because(reason)
 }
 
+/// Begins a refusal whose subject is a node.
 pub(crate) fn node(node: impl Display) -> RefusalBuilder {
     about("node", node)
 }
 
+/// Begins a refusal whose subject is a group.
 pub(crate) fn group(group: impl Display) -> RefusalBuilder {
     about("group", group)
 }
 
+/// Begins a refusal whose subject is a keyspace.
 pub(crate) fn keyspace(keyspace: impl Display) -> RefusalBuilder {
     about("keyspace", keyspace)
 }
@@ -29,19 +32,20 @@ pub(crate) fn about(kind: &'static str, subject: impl Display) -> RefusalBuilder
     RefusalBuilder(Failure::new(Code::Refused).with(kind, subject))
 }
 
-/// Returns the failure of a subcommand that needs `--yes` as confirmation. `would` names the action that it would
-/// perform on `subject`, and `then` describes the consequences.
+/// Returns the error for a subcommand that needs `--yes` as confirmation, but was run without it. `would` is the label
+/// for `subject`, such as "would delete". `then` describes the consequences.
 pub(crate) fn without_yes(would: &'static str, subject: impl Display, then: &str) -> Failure {
     let failure = Failure::new(Code::Unconfirmed).with(would, subject);
     failure.with("then", then).remedy("repeat with --yes")
 }
 
 impl RefusalBuilder {
-    /// Adds a fact before the reason.
+    /// Adds a labelled value before the reason.
     pub(crate) fn with(self, key: &'static str, value: impl Display) -> Self {
         Self(self.0.with(key, value))
     }
 
+    /// Adds the reason, which completes the refusal.
     pub(crate) fn because(self, reason: impl Display) -> Failure {
         self.0.with("reason", reason)
     }

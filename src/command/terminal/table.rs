@@ -5,8 +5,8 @@ use comfy_table::{ContentArrangement, Table, presets};
 use rustix::termios::tcgetwinsize;
 use std::io::stdout;
 
-/// The columns that are dropped if the terminal is too narrow, in the order in which they are dropped. JSON output is
-/// not affected.
+/// The headers of the columns that may be dropped if the terminal is too narrow. The first in this list is dropped
+/// first.
 const DISPENSABLE: [&str; 15] = [
     "HOPPED",
     "UP",
@@ -30,7 +30,8 @@ pub(crate) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) ->
     fitted(header, rows.collect(), terminal_columns())
 }
 
-/// Formats a table with a header, and drops `DISPENSABLE` columns until it fits `width` or none is left.
+/// Formats a table with a header. While the table is wider than `width`, drops the next `DISPENSABLE` column that it
+/// has. With a `width` of `None`, all columns stay.
 fn fitted(header: &[&str], mut rows: Vec<Vec<String>>, width: Option<usize>) -> String {
     let mut header = header.to_vec();
     let mut dispensable = DISPENSABLE.iter();
@@ -70,9 +71,10 @@ fn terminal_columns() -> Option<usize> {
     (size.ws_col > 0).then_some(usize::from(size.ws_col))
 }
 
+/// Adds `rows` to `table`, and renders it without borders.
 fn aligned(mut table: Table, rows: impl Iterator<Item = Vec<String>>) -> String {
     table.load_style(presets::NOTHING).add_rows(rows);
-    // The library pads each cell, but the first column should begin at the margin.
+    // The library pads each cell. Remove the padding at both ends of each line.
     let lines: Vec<String> = table
         .lines()
         .map(|line| {
@@ -85,7 +87,7 @@ fn aligned(mut table: Table, rows: impl Iterator<Item = Vec<String>>) -> String 
     lines.join("\n")
 }
 
-/// The width for running text, which fits a standard terminal.
+/// The width, in characters, to which paragraphs are wrapped. It fits a standard terminal.
 const PAGE_COLUMNS: u16 = 80;
 
 /// Formats pairs of a name and a text in two columns, wrapped to `PAGE_COLUMNS`.
@@ -109,7 +111,7 @@ mod tests {
         assert_eq!(text, "NAME  N\na     1\nlong  2");
     }
 
-    /// Sixty columns, as on the phone of somebody on call.
+    /// The terminal is 60 characters wide, as on a phone.
     #[test]
     fn a_narrow_terminal_goes_without_what_matters_least() {
         let header = [

@@ -33,11 +33,11 @@ impl TlsOptions {
         choice
     }
 
-    /// Completes the options from the environment, makes them the default for all connections of this process, and
-    /// returns them.
+    /// Fills in the missing options from environment variables, and returns the result. Also makes the result the
+    /// default TLS configuration of this process.
     ///
     /// # Errors
-    /// Fails if a required file is not named, or is unreadable or invalid.
+    /// Fails if a required file is not specified, or is unreadable or invalid.
     pub(crate) fn apply(&self) -> Result<Choice, Failure> {
         let choice = self.explicit().or_environment().map_err(choice_failure)?;
         tls::set_default(choice.resolve().map_err(choice_failure)?);
@@ -45,6 +45,7 @@ impl TlsOptions {
     }
 }
 
+/// Converts an error in the TLS options into an error for the user.
 fn choice_failure(error: ChoiceError) -> Failure {
     if let ChoiceError::File(error) = &error {
         return file_failure(error);
@@ -54,7 +55,7 @@ fn choice_failure(error: ChoiceError) -> Failure {
         .remedy("name all of --tls-ca, --tls-cert and --tls-key, or turn TLS off with --tls off")
 }
 
-/// Returns the failure for an unusable file with a certificate, a key or certificate authorities.
+/// Returns the error for a certificate, key or CA file that cannot be used.
 pub(crate) fn file_failure(error: &FileError) -> Failure {
     Failure::new(Code::CertificateUnfit)
         .with("file", error.path.display())

@@ -3,15 +3,18 @@
 use std::path::Path;
 use std::sync::OnceLock;
 
-/// The folder in which Cargo keeps sources for `cargo install --git`: `git/checkouts/<repository>/<commit>`.
+/// The folder below Cargo's home in which `cargo install --git` keeps sources, each in `<repository>/<commit>`.
 const CHECKOUTS: &str = "git/checkouts";
 /// A placeholder that `git archive` replaces with the commit.
 const ARCHIVED: &str = "$Format:%h$";
 
 /// Returns the version and, if it is known, the commit, as in `0.1.0 (4be1c02)`.
 ///
-/// The build can set the commit with `MARGAY_COMMIT`. Otherwise, the commit comes from the placeholder in a source
-/// archive, or from the path of the checkout of `cargo install --git`. Neither needs the git history.
+/// The commit comes from the first of these sources that is available. None of them needs the git history.
+///
+/// * The environment variable `MARGAY_COMMIT` at build time.
+/// * `ARCHIVED`, if the sources come from `git archive`.
+/// * The path of the sources, if `cargo install --git` has checked them out.
 pub(crate) fn version() -> &'static str {
     static VERSION: OnceLock<String> = OnceLock::new();
     let version = margay_node::VERSION;

@@ -1,5 +1,5 @@
-//! Prints the output of a subcommand that polls repeatedly. On a terminal, each round redraws the screen. In a file or
-//! pipe, each round is appended. With `-o json`, each round is one object on its own line.
+//! Prints the output of a subcommand that polls repeatedly. With `-o json`, each round is one object on its own line.
+//! Otherwise each round redraws the screen, or is appended if the output is a file, a pipe or a dumb terminal.
 
 use super::console::{Console, Envelope, ErrorReport};
 use super::globals::Output;
@@ -25,7 +25,7 @@ pub(crate) struct WatchOutput<'a> {
     redraws: bool,
 }
 
-/// A result or an error, with the time of its round.
+/// The JSON output of one round: its time, and its result or error.
 #[derive(Serialize)]
 struct WatchRound<T> {
     time: String,
@@ -44,8 +44,8 @@ impl<'a> WatchOutput<'a> {
         }
     }
 
-    /// Prints the result of one round. A failure is printed in place of the result, so that no stale result stays on
-    /// the screen.
+    /// Prints the result of one round. `text` formats a successful result for humans. A failure is printed in place of
+    /// the result, so that no stale result stays on the screen.
     ///
     /// # Errors
     /// Fails if writing to standard output fails.
@@ -86,8 +86,8 @@ impl<'a> WatchOutput<'a> {
     }
 }
 
-/// Returns as many of the first lines of `text` as fit on a terminal of this size without scrolling, with a note if
-/// lines were cut. The last row is left for the cursor.
+/// Truncates `text` to the lines that fit on a terminal of this size without scrolling, and adds a note if lines were
+/// cut. The last row is left for the cursor. A size of 0 means unknown, and nothing is cut then.
 fn head(text: &str, rows: usize, columns: usize) -> String {
     let height = |line: &str| line.chars().count().div_ceil(columns).max(1);
     if rows == 0 || columns == 0 || text.lines().map(height).sum::<usize>() < rows {
@@ -106,6 +106,8 @@ fn head(text: &str, rows: usize, columns: usize) -> String {
 }
 
 /// Returns whether standard output still has a reader. This lets a pipeline such as `watch | head` end.
+///
+/// The `poll` requests no events, so it reports the descriptor only on an error or a hang-up.
 pub(crate) fn has_reader() -> bool {
     let mut output = [PollFd::from_borrowed_fd(
         rustix::stdio::stdout(),

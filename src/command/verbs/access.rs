@@ -68,9 +68,9 @@ enum Action {
 #[derive(Serialize)]
 struct Report {
     grants: Vec<Grant>,
-    /// For each principal in the setting `security.admin`, the nodes that name it there.
+    /// Maps each principal in the per-node setting `security.admin` to the nodes whose setting lists it.
     administrators: BTreeMap<String, Vec<u16>>,
-    /// The nodes that may still have older grants, because they have not confirmed this revision.
+    /// The nodes that have not confirmed the newest revision of the grants, and may still enforce older grants.
     unconfirmed_nodes: Vec<NodeId>,
     /// The nodes that accept connections without TLS. Such connections need no role.
     unprotected_nodes: Vec<NodeId>,
@@ -103,7 +103,8 @@ impl Access {
 }
 
 impl Action {
-    /// Returns the principal that the action concerns, if any, and the changes that the action makes to the grants.
+    /// Returns the principal that the action names, if any, and the changes to send to the cluster. `table` holds the
+    /// current grants.
     fn changes(&self, table: &AccessTable) -> Result<(Option<&str>, Vec<AccessChange>), Failure> {
         match self {
             Self::List { principal } => Ok((principal.as_deref(), Vec::new())),
@@ -140,6 +141,8 @@ impl Action {
 }
 
 /// Sends one change of the grants to the cluster, and returns the resulting revision of the grants.
+///
+/// If the cluster is too old for the change, the error names the cluster version (`Rules`) that is needed.
 pub(super) fn apply_change(
     globals: &Globals,
     change: &AccessChange,
@@ -159,8 +162,9 @@ pub(super) fn apply_change(
     }
 }
 
-/// Returns the newest grants that any node has, and the nodes that have not confirmed them. Polls each running node
-/// until it has the revision `wanted`, or until the timeout.
+/// Polls each running node until its grants have at least the revision `wanted`, or until the timeout. Returns the
+/// newest grants among the answers, and the cluster's nodes that did not answer with that revision. Fails if no node
+/// has reached `wanted`.
 fn newest_grants(
     snapshot: &ClusterSnapshot,
     globals: &Globals,
@@ -201,6 +205,7 @@ fn newest_grants(
 }
 
 impl Report {
+    /// Builds the report. If `principal` is given, only its roles are included.
     fn new(
         principal: Option<&str>,
         mut table: AccessTable,
@@ -258,6 +263,8 @@ impl Report {
         )
     }
 
+    /// Prints warnings about the unconfirmed and the unprotected nodes. "Group 0" is the Raft group that holds the
+    /// cluster's metadata, including the grants.
     fn warn(&self, console: &Console, snapshot: &ClusterSnapshot) {
         for (nodes, text) in [
             (
@@ -279,6 +286,7 @@ impl Report {
     }
 }
 
+/// Parses a command-line argument that names a principal.
 fn principal(text: &str) -> Result<String, String> {
     let change = AccessChange::new(text.to_owned(), ALL_KEYSPACES.to_owned(), None);
     match change.is_valid() && text != ALL_KEYSPACES && text == text.trim() {
@@ -287,12 +295,14 @@ fn principal(text: &str) -> Result<String, String> {
     }
 }
 
+/// Parses the name of a role.
 pub(super) fn role(text: &str) -> Result<Role, String> {
     let mut roles = [Role::Read, Role::Write, Role::Admin, Role::Backup].into_iter();
     let role = roles.find(|it| it.to_string() == text);
     role.ok_or_else(|| "it must be read, write, admin or backup".to_owned())
 }
 
+/// Parses a command-line argument that selects keyspaces: a name, `PREFIX*` or `*`.
 fn keyspaces(text: &str) -> Result<String, String> {
     if text != ALL_KEYSPACES {
         argument_value::name(text.strip_suffix('*').unwrap_or(text))

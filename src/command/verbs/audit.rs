@@ -32,6 +32,8 @@ struct Report {
     has_more: bool,
 }
 
+/// One operator action. `number` is its sequence number in the audit log, and `node` is the node that received the
+/// request.
 #[derive(Serialize)]
 struct Row {
     number: u64,
@@ -91,7 +93,8 @@ fn text(report: &Report) -> String {
         return "no actions".to_owned();
     }
     let rows = report.actions.iter().map(|it| {
-        // A record without an address stands for a number of actions that were not recorded individually.
+        // A record without an address is a placeholder for actions that were not recorded individually, so it has no
+        // operator.
         let nobody = if it.from.is_empty() { "-" } else { "(no TLS)" };
         let who = it.principal.as_deref().unwrap_or(nobody);
         let (number, node) = (it.number.to_string(), it.node.to_string());

@@ -1,5 +1,8 @@
 //! `margay certs`: creates a certificate authority, issues certificates for nodes and clients, and checks client
 //! certificates that were issued elsewhere.
+//!
+//! The help texts use three terms of Margay. A *principal* is the name under which a client is granted access. A *door*
+//! is a proxy that serves the etcd API, and a *gateway* is a proxy that serves JSON.
 
 use crate::local::certificates::{AUTHORITY, CertificateFolder, Holder, days};
 use crate::terminal::shell_word::quoted;
@@ -126,9 +129,10 @@ impl Certs {
     }
 }
 
-/// Implements `--if-missing`. Returns whether a certificate of this name exists, and if so prints that as the result.
-/// Fails if the folder's authority is for another cluster than `cluster`, or if the existing certificate is unusable or
-/// lacks one of `hosts`.
+/// Implements `--if-missing`. Returns whether a certificate of this name exists, and if so prints that it exists.
+///
+/// An existing certificate causes a failure if it is unusable, if it lacks one of `hosts`, or if the folder's authority
+/// belongs to another cluster than `cluster`.
 fn keep_existing(
     console: &Console,
     (folder, name): (&Path, &str),
@@ -178,6 +182,8 @@ struct Verdict {
     fault: Option<String>,
 }
 
+/// Implements `certs check`: reports for each of `files` whether a proxy that trusts `authorities` would accept it as a
+/// client certificate.
 fn check(console: &Console, authorities: &Path, files: &[PathBuf]) -> Outcome {
     let mut certificates: Vec<Verdict> = Vec::new();
     for file in files {
@@ -201,6 +207,7 @@ fn check(console: &Console, authorities: &Path, files: &[PathBuf]) -> Outcome {
     })
 }
 
+/// Implements `certs init`: creates an authority in the folder `path`, valid for `count` days.
 fn init(console: &Console, path: &Path, count: u16, cluster: Option<&str>) -> Outcome {
     let unnamed = || Failure::new(Code::Misused).with("reason", "it needs --cluster NAME");
     let (cluster, folder) = (cluster.ok_or_else(unnamed)?, CertificateFolder(path.into()));
@@ -223,8 +230,11 @@ fn init(console: &Console, path: &Path, count: u16, cluster: Option<&str>) -> Ou
 }
 
 impl CertificateOptions {
-    /// Fails if a renewal would turn a node's certificate into a client's or the reverse, or would drop all of its
-    /// hosts. For example, a forgotten `--hosts` would otherwise break the certificate of an etcd proxy.
+    /// Checks a renewal against the existing certificate, if there is a readable one. Fails if a node's certificate
+    /// would become a client's, or the reverse.
+    ///
+    /// Also fails if the old certificate has hosts and `--hosts` is missing. A door needs the hosts in its certificate,
+    /// so forgetting the option would break it.
     fn require_same_kind(
         &self,
         folder: &CertificateFolder,
@@ -251,6 +261,7 @@ impl CertificateOptions {
             .remedy("renew it as what it is, or delete its two files first"))
     }
 
+    /// Issues a certificate for a node or a client, and prints how to use it.
     fn make(&self, console: &Console, holder: Holder<'_>) -> Outcome {
         let (folder, name) = (CertificateFolder(self.folder.clone()), &self.name);
         if !self.renew {
@@ -307,6 +318,7 @@ fn require_name_free(folder: &CertificateFolder, name: &str, remedy: &str) -> Re
     })
 }
 
+/// Parses the argument `NAME`, which becomes the certificate's subject and the name of its files.
 fn name(text: &str) -> Result<String, String> {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-@".contains(it);
     let begins_well = text.starts_with(|it: char| it.is_ascii_alphanumeric());
@@ -321,6 +333,8 @@ fn name(text: &str) -> Result<String, String> {
     }
 }
 
+/// Parses one value of `--hosts`: an IP address, or a host name that may begin with `*.`. A name that ends in a numeric
+/// label, such as the mistyped address `10.0.0`, is rejected.
 fn parse_host(text: &str) -> Result<String, String> {
     let text = text.trim().trim_start_matches('[').trim_end_matches(']');
     let is_label = |it: &str| {

@@ -1,5 +1,7 @@
-//! `margay change`: lists the membership changes that are in progress, or cancels one. A change moves the replicas of
-//! one or more Raft groups.
+//! `margay change`: lists the membership changes that are in progress, or cancels one.
+//!
+//! A change moves the replicas of one or more Raft groups. It is identified by its `Cause`, such as a rebalancing,
+//! which also serves as its name.
 
 use crate::cluster::changes::{self, ChangeOptions, ReportMove};
 use crate::cluster::with_members;
@@ -46,10 +48,10 @@ struct Row {
     change: String,
     groups_left: u32,
     groups_stuck: u32,
-    /// An estimate of the bytes that the new replicas have received so far. Counts only replicas that are still
-    /// catching up.
+    /// An estimate of the bytes that the new replicas have received so far. Replicas that have already caught up are
+    /// not counted.
     done_bytes: u64,
-    /// An estimate of the bytes that the replicas that are catching up still lack.
+    /// An estimate of the bytes that the new replicas still need in order to catch up.
     left_bytes: u64,
     /// Why some groups cannot continue with the change; null if all can.
     stuck: Option<String>,
@@ -59,7 +61,8 @@ struct Row {
 #[derive(Serialize)]
 struct CancelReport {
     change: String,
-    /// `planned` for a dry run, `cancelled`, or `absent` if no such change was in progress.
+    /// The outcome. It is `cancelled` on success, `planned` for a dry run, and `absent` if no such change was in
+    /// progress.
     state: &'static str,
     moves: Vec<ReportMove>,
 }
@@ -76,6 +79,8 @@ impl Change {
 }
 
 impl Cancel {
+    /// Cancels the change. The groups that have not finished it then return to their previous members. That return is
+    /// itself a change, with the cause `Refill`, and the command waits for it unless `--no-wait` is given.
     fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let (cause, globals) = (&self.cause, &with_members(globals)?);
         let send = |intent| {
@@ -127,6 +132,7 @@ fn row(change: &admin::Change) -> Row {
     }
 }
 
+/// Formats the list of changes as a table.
 fn text(report: &ListReport) -> String {
     if report.changes.is_empty() {
         return "no change is under way".to_owned();

@@ -1,10 +1,10 @@
-//! `margay debug bundle`: collects diagnostics for a maintainer from all nodes into one archive.
+//! `margay debug bundle`: collects diagnostics from all nodes into one archive, the *bundle*, for a maintainer.
 //!
-//! The subcommand requests status, settings and logs, but no stored keys, stored values or private keys. The panic
-//! message of a state machine is included, however, and may quote data.
+//! The subcommand requests the nodes' status, settings and diagnostic logs. It requests neither the users' data nor TLS
+//! private keys. However, the bundle includes the panic messages of state machines, which may quote users' data.
 //!
-//! A bundle is needed most when the cluster is unhealthy. So nodes are asked in parallel, and a request that fails is
-//! only listed in `missing.txt`. The exception is a denial of access, which fails the subcommand.
+//! A bundle is needed most when the cluster is unhealthy. The nodes are therefore asked in parallel, and a failed
+//! request is merely listed in `missing.txt`. Only if a node denies access does a request make the subcommand fail.
 
 use super::status;
 use crate::cluster::{endpoint_failure, in_parallel};
@@ -25,7 +25,8 @@ use serde::Serialize;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The maximum number of replicas to request from each node when the status of the whole cluster is unavailable.
+/// If the status of the whole cluster is unavailable, each node is asked for the status of at most this many of its
+/// replicas.
 const REPLICAS_MAX: u32 = 1_024;
 
 /// Collect diagnostics for a bug report
@@ -127,11 +128,14 @@ impl Diagnose {
     }
 }
 
+/// Collects all parts of the bundle. After the cluster's status, runs one job for each node in parallel. If the status
+/// was available, a further job (`None`) collects the cluster-wide parts.
 fn gather(globals: &Globals) -> BundleContents {
     let mut all = BundleContents::default();
     all.files
         .push(("version.txt".to_owned(), format!("{}\n", version())));
-    // Without the cluster map, which lists the nodes, each endpoint can still report on itself.
+    // Each element is a node's folder in the bundle, and its address. The status lists all nodes. If it is unavailable,
+    // fall back to the endpoints that the command was given.
     let nodes: Vec<(String, String)> = match status::for_bundle(globals) {
         Ok((text, json, snapshot)) => {
             all.files.push(("status.txt".to_owned(), text + "\n"));
@@ -181,6 +185,7 @@ fn gather(globals: &Globals) -> BundleContents {
     all
 }
 
+/// Collects the cluster-wide parts: the settings, the membership changes and the audit log.
 fn gather_cluster(globals: &Globals) -> BundleContents {
     fn one<Q: Question>(all: &mut BundleContents, globals: &Globals, name: &str, question: &Q) {
         all.add(
@@ -199,10 +204,13 @@ fn gather_cluster(globals: &Globals) -> BundleContents {
     all
 }
 
+/// Collects the parts about one node, in the bundle's folder `name`. `has_status` says whether the cluster's status was
+/// available. If it was not, the node is also asked about its replicas.
 fn gather_node(name: &str, address: &str, has_status: bool, globals: &Globals) -> BundleContents {
     let (mut all, deadline) = (BundleContents::default(), globals.deadline());
     let file = |file: &str| format!("{name}/{file}");
-    // Begin with the requests that the node's first shard answers alone. Those that wait for all shards come last.
+    // A node has several shards (worker threads), and one of them may hang. Begin with the requests that the first
+    // shard answers alone. The requests that wait for all shards come last.
     let info = ask(address, &NodeInfoRequest, deadline.share(2));
     let is_silent = info.is_err();
     all.add(
@@ -274,6 +282,7 @@ impl BundleContents {
         }
     }
 
+    /// Records why the part `name` could not be collected. A denial of access is stored in `denial` instead.
     fn add_missing(&mut self, name: &str, error: OperatorError) {
         if error.refusal() == Some(&Refusal::DENIED) {
             self.denial = Some(endpoint_failure(error));
@@ -286,8 +295,8 @@ impl BundleContents {
     }
 }
 
-/// Writes the archive, and returns its size. Only the owner may read the file, and it appears under `path` only when it
-/// is complete.
+/// Writes `files` to a `.tar.zst` archive at `path`, inside a top-level `folder`, and returns the archive's size. Only
+/// the owner may read the archive, and it appears at `path` only when it is complete.
 fn write(path: &Path, folder: &str, files: &[(String, String)]) -> io::Result<u64> {
     let whole = std::path::absolute(path)?;
     let file = tempfile::NamedTempFile::new_in(whole.parent().unwrap_or(&whole))?;

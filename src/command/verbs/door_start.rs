@@ -1,8 +1,9 @@
-//! Connects a door (etcd proxy) or a gateway (JSON proxy) to its cluster when its process starts.
+//! Connects a proxy to its cluster when the proxy's process starts. Both the etcd proxy (the *door*) and the JSON
+//! gateway use this.
 //!
-//! A service manager or a compose file may start the process at the same time as the nodes. The nodes may then not
-//! listen yet, still be founding the cluster, or have no leader. The process waits for them for a limited time, instead
-//! of exiting at once.
+//! A service manager or Docker Compose may start the proxy at the same time as the nodes. The nodes may not be
+//! listening yet, may still be forming the cluster, or may have no leader. So the proxy waits for a limited time,
+//! instead of exiting at once.
 
 use crate::cluster::{read_map, select_cluster};
 use crate::local::parent_node::ParentNode;
@@ -12,7 +13,8 @@ use margay_engine::codes::{Code, Failure};
 use margay_node::runtime::host::systemd;
 use std::time::Duration;
 
-/// How long to wait for the cluster if `--timeout` is not given. systemd allows a service 90 seconds to become ready.
+/// How long to wait for the cluster if `--timeout` is not given. This stays below systemd's default start timeout of 90
+/// seconds.
 const CLUSTER_TIMEOUT: Duration = Duration::from_mins(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
@@ -26,9 +28,9 @@ const TRANSIENT: [Code; 5] = [
 ];
 
 /// Calls `connect` once a node of the cluster answers, and retries after transient failures. `parent` is the node that
-/// has started this process, if any.
+/// started this process, if any.
 ///
-/// Returns the result of `connect`, with a copy of `globals` that has the endpoints of the selected cluster. Returns
+/// Returns the result of `connect`, and a copy of `globals` with the endpoints of the cluster that was reached. Returns
 /// `None` if `should_stop` returns true.
 ///
 /// # Errors

@@ -26,7 +26,8 @@ struct List {
 struct Row {
     code: u16,
     title: &'static str,
-    /// The exit code of a process that stops with this code; null for a code that is only reported.
+    /// The exit status of a process that fails with this message code; null if the message does not affect the exit
+    /// status.
     exit: Option<u8>,
 }
 
@@ -68,10 +69,11 @@ fn row(code: Code) -> Row {
     }
 }
 
+/// Returns the exit status of a process that fails with `code`, or `None` if `code` does not affect the exit status.
 fn exit_number(code: Code) -> Option<u8> {
     if code == Code::NotStarted {
-        // This code means that a child program could not be started. As in a shell, the exit code is 127 if the program
-        // was not found. The code's explanation also mentions 126.
+        // `NotStarted` means that a child program could not be started. As in a shell, the exit status is 127 if the
+        // program was not found, and 126 if it could not be run. Only 127 is listed here.
         return Some(127);
     }
     Some(code.exit())
@@ -119,7 +121,7 @@ mod tests {
     use clap::{Command, CommandFactory};
     use margay_node::config::SETTINGS;
 
-    /// Columns of `margay status` to which a text may refer.
+    /// The columns of `margay status` that an explanation may list under `concerns`.
     const COLUMNS: [&str; 4] = ["LAG", "REPLICAS", "SESSIONS", "SPACE"];
 
     fn options(command: &Command, found: &mut Vec<String>) {
@@ -132,7 +134,7 @@ mod tests {
         }
     }
 
-    /// Whether the command line has the verb with which `line` begins. Words that are no verbs are arguments.
+    /// Returns whether `line`, such as `margay group list`, names an existing subcommand. Its arguments are ignored.
     fn has_verb(line: &str) -> bool {
         let tree = Arguments::command();
         let mut command = &tree;
@@ -154,7 +156,7 @@ mod tests {
             || concern.strip_prefix('M').is_some_and(is_code)
             || concern == "MARGAY_ENDPOINTS"
             || is_variable(concern)
-            // Directives in the unit file of the service manager.
+            // A name that ends in `=` is a directive of a systemd unit.
             || concern.ends_with('=')
             || COLUMNS.contains(&concern)
     }

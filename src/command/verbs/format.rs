@@ -1,8 +1,8 @@
 //! `margay format`: initialises an empty data directory for a blank node, which belongs to no cluster yet.
 //!
-//! The directory gets a random id, its *incarnation*, which never changes. A node that has lost its disk is formatted
-//! again, and so becomes a different node. It can therefore never contradict a vote or an acknowledgement of the old
-//! node.
+//! The directory gets a random id, the node's *incarnation*. A node that has lost its disk is formatted again, and gets
+//! a new incarnation. The cluster then treats it as a different node, so it cannot contradict the votes and
+//! acknowledgements that it has forgotten.
 
 use crate::local::data_directory::{
     MANIFEST_FILES, UNFINISHED_FILE, has_manifest, io_failure, require_empty,
@@ -83,8 +83,8 @@ pub(super) fn format(directory: &Path, incarnation: Incarnation) -> Result<(), F
     let _lock = DirectoryLock::acquire(directory).map_err(runtime_failure)?;
     copy_on_write::turn_off(directory);
     let bytes = identity::blank_manifest(incarnation);
-    // Each copy of the manifest (the file with the node's identity) gets its final name only when it is complete. After
-    // an interruption, the directory therefore has either no manifest or a valid one.
+    // The manifest holds the node's identity, and is stored in several copies. Write each copy under a temporary name
+    // and then rename it, so that an interruption cannot leave a partial manifest.
     let unfinished = directory.join(UNFINISHED_FILE);
     for name in MANIFEST_FILES {
         let path = directory.join(name);

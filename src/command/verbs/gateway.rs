@@ -1,5 +1,5 @@
-//! `margay gateway`: runs a proxy that serves state machines as JSON over HTTP and WebSockets, until a signal stops it.
-//! The proxy can serve each machine that has a description of its types.
+//! `margay gateway`: runs a proxy that exposes state machines as JSON over HTTP and WebSockets, until a signal stops
+//! it. A state machine can be served if it provides a JSON schema of its types.
 
 use super::door_start::connect_when_ready;
 use crate::cluster::{client_failure, follow_roles};
@@ -45,7 +45,7 @@ pub(crate) struct Gateway {
     node: ParentNodeOption,
 }
 
-/// The options that only a gateway has. `generate systemd --gateway` shares them.
+/// The options that a gateway has and the etcd proxy lacks. `generate systemd --gateway` accepts them too.
 #[derive(Args, Debug, Default)]
 pub(super) struct GatewayOptions {
     /// Let pages of this origin call from a browser; can be repeated
@@ -74,8 +74,8 @@ pub(super) struct GatewayOptions {
 }
 
 impl GatewayOptions {
-    /// Returns the default options, except that an input is refused if it is sent to the wrong group. This suits the
-    /// development of new clients, which should learn of that mistake at once.
+    /// Returns the default options plus `--refuse-wrong-groups`. With that option, a request fails if its key does not
+    /// belong to the Raft group in its URL. This shows the mistake at once to the developer of a new client.
     pub(super) fn strict() -> Self {
         Self {
             refuse_wrong_groups: true,
@@ -83,6 +83,8 @@ impl GatewayOptions {
         }
     }
 
+    /// Creates a gateway that is connected to the cluster but does not serve yet. `admission` holds the options for
+    /// client access and memory limits. `tls` holds the certificates for client connections.
     pub(super) fn connect(
         &self,
         admission: &Admission,
@@ -133,6 +135,7 @@ impl GatewayOptions {
 }
 
 impl Gateway {
+    /// Returns the options for client access and memory limits.
     pub(super) fn into_admission(self) -> Admission {
         self.admission
     }
@@ -180,11 +183,13 @@ pub(super) fn serve_failure(error: std::io::Error) -> Failure {
         .with("reason", error)
 }
 
+/// Parses the value of `--listen`.
 fn address(text: &str) -> Result<SocketAddr, String> {
     let form = "write an IP address and a port, such as 127.0.0.1:7580 or [::1]:7580";
     text.parse().map_err(|_| form.to_owned())
 }
 
+/// Parses the value of `--idempotency-time`.
 fn idempotency_time(text: &str) -> Result<Duration, String> {
     let time = argument_value::time(text)?;
     match (IdempotencyKey::LIFETIME_MIN..=IdempotencyKey::LIFETIME_MAX).contains(&time) {

@@ -1,5 +1,5 @@
-//! `margay health`: reports whether the cluster is healthy, and otherwise lists its problems with their message codes.
-//! It is meant for on-call operators and for scripts.
+//! `margay health`: reports whether the cluster is healthy. If it is not, the subcommand lists the *reasons*: the
+//! problems that were found, each with its message code. It is meant for on-call operators and for scripts.
 //!
 //! ```text
 //!   exit 0    every node answers and reports no problem, and every group has a leader
@@ -7,12 +7,13 @@
 //!   exit 4    no endpoint could be reached, so the state is unknown
 //! ```
 //!
-//! With `--wait`, the check is repeated until the cluster is healthy or `--timeout` has passed, and the last result is
-//! printed. Each check has its own timeout, even the last, so that a responsive node is not reported as silent merely
-//! because the wait was nearly over.
+//! With `--wait`, the check is repeated until the cluster is healthy or `--timeout` has passed. The result of the last
+//! check is printed. A check is not cut short when the wait is nearly over, because it could then report a responsive
+//! node as silent.
 //!
-//! Founding a new cluster takes longer than the default timeout. So without `--timeout`, the timeout starts again
-//! whenever a check finds only *blank* nodes, which belong to no cluster yet. That ends after `FOUNDING_TIMEOUT`.
+//! Founding a new cluster takes longer than the default timeout. So if `--timeout` is not given, the wait starts over
+//! whenever a check finds only *blank* nodes (nodes that belong to no cluster yet). The wait is extended in this way
+//! only during the first `FOUNDING_TIMEOUT`.
 
 use crate::cluster::services::mismatch_warnings;
 use crate::cluster::{ClusterSnapshot, Overview, Reason, Warning, rows};
@@ -43,7 +44,7 @@ struct Report {
     warnings: Vec<Warning>,
 }
 
-/// A problem, with the title of its code.
+/// A reason why the cluster is unhealthy, with the title of its message code.
 #[derive(Serialize)]
 struct ReportReason {
     title: &'static str,
@@ -66,6 +67,7 @@ impl Health {
         })
     }
 
+    /// Checks the cluster once, or repeatedly with `--wait`, and returns the result of the last check.
     fn overview(&self, console: &Console, globals: &Globals) -> Result<Overview, Failure> {
         let addresses = globals.addresses_with_given_up();
         let (mut deadline, founding) = (globals.deadline(), Deadline::after(FOUNDING_TIMEOUT));
@@ -79,7 +81,7 @@ impl Health {
             let seen = ClusterSnapshot::of(&addresses, Deadline::after(poll_timeout));
             let seen = seen.map(|snapshot| (Overview::new(&snapshot), snapshot));
             let is_well = seen.as_ref().is_ok_and(|(it, _)| it.is_healthy());
-            // If the endpoints belong to two clusters, waiting does not help.
+            // The check is refused if the endpoints belong to two clusters. Waiting does not help then.
             let is_refused = matches!(&seen, Err(failure) if failure.code() == Code::Refused);
             let is_blank = matches!(&seen, Err(failure) if failure.code() == Code::NotFormed);
             if is_blank && globals.timeout.is_none() && founding.left().is_some() {
@@ -104,17 +106,18 @@ impl Health {
     }
 }
 
-/// For how long blank nodes extend the wait. A blank node listens for five seconds before it may found a cluster.
+/// The period, from the start of the wait, during which blank nodes extend the wait. It must cover the five seconds for
+/// which a blank node listens for an existing cluster before it may found a new one.
 const FOUNDING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The number by which `--wait` divides its total time to get the timeout of one check.
+/// With `--wait`, the timeout of one check is the total timeout divided by this number.
 const CHECK_TIMEOUT_DIVISOR: u32 = 4;
 
 /// The lower limit for the timeout of one check with `--wait`. A busy node may need this long to report its state.
 const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
-/// Returns the timeout of each check with `--wait`. A check gets only a share of the total time, because the state of a
-/// starting cluster changes quickly.
+/// Returns the timeout of one check with `--wait`, given the total `timeout`. It is normally only a fraction of the
+/// total, so that one slow check leaves time for more: the state of a starting cluster changes quickly.
 fn check_timeout(timeout: Duration) -> Duration {
     (timeout / CHECK_TIMEOUT_DIVISOR).max(CHECK_TIMEOUT_MIN)
 }

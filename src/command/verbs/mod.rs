@@ -1,5 +1,4 @@
-//! The subcommands of `margay`, which the code calls *verbs*. Each has a file, or a folder if it is too large for one
-//! file.
+//! Dispatches the subcommands of `margay`, which the code calls *verbs*. The modules below implement them.
 //!
 //! ```text
 //!   format run dev check      work on this host: its data directory, settings and server
@@ -55,11 +54,11 @@ pub(crate) use run::ServeFn;
 pub struct Program<'a> {
     /// Runs the shards of a node until the node stops.
     pub serve: &'a ServeFn<'a>,
-    /// Checks whether this binary can run the state machine of a stored group.
+    /// Checks whether this binary can run the state machine of a Raft group that is stored on disk.
     pub validate_group: &'a GroupValidator<'a>,
     /// The registry of the binary's state machines. The backup of a stopped node needs it, for example.
     pub machines: &'a margay_machine::Registry,
-    /// The descriptions of the state machines, with which their operations are converted to and from JSON.
+    /// The descriptions of the state machines, used to convert their operations to and from JSON.
     pub catalog: &'a margay_json::Catalog,
     /// The version of the application, if it has one.
     pub version: Option<&'static str>,
@@ -152,8 +151,7 @@ impl Verb {
         }
     }
 
-    /// Returns whether the subcommand reads the configuration of a node. If it does not, `--config` would have no
-    /// effect.
+    /// Returns whether the subcommand reads a node's configuration file, and so accepts `--config`.
     pub(crate) const fn reads_file(&self) -> bool {
         match self {
             Self::Format(_) | Self::Run(_) | Self::Dev(_) | Self::Check(_) | Self::Inspect(_) => {
@@ -200,7 +198,8 @@ impl Verb {
         matches!(self, Self::Run(_) | Self::Gateway(_))
     }
 
-    /// Returns whether the subcommand connects as a client to nodes that it has not started itself.
+    /// Returns whether the subcommand is a client of nodes that it has not started itself. Unlike `asks_cluster`, this
+    /// includes the subcommands that take the nodes' addresses as arguments instead of from `--endpoints`.
     pub(crate) const fn connects(&self) -> bool {
         self.asks_cluster() || matches!(self, Self::Node(_) | Self::Bootstrap(_))
     }

@@ -54,8 +54,8 @@ impl Status {
         Ok(Exit::Done)
     }
 
-    /// Shows the status repeatedly. The original endpoints may fail, so each round may also ask the nodes that the
-    /// previous round found. If a node of another cluster takes over one of these addresses, its answer is rejected.
+    /// Shows the status repeatedly. The endpoints that the user gave may fail, so the nodes found in earlier rounds
+    /// serve as fallbacks. A round fails if it reaches a different cluster than the first successful round did.
     fn watch(&self, console: &Console, globals: &Globals) -> Outcome {
         let (rounds, mut asked, mut cluster) = (
             WatchOutput::new(console, self.interval),
@@ -83,8 +83,8 @@ impl Status {
     }
 }
 
-/// Returns the output of `margay status` for `margay debug bundle`, as text and as JSON, together with the node reports
-/// from which it was made.
+/// Returns the text output and the JSON output of `margay status`, and the node reports behind them.
+/// `margay debug bundle` uses this.
 pub(super) fn for_bundle(
     globals: &Globals,
 ) -> Result<(String, serde_json::Value, ClusterSnapshot), Failure> {
@@ -162,8 +162,8 @@ fn node_row(node: &NodeOverview) -> Vec<String> {
     ]
 }
 
-/// Formats the percentage of requests that arrived at the wrong shard (thread) of the node and were forwarded. Only
-/// clients that do not use the cluster map should cause such requests.
+/// Formats the column `HOPPED`: the percentage of requests that arrived at the wrong shard (thread) of the node and
+/// were forwarded. Clients that route their requests by the cluster map should not cause any.
 fn forwarded_share(node: &NodeOverview) -> String {
     let percent = (node.hopped_requests * 100).checked_div(node.requests);
     format!("{} %", percent.unwrap_or(0))

@@ -1,8 +1,11 @@
-//! Checks whether the nodes have enough disk space for all groups to write a checkpoint at the same time.
+//! Checks whether the nodes have enough disk space for all Raft groups to write a checkpoint (a snapshot of the state)
+//! at the same time.
 //!
-//! Each member of a group writes a new checkpoint while it still has the previous checkpoint. If the groups are backed
-//! up one by one, a node needs free space for its largest state. If they are backed up together, the node needs space
-//! for the sum of their states. With less space than that, it is possible that none of the checkpoints completes.
+//! Each member of a group writes a new checkpoint while it still has the previous one. If the groups are backed up one
+//! by one, a node needs free space for its largest state. If they are backed up together, the node needs space for the
+//! sum of their states. With less space, all the checkpoints may stall half written.
+//!
+//! Each shard (worker thread) of a node has its own log, and writes its checkpoints into that log.
 
 use super::shards::{GroupsByNode, Reply};
 use crate::terminal::rough_size;
@@ -10,15 +13,15 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::backup::{CheckpointRoom, HoldAnswer};
 use std::collections::BTreeMap;
 
-/// The estimated size of a checkpoint is increased by `1 / MARGIN_SHARE`, to allow for its framing and for the commands
-/// that arrive in the meantime.
+/// The estimated size of a checkpoint is increased by `size / MARGIN_DIVISOR`. The margin allows for record framing,
+/// and for commands that arrive after the estimate.
 const MARGIN_DIVISOR: u64 = 4;
 
-/// Returns the reason why the nodes cannot take all checkpoints at once, or `None` if they can. Members that did not
-/// answer are ignored.
+/// Returns the reason why the nodes cannot take all checkpoints at once, or `None` if they can. `replies` has one reply
+/// per shard, and shards that did not answer are ignored. `leaders` lists the groups that each node leads.
 ///
 /// Besides disk space, each leader needs a *pin*, which retains its checkpoint until the backup has fetched it. Each
-/// shard (worker thread of a node) has a limited number of pins.
+/// shard has a limited number of pins.
 pub(super) fn shortage(replies: &[Reply], leaders: &GroupsByNode) -> Option<String> {
     let capacities: Vec<(&Reply, &CheckpointRoom)> = replies
         .iter()
@@ -36,8 +39,8 @@ pub(super) fn shortage(replies: &[Reply], leaders: &GroupsByNode) -> Option<Stri
             *size = bytes.saturating_add(bytes / MARGIN_DIVISOR).max(*size);
         }
     }
-    // For each node: the total number of bytes by which the logs of its shards must grow, and the largest free disk
-    // space that any of its shards reports.
+    // Maps each node to (bytes needed, bytes free). The bytes needed are the total growth of its shards' logs. The
+    // shards may share a disk, so the bytes free are the maximum of their reports, not the sum.
     let mut disks: BTreeMap<NodeId, (u64, u64)> = BTreeMap::new();
     for (Reply { node, groups, .. }, capacity) in capacities {
         let led = leaders.get(node).map_or(&[][..], Vec::as_slice);
@@ -80,7 +83,7 @@ fn shortage_text(node: NodeId, growth: u64, free: u64) -> String {
 mod tests {
     use super::*;
 
-    /// A shard with one group, and 100 bytes in its log.
+    /// Returns the reply of a shard that has one group, 100 free bytes in its log, and `node - 1` free pins.
     fn shard(node: u16, group: u32, checkpoint_bytes: u64, disk_bytes: u64) -> Reply {
         let mut capacity = CheckpointRoom::default();
         (capacity.checkpoint_bytes, capacity.log_bytes) = (vec![checkpoint_bytes], 100);

@@ -13,7 +13,7 @@ use margay_wire::admin::access::{AccessChange, AccessListRequest, AccessTable, G
 use margay_wire::admin::backup_times::BackupFinished;
 use margay_wire::admin::{ClusterSetting, Intent, SettingsRequest};
 
-/// What `restore` can bring back beside keyspaces.
+/// A kind of cluster-wide data that can be restored from a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Part {
     Grants,
@@ -31,7 +31,8 @@ fn ask<Q: Question>(globals: &Globals, question: &Q) -> Result<Option<Q::Answer>
 /// Reads the current grants and settings from the cluster.
 pub(super) fn read(globals: &Globals) -> Result<ClusterData, Failure> {
     let settings = ask(globals, &SettingsRequest::default()).map_err(endpoint_failure)?;
-    // Any node answers with its own copy of the grants, which may be stale. Ask all endpoints and use the newest copy.
+    // Each node answers from its own copy of the grants, which may be stale. Ask all endpoints and use the newest copy.
+    // Each gets a fifth of the timeout, to limit the delay that an unreachable node causes.
     let tables = globals.addresses().into_iter().map(|it| {
         margay_client::operator::ask(
             &it,
@@ -88,8 +89,8 @@ pub(super) fn from_manifest(manifest: Manifest) -> Result<ClusterData, Failure> 
     })
 }
 
-/// Adds the saved grants and settings that the cluster lacks, and never overwrites existing values. `parts` selects
-/// grants, settings or both. With `Intent::Plan`, nothing is changed.
+/// Adds the saved grants and settings that the cluster lacks, and leaves existing values as they are. `parts` selects
+/// grants, settings or both. `Intent::Begin` makes the changes, and `Intent::Plan` is a dry run.
 ///
 /// Returns a line of output for each change, and for each value that still differs from the backup.
 pub(super) fn restore(
@@ -164,6 +165,7 @@ pub(super) fn restore(
     Ok(lines)
 }
 
+/// Formats the value of a setting. A value that has no name of its own is a duration in milliseconds.
 fn value_text(setting: &str, value: u64) -> String {
     match ClusterSetting::named(setting).and_then(|it| it.word(value)) {
         Some(label) => label.to_owned(),

@@ -42,8 +42,8 @@ use std::time::Duration;
 const HOLD_PAUSE: Duration = Duration::from_millis(1);
 
 /// The time that the groups have to get ready, as a multiple of `--timeout`. It is generous because many groups change
-/// their leader when a node fails, and again when the node returns. The time starts again whenever a checkpoint that a
-/// leader is writing makes progress.
+/// their leader when a node fails, and again when the node returns. The deadline is reset whenever a leader makes
+/// progress in writing an earlier checkpoint.
 const PREPARE_TIMEOUT_FACTOR: u32 = 2;
 
 /// The interval at which the pins are renewed.
@@ -72,8 +72,8 @@ pub(super) struct ConsistentCut {
     /// The random id by which the nodes identify this attempt.
     attempt_id: u64,
     shards: ShardConnections,
-    /// The nodes that take part in this attempt, each with its groups. Initially these are all members. Once the groups
-    /// are ready, only the leaders remain.
+    /// The nodes that take part in this attempt, each with its groups. While the groups prepare, this covers all their
+    /// members. Once they are ready, it covers only their leaders.
     involved: GroupsByNode,
     /// For each group whose checkpoint entry is committed: the leader's node, and the index of the checkpoint.
     pins: BTreeMap<GroupId, (NodeId, Index)>,
@@ -82,10 +82,10 @@ pub(super) struct ConsistentCut {
 /// A summary of the members' answers to `Prepare`.
 #[derive(Default)]
 struct Readiness {
-    /// For each group, the nodes that claim to be its leader, with their stages. A group can have several such nodes,
-    /// because a deposed leader may still believe that it leads.
+    /// For each group, the nodes that claim to be its leader, each with the stage that it reported. A group can have
+    /// several such nodes, because a deposed leader may still believe that it leads.
     leaders: BTreeMap<GroupId, Vec<(NodeId, HoldStage)>>,
-    /// For each group, the number of members that are still waiting for a restore to send them their first state.
+    /// For each group, the number of members that have no state yet, because the group is being restored from a backup.
     restoring_counts: BTreeMap<GroupId, usize>,
 }
 
@@ -135,8 +135,9 @@ impl ConsistentCut {
         *self.pins.get(&group).expect("a moment has all its groups")
     }
 
-    /// Runs `work` while a background thread renews all pins. A separate thread is needed because a single step of the
-    /// work, such as fetching a chunk or verifying a file, may take a long time.
+    /// Runs `work` while a background thread renews all pins over the connections `shards`. A separate thread is needed
+    /// because a single step of the work, such as fetching a chunk or verifying a file, may take a long time. The
+    /// thread stops when `work` ends, because that drops the sender of its channel.
     pub(super) fn keep_pins_during<T>(
         &self,
         mut shards: ShardConnections,
@@ -211,8 +212,8 @@ impl ConsistentCut {
         }
     }
 
-    /// Sends `action` (`Hold` or `Release`) to the leaders, and repeats it for each group until it has taken effect
-    /// there.
+    /// Sends `action` (`Hold` or `Release`) to the leaders, and resends it for the groups in which it has not yet taken
+    /// effect. For `Hold`, also records each committed checkpoint in `pins`.
     fn repeat(
         &mut self,
         action: HoldAction,
@@ -260,7 +261,8 @@ impl Drop for ConsistentCut {
 }
 
 impl Readiness {
-    /// Summarises the replies. A node that does not answer is not an obstacle yet, because it may not lead any group.
+    /// Summarises the replies. A node that does not answer is ignored, because it may not lead any group. Fails if a
+    /// node reports a persistent obstacle.
     fn of(replies: Vec<Reply>) -> Result<Self, Obstacle> {
         let mut readiness = Self::default();
         for reply in replies {
@@ -320,6 +322,7 @@ impl Readiness {
         Ok(())
     }
 
+    /// Returns the leader of `group`, if exactly one node claims to lead it and that node is ready to hold.
     fn ready_leader(&self, group: GroupId) -> Option<NodeId> {
         match self.leaders.get(&group)?.as_slice() {
             [(node, HoldStage::Ready)] => Some(*node),
@@ -353,7 +356,8 @@ fn groups_by_node(pairs: impl Iterator<Item = (NodeId, GroupId)>) -> GroupsByNod
     groups_by_node
 }
 
-/// Pairs each group of a reply with its stage. Returns the reason as text if the reply does not contain the stages.
+/// Pairs each group of a reply with the stage that the node reported for it. Fails with a message if the reply is an
+/// error or an unexpected answer.
 fn stages(reply: Reply) -> Result<Vec<(GroupId, HoldStage)>, String> {
     match reply.answer {
         Ok(HoldAnswer::Stages(stages)) if stages.len() == reply.groups.len() => {

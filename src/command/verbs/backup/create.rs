@@ -47,6 +47,7 @@ pub(super) struct Create {
 }
 
 impl Create {
+    /// Returns whether the backup is taken from a running cluster, rather than from a stopped node.
     pub(super) const fn asks_cluster(&self) -> bool {
         self.data.is_none()
     }
@@ -128,8 +129,8 @@ impl Create {
     }
 }
 
-/// Opens the data directory of a stopped node. Fails if the backup's destination `to` is inside that directory, which
-/// must not be modified.
+/// Opens the data directory of a stopped node. Fails if the backup's destination `to` is inside the data directory,
+/// because a backup must not modify that directory. `to` is `None` if the backup goes to standard output.
 fn open(data: &Path, to: Option<&Path>, console: &Console) -> Result<StoppedNode, Failure> {
     let node = StoppedNode::open(data.to_owned(), console)?;
     let parent = to.and_then(|it| std::path::absolute(it).ok()?.parent()?.canonicalize().ok());

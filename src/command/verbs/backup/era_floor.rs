@@ -1,17 +1,19 @@
 //! Chooses the first era of a restored keyspace. The *era* is the high part of each version number and fencing token
 //! that a keyspace issues, so a later era means higher numbers.
 //!
-//! A cluster knows only the eras that it has used itself. Two clusters that restore the same backup would therefore
-//! issue the same numbers. `--above now` prevents that by deriving the era from the clock, with one era per hour.
+//! A cluster knows only the eras that it has used itself. If a backup is restored in one cluster and later in another,
+//! both may therefore issue the same numbers. The restore option `--above now` avoids that by deriving the era from the
+//! clock: the era grows by one each hour.
 //!
-//! `--above now` cannot be the default. Only the first 900 eras have numbers below 2^53, and programs that parse the
-//! numbers as floats rely on that limit.
+//! `--above now` cannot be the default, because it yields very large numbers. Programs that parse the numbers as floats
+//! need them to be below 2^53, which holds only in the first 900 eras.
 
 use super::manifest::Hours;
 use margay_machine::era_of;
 
-/// The number of eras that a restore skips after the backup's era. The original keyspace may have used further eras
-/// after the backup, through forced recoveries or by being recreated, and another cluster cannot know how many.
+/// The minimum distance between the backup's era and the restored keyspace's era. After the backup, the original
+/// keyspace may have moved to later eras, through a forced recovery or by being recreated. The restoring cluster may
+/// not know of those eras, so it leaves this margin.
 const ERAS_AFTER_BACKUP: u32 = 16;
 
 /// The greatest value that `--above` accepts. The limit leaves enough numbers for later eras.
@@ -34,15 +36,19 @@ impl EraFloor {
     }
 }
 
-/// Returns two eras: the era to request now, and the lowest era that an earlier run of the same command may have
-/// requested. They differ only with `--above now`, where the era grows with the clock.
+/// Returns two eras: the era to request from the cluster now, and the lowest era that an earlier run of the same
+/// restore command may have requested. They differ only with `--above now`, where the era grows with the clock.
+///
+/// `saved_era` is the era in the backup. `hours` holds the time of the backup and the current time, both in hours since
+/// a fixed date.
 pub(super) fn era_and_minimum(above: Option<EraFloor>, saved_era: u32, hours: Hours) -> (u32, u32) {
     let after_backup = saved_era.saturating_add(ERAS_AFTER_BACKUP);
     let (least, age) = match above {
         None => (after_backup, 0),
         Some(EraFloor::Number(number)) => (after_backup.max(era_of(number) + 1), 0),
-        // Add the backup's age instead of using the current hour directly. The era then grows with time even if the
-        // backup's era is already ahead of the clock.
+        // The era is the hour of the backup (or `after_backup`, if that is higher), plus the backup's age in hours.
+        // With the maximum of `after_backup` and the current hour instead, a high `after_backup` would give the same
+        // era hour after hour.
         Some(EraFloor::Now) => (
             after_backup.max(hours.taken),
             hours.now.saturating_sub(hours.taken),

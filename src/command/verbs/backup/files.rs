@@ -78,6 +78,7 @@ impl Writer {
         })
     }
 
+    /// Appends `bytes`. Fails if this write or an earlier one has failed.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.put(bytes);
         self.failed
@@ -122,7 +123,8 @@ impl Sink for Writer {
     }
 }
 
-/// Fails unless the file still has the size and the hash that `saved` records.
+/// Fails unless the file in `directory` still has the size and the hash that the manifest entry `saved` records. Calls
+/// `pacer` after each piece, so that a signal can interrupt the check.
 pub(super) fn require_unchanged(
     directory: &Path,
     saved: &SavedFile,
@@ -159,14 +161,15 @@ pub(super) fn require_unchanged(
     }
 }
 
+/// Opens a compressed file for reading its decompressed content.
 fn open(path: &Path) -> Result<Decoder<'static, BufReader<File>>, Failure> {
     File::open(path)
         .and_then(Decoder::new)
         .map_err(|error| damaged(path, error))
 }
 
-/// The size and the hash of a file's decompressed content. Set only once the file has been read to its end without an
-/// error.
+/// A shared cell for the size and the hash of a file's decompressed content. It is set only once the file has been read
+/// to its end without an error.
 type ContentDigest = Rc<Cell<Option<(u64, u128)>>>;
 
 /// Opens a file as a stream of its decompressed content. A read error ends the stream early, and leaves the returned

@@ -15,7 +15,7 @@ const CLOCK_SKEW_SECONDS: u64 = 300;
 /// Returns the path for a backup that begins now, such as `FOLDER/20250131T030000Z`.
 pub(super) fn new_path(folder: &Path) -> PathBuf {
     let now = || folder.join(name_at(margay_tls::unix_seconds()));
-    // The previous backup may have begun in the same second.
+    // The previous backup may have begun in the same second. In that case, wait for the next second to get a new name.
     if now().exists() {
         sleep(Duration::from_secs(1));
     }
@@ -26,8 +26,8 @@ fn name_at(unix_seconds: u64) -> String {
     date(unix_seconds).replace(['-', ':'], "")
 }
 
-/// Returns whether the name of the backup is a time in the future. A clock is or was wrong in that case, so the backup
-/// may really be older than all others.
+/// Returns whether the backup's name is a time more than `CLOCK_SKEW_SECONDS` in the future. Such a name means that
+/// some clock is or was wrong, so it says nothing about the backup's real age.
 pub(super) fn is_dated_in_future(path: &Path) -> bool {
     let latest = name_at(margay_tls::unix_seconds() + CLOCK_SKEW_SECONDS);
     let name = path.file_name().and_then(|it| it.to_str());
@@ -39,7 +39,8 @@ pub(super) fn is_timestamp(name: &str) -> bool {
     shape == "00000000T000000Z"
 }
 
-/// Fails if `path` is a folder of backups rather than a single backup. The error names the newest backup in the folder.
+/// Fails if `path` is a folder of backups rather than a single backup. The error suggests the newest backup in the
+/// folder, preferring those that are not dated in the future.
 pub(super) fn reject_backup_folder(path: &Path) -> Result<(), Failure> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let newest = entries

@@ -1,5 +1,5 @@
-//! Restores one newly created group: sends its saved state to one member, waits until a quorum has the state, and opens
-//! the group for clients.
+//! Restores one newly created Raft group from a backup: sends its saved state to one member, waits until a quorum has
+//! the state, and opens the group for clients.
 //!
 //! A restore can be interrupted and repeated. The members are therefore polled before each step, so that the work can
 //! resume at any stage.
@@ -20,14 +20,15 @@ use xxhash_rust::xxh3::Xxh3;
 /// fails as unfinished.
 const ATTEMPTS_MAX: usize = 5;
 
-/// The base time that reachable members have to replicate a state among themselves. The actual timeout adds
-/// `--timeout`, and the time to transfer the state at `REPLICATION_RATE_MIN`.
+/// The fixed part of the time that the members have to replicate a state among themselves. The full time is this
+/// constant, plus `--timeout`, plus the time to transfer the state at `REPLICATION_RATE_MIN`.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The lowest expected speed at which members replicate a state among themselves, in bytes per second.
 const REPLICATION_RATE_MIN: u64 = 2 << 20;
 
-/// The progress of a group's restore.
+/// The progress of a group's restore, in ascending order. It is a coarser form of the `RestoreStage` that a member
+/// reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FillStage {
     Nothing,
@@ -56,7 +57,7 @@ impl FillStage {
 
 /// The result of polling the members of a group.
 struct MemberPoll {
-    /// The member that has made the most progress, with its stage. `None` if no member answered.
+    /// The member with which to continue, and its stage. `ask_members` chooses it. `None` if no member answered.
     best: Option<(FillStage, NodeId)>,
     /// The problem that prevents the restore from continuing, if there is any.
     obstacle: Option<String>,
@@ -79,6 +80,9 @@ impl GroupRestore<'_, '_> {
     }
 
     /// Performs the missing steps, and waits until the group has reached the stage `goal`.
+    ///
+    /// The wait has two deadlines, and each attempt to send the state resets both. `stall_deadline` expires if the
+    /// polls keep finding an obstacle for `--timeout`. `replication_deadline` limits the wait even without an obstacle.
     pub(super) fn advance_to(&mut self, goal: FillStage) -> Result<(), Failure> {
         let (timeout, bytes) = (self.nodes.globals.timeout(), self.source.plain_bytes());
         let replication_timeout =
@@ -132,8 +136,11 @@ impl GroupRestore<'_, '_> {
         }
     }
 
-    /// Polls all members, and picks the most advanced. `tried` lists the nodes to which the state was already sent,
-    /// once per attempt. If no member has the complete state, the member with the fewest attempts is picked.
+    /// Polls all members, and chooses the one with which to continue. If any member has the complete state, the most
+    /// advanced member is chosen. Otherwise the member with the fewest attempts is chosen, and a partly received state
+    /// breaks a tie.
+    ///
+    /// `tried` has one element for each attempt to send the state: the node to which it was sent.
     fn ask_members(&mut self, tried: &[NodeId]) -> MemberPoll {
         let mut members = self.nodes.members(self.group);
         // The member that receives the state becomes the first leader, and sends the state to the others. Rotate the
@@ -170,8 +177,8 @@ impl GroupRestore<'_, '_> {
         }
     }
 
-    /// Sends the state to the member on `node`, skipping the chunks that it already has. Then sends the group's kept
-    /// entries (the log entries that are part of the state).
+    /// Sends the state to the member on `node`, skipping the chunks that the member already has. Then sends the log
+    /// entries that the state machine keeps as part of its state, and finally the hash of the chunks.
     fn send(&mut self, node: NodeId) -> Result<(), AttemptError> {
         let (source, outline) = (self.source, &self.source.outline);
         let (group, bytes) = (self.group, source.state_bytes());
@@ -214,8 +221,9 @@ impl GroupRestore<'_, '_> {
             .map(drop)
     }
 
-    /// Sends one request, and repeats it while the member is busy, until the timeout. Returns `AttemptError::Retry` if
-    /// the request fails, or if the member has dropped the data or stopped accepting it.
+    /// Sends one step of a state transfer, and returns the member's new stage. While the member is busy, repeats the
+    /// request until the timeout. Returns `AttemptError::Retry` if the request fails, or if the member has dropped the
+    /// data or stopped accepting it.
     fn step(&mut self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, AttemptError> {
         let deadline = self.nodes.globals.deadline();
         let step = RestoreStep::new(self.group, self.source.hash, action);
@@ -247,6 +255,8 @@ impl GroupRestore<'_, '_> {
         }
     }
 
+    /// Sends one request without retrying, and returns the member's stage. `RestoreAction::Look` only asks for the
+    /// stage.
     fn ask(&mut self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, OperatorError> {
         self.nodes.ask(
             node,

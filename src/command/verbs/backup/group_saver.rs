@@ -1,11 +1,11 @@
-//! Saves one group of a running cluster.
+//! Saves one Raft group of a running cluster into a backup.
 //!
-//! The group's leader *pins* a checkpoint, which means that it retains the checkpoint until the backup has fetched it.
-//! `GroupSaver` either requests that pin itself, or uses a pin that the module `consistent_cut` has obtained for many
-//! groups at once.
+//! The group's leader *pins* a checkpoint (a snapshot of the state): it retains the checkpoint until the backup has
+//! fetched it. `GroupSaver` either requests that pin itself, or uses a pin that the module `consistent_cut` has
+//! obtained for many groups at once.
 //!
-//! The state is fetched in chunks. The *kept entries* follow, which are the log entries that the state machine keeps as
-//! part of its state.
+//! The state is fetched in chunks, followed by the *kept entries*. These are log entries that the state machine keeps
+//! as part of its state.
 
 use super::manifest::SavedGroup;
 use super::nodes::{NodeConnections, is_deleted};
@@ -29,24 +29,25 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The maximum number of attempts to save one group. The module `running` also applies it to reading the list of
-/// keyspaces, and to saving all groups at the same instant.
+/// The maximum number of attempts to save one group. The module `running` uses the same limit for its own retries.
 pub(super) const ATTEMPTS_MAX: usize = 5;
 
-/// The maximum number of checkpoints that a group may start before one is pinned. Without this limit the backup would
-/// wait forever for a node that lacks space, because such a node starts one checkpoint after another.
+/// The maximum number of checkpoints that a group may begin while the backup waits for a pin. A node that lacks space
+/// begins one checkpoint after another without finishing any, so the backup would otherwise wait forever.
 const CHECKPOINTS_MAX: usize = 5;
 
-/// The maximum number of times that a request is repeated after its connection was lost. The pin may have survived the
-/// connection.
+/// The maximum number of times that a request is repeated after its connection was lost. Repeating is worthwhile
+/// because the pin may still exist on the node.
 const RECONNECTS_MAX: usize = 3;
 
 /// How long a checkpoint may make no progress before the attempt fails, unless `--timeout` is longer. It is generous
 /// because the node may be encoding another group's checkpoint first.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The reason that is reported if a keyspace is deleted during the backup.
 pub(super) const DELETED_REASON: &str = "it was deleted meanwhile";
 
+/// Fails with `AttemptError::Retry` if `keyspace` has been deleted. Here that variant means "nothing to save".
 pub(super) fn require_not_deleted(
     globals: &Globals,
     keyspace: &Keyspace,
@@ -62,14 +63,17 @@ pub(super) fn require_not_deleted(
 struct CheckpointProgress {
     /// The number of checkpoints that the leader was seen to begin.
     begun: usize,
-    /// The number of bytes written so far of the current checkpoint. `None` if the latest answer reported no such
-    /// checkpoint.
+    /// The bytes of the current checkpoint that have been written so far. `None` if the latest answer did not report a
+    /// checkpoint in progress.
     written: Option<u64>,
 }
 
 impl CheckpointProgress {
-    /// Records the byte count from the latest answer. A count that has fallen, or has just appeared, means a new
-    /// checkpoint. If the count has changed, returns the timeout that the caller should restart its deadline with.
+    /// Records the byte count from the latest answer. A new checkpoint has begun if the count is lower than before, or
+    /// if the previous answer had no count.
+    ///
+    /// Returns `None` if the count is unchanged. Otherwise returns the time that the caller should wait from now on:
+    /// `timeout`, raised to at least `STALL_TIMEOUT` while a checkpoint is being written.
     fn record(&mut self, written: Option<u64>, timeout: Duration) -> Option<Duration> {
         let before = std::mem::replace(&mut self.written, written);
         let is_new = written.is_some_and(|now| before.is_none_or(|before| now < before));
@@ -85,15 +89,15 @@ pub(super) struct GroupSaver<'a, 'b> {
     /// The group's keyspace. `None` for group 0, which holds the cluster's metadata.
     pub(super) keyspace: Option<&'a Keyspace>,
     pub(super) group: GroupId,
-    /// The random id by which the node identifies the pin. `pin` chooses a new one.
+    /// The random id by which the node identifies the pin. Each call of `pin` chooses a new id.
     pub(super) run: u64,
 }
 
 impl GroupSaver<'_, '_> {
     /// Pins a new checkpoint of the group and saves it, independently of other groups.
     ///
-    /// Returns [`AttemptError::Retry`] with the reason if there is nothing to save, because the keyspace was deleted or
-    /// is still waiting for a restore to give it a state.
+    /// Failed copies are retried here. A returned [`AttemptError::Retry`] therefore means that there is nothing to
+    /// save: the keyspace was deleted, or is itself still being restored.
     pub(super) fn save(&mut self, target: &Target) -> Result<SavedGroup, AttemptError> {
         let mut attempts = 0;
         loop {
@@ -121,7 +125,7 @@ impl GroupSaver<'_, '_> {
         }
     }
 
-    /// Saves the checkpoint at `index`, which `node` has already pinned under the id `self.run`. Returns
+    /// Saves the checkpoint at `index`, which `node` has already pinned under this saver's pin id. Returns
     /// [`AttemptError::Retry`] with the reason if the pin is lost or the copy from the node fails.
     pub(super) fn save_pinned(
         &mut self,
@@ -200,8 +204,8 @@ impl GroupSaver<'_, '_> {
     }
 
     /// Chooses a new id for the pin, finds the leader, and waits until the leader has pinned a checkpoint. Returns the
-    /// leader's node, the number of chunks, and the size in bytes. [`AttemptError::Retry`] means that there is nothing
-    /// to save, as in [`Self::save`].
+    /// leader's node, the checkpoint's number of chunks, and its size in bytes. [`AttemptError::Retry`] means that
+    /// there is nothing to save, as in [`Self::save`].
     pub(super) fn pin(&mut self) -> Result<(NodeId, u32, u64), AttemptError> {
         self.run = RandomState::new().hash_one(self.group);
         let title = self.title();
@@ -319,8 +323,10 @@ impl GroupSaver<'_, '_> {
         }
     }
 
-    /// Sends a request. Repeats it until the timeout while the node is busy, and up to `RECONNECTS_MAX` times if the
-    /// connection is lost.
+    /// Sends a request. While the node is busy, repeats the request until the timeout. If the connection is lost,
+    /// repeats it up to `RECONNECTS_MAX` times.
+    ///
+    /// The inner result is the node's last answer. The outer error means that the command was interrupted.
     fn ask_with_retries<Q: Question>(
         &mut self,
         node: NodeId,
@@ -346,6 +352,7 @@ impl GroupSaver<'_, '_> {
             .ask(node, &BackupStep::new(self.group, self.run, action))
     }
 
+    /// Returns the name of the group for progress messages.
     fn title(&self) -> String {
         let keyspace = self
             .keyspace
@@ -366,6 +373,7 @@ impl GroupSaver<'_, '_> {
             .unwrap_or_else(|| AttemptError::Fatal(self.not_taken_failure(reason)))
     }
 
+    /// Returns the error that tells the user why this group could not be saved, and what to try next.
     pub(super) fn not_taken_failure(&self, reason: &str) -> Failure {
         let mut failure = Failure::new(Code::BackupNotTaken)
             .remedy("margay health   shows what the group waits for; then repeat the command,");

@@ -1,5 +1,5 @@
-//! Imports a database file of etcd as the source of a restore. The file is either a snapshot, or the `db` file of a
-//! stopped etcd member. Its content is converted in memory into the state of one group.
+//! Imports an etcd database file as the source of a restore. The file is either a snapshot, or the `db` file of a
+//! stopped etcd member. Its content is converted in memory into the state of one Margay Raft group.
 
 use super::source::{Content, Source};
 use crate::terminal::{Console, counted, rough_size};
@@ -46,6 +46,7 @@ impl Summary {
         self.voters
     }
 
+    /// Describes the file's content in one line for the user.
     fn contents(&self) -> String {
         let count =
             |number: u64, noun| counted(usize::try_from(number).unwrap_or(usize::MAX), noun);
@@ -62,7 +63,8 @@ impl Summary {
         )
     }
 
-    /// Describes for the user what a restore has imported, and what that means for clients.
+    /// Describes for the user what a restore has imported, and what that means for clients. A "door" is a server that
+    /// accepts clients of another protocol, here etcd's.
     pub(super) fn outcome(&self) -> String {
         let revisions = match self.keeps_revision {
             true => "the revision and the history are kept, so running clients go on",
@@ -82,8 +84,8 @@ impl Summary {
 pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
     let inside = ["member", "", "default/member", "default.etcd/member"]
         .map(|it| path.join(it).join("snap/db"));
-    // Only etcd's own user may enter a member's directory. Treat a denied path as the file, so that opening it reports
-    // the missing permission.
+    // A member's directory is accessible only to the user that runs etcd. If access to a candidate path is denied,
+    // return that path anyway. Opening it then reports the missing permission.
     [path.to_owned()].into_iter().chain(inside).find(|it| {
         it.metadata().map_or_else(
             |error| error.kind() == ErrorKind::PermissionDenied,
@@ -101,8 +103,8 @@ pub(super) fn verify(console: &Console, path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Converts an etcd file without restoring it, to show what an import would produce. The etcd that owns the file may be
-/// running. Its writes can disturb this read, but the read does not affect etcd.
+/// Converts an etcd file without restoring it, to show what an import would produce. etcd may still be running on the
+/// file. In that case its writes can disturb the conversion, but etcd itself is not affected.
 ///
 /// # Errors
 /// Fails if the file cannot be imported.
@@ -127,8 +129,10 @@ pub(in crate::verbs) fn try_import(
     })
 }
 
-/// Converts an etcd file into the state for a restore. `kept_revision` is the value of `--keep-revision`: the last
-/// revision of the stopped etcd, which the file must match.
+/// Converts an etcd file into the state for a restore.
+///
+/// `kept_revision` is the value of `--keep-revision`, with which the user states the last revision of the stopped etcd.
+/// If it is given, the import preserves etcd's revision and history, and fails if the file has a different revision.
 pub(super) fn read(
     console: &Console,
     path: &Path,
@@ -149,8 +153,8 @@ pub(super) fn read(
     imported.state.encode_to(&mut measure);
     let mut outline =
         Outline::read(&mut Stream::of(measure.head)).expect("this binary has written it");
-    // The era is the high part of a revision. It need not be 0, because this etcd's data may itself have come from a
-    // Margay keyspace.
+    // Margay calls the high part of a revision its *era*. The era can be above 0 even in an etcd file, because the data
+    // may originally have come from Margay.
     outline.era = era_of(imported.revision);
     let content = Content::Frozen(Box::new(imported.state), measure.bytes);
     Ok((
@@ -163,6 +167,8 @@ pub(super) fn read(
     ))
 }
 
+/// Checks an etcd file, converts it, and summarises it. Fails if a running etcd has locked the file. `keeps_revision`
+/// says whether etcd's revision and history are preserved.
 fn import(
     console: &Console,
     path: &Path,

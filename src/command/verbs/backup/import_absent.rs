@@ -7,7 +7,7 @@ use margay_engine::codes::{Code, Failure};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
-/// The summary of an import. It has no values, because `read` always fails.
+/// Stands in for the summary of an import. The enum has no variants, because `read` always fails.
 #[derive(Serialize)]
 pub(super) enum Summary {}
 
@@ -21,8 +21,8 @@ impl Summary {
     }
 }
 
-/// Returns `path` if it is a file. Unlike the version with the feature `etcd`, it does not recognize an etcd data
-/// directory.
+/// Returns `path` if it is a file. Unlike `import::file_of` in a build with the feature `etcd`, this function does not
+/// look inside an etcd data directory.
 pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
     path.is_file().then(|| path.to_owned())
 }

@@ -1,6 +1,6 @@
-//! Restores one keyspace: checks that the cluster can accept it, creates it, sends each group its saved state, and
-//! opens the groups for clients. If an earlier, interrupted restore has already created the keyspace, the job continues
-//! with that keyspace.
+//! Restores one keyspace from a backup: checks that the cluster can accept it, creates it, sends each of its Raft
+//! groups the saved state, and opens the groups for clients. If an interrupted restore has already created the
+//! keyspace, the job continues with that keyspace.
 
 use super::group_restore::{FillStage, GroupRestore};
 use super::manifest::SavedGroup;
@@ -29,8 +29,9 @@ pub(super) struct RestoreJob {
     pub(super) request: KeyspaceRestore,
     /// The value of `--replicas`.
     pub(super) replicas: Option<u16>,
-    /// If an earlier run of this command has created the keyspace, this run continues with it only if its era is at
-    /// least this value. The *era* is the high part of a keyspace's versions and fencing tokens.
+    /// The lowest era that is acceptable in a keyspace that an earlier run of this command has created. With a lower
+    /// era, this run refuses to continue the restore. The *era* is the high part of the version numbers and fencing
+    /// tokens that a keyspace issues.
     pub(super) min_era_of_earlier_run: u32,
 }
 
@@ -46,13 +47,15 @@ pub(super) struct RestoredKeyspace {
     pub(super) empty_groups: Vec<u32>,
     pub(super) replicas: usize,
     pub(super) bytes: u64,
-    /// The number of client sessions in the backup. The restore has ended all of them.
+    /// The number of client sessions in the backup. None of them survives the restore.
     pub(super) sessions: usize,
 }
 
 impl RestoreJob {
-    /// Fails if the cluster version (`Rules`) is too old for the saved states, or if a node lacks a version of the
-    /// state machine that they need. Nodes without a replica are checked too, because any node may get a replica later.
+    /// Checks that the cluster can run the saved states. Fails if the cluster version (`Rules`) is too old, or if a
+    /// node lacks a state machine version that the states need. `offers` says which versions the nodes support.
+    ///
+    /// Nodes without a replica are checked too, because any node may get a replica later.
     pub(super) fn require_machine(
         &self,
         offers: &MachineOffers<'_>,
@@ -98,7 +101,8 @@ impl RestoreJob {
         let mut request = self.request.clone();
         request.intent = intent;
         if intent == Intent::Plan {
-            // A repeated command without `--replicas` accepts whatever number of replicas the existing keyspace has.
+            // The check also compares the request with a keyspace that an earlier run has created. Relax it for that
+            // case: 0 accepts any number of replicas, and the era may be as low as that run's.
             request.asked.replicas = self.replicas.unwrap_or(0);
             request.era = self.min_era_of_earlier_run;
         }
@@ -128,8 +132,8 @@ impl RestoreJob {
         }
     }
 
-    /// Creates the keyspace if necessary, then fills and opens its groups. `known` is the keyspace if an earlier
-    /// command has already created it for the same saved states.
+    /// Creates the keyspace if necessary, sends its groups their saved states, and opens them for clients. `known` is
+    /// `Some` if an earlier run has already created the keyspace from the same saved states.
     pub(super) fn run(
         &self,
         known: Option<Keyspace>,
@@ -195,10 +199,11 @@ impl RestoreJob {
         })
     }
 
-    /// Asks the cluster to grow the keyspace, as nodes join, to the number of replicas that it had in the backup. Does
-    /// nothing with `--replicas`, or if that number is not above both the default and the current number.
+    /// Asks the cluster to add replicas as nodes join, until the keyspace has as many as it had in the backup. The
+    /// request is sent only if `--replicas` was not given, and the backup's number exceeds both the default and the
+    /// current number.
     ///
-    /// Called once the groups are open, so that the growth does not start while they are being filled. The keyspace
+    /// Called once the groups are open, so that no replica is added while they are receiving their states. The keyspace
     /// serves clients by then, so a failure only causes a warning.
     pub(super) fn request_growth(
         &self,
@@ -224,6 +229,7 @@ impl RestoreJob {
         }
     }
 
+    /// Prints the caveats that the backup has recorded for the groups of this keyspace.
     fn note_caveats(&self, pacer: &Pacer<'_>) {
         let name = &self.backup.keyspace.name;
         for caveat in self
@@ -260,6 +266,7 @@ impl RestoreJob {
             .remedy(format!("or give up: margay keyspace delete {name} --yes"))
     }
 
+    /// Returns the error for a keyspace whose name is already taken.
     pub(super) fn exists_failure(&self, reason: &str) -> Failure {
         refused::keyspace(&self.request.asked.name)
             .because(reason)
@@ -284,6 +291,7 @@ impl RestoreJob {
             .remedy("or go on with it as it is: repeat the earlier command")
     }
 
+    /// Returns the error for a cluster whose version is older than `rules`.
     fn rules_needed(&self, rules: Rules) -> Failure {
         self.backup
             .unfit_failure(&format!(
@@ -294,6 +302,7 @@ impl RestoreJob {
             )
     }
 
+    /// Converts the cluster's refusal to create the keyspace into an error for the user.
     fn refused(&self, refusal: &KeyspaceRefusal) -> Failure {
         let KeyspaceCreate {
             name,

@@ -1,9 +1,10 @@
 //! Defines the format of a backup, and reads and writes its manifest.
 //!
-//! A backup is a directory with a manifest and two files for each group:
+//! A backup contains keyspaces, and each keyspace consists of Raft groups. The backup is a directory with a manifest,
+//! the manifest's hash, and two files for each group:
 //!
 //! ```text
-//!   manifest.json        the format version, the keyspaces, and the size and hash of each file
+//!   manifest.json        the format version, the keyspaces, and the size and hash of each group's files
 //!   manifest.xxh128      the hash of manifest.json, as `xxhsum -H2` prints it
 //!   group-N.state.zst    the checkpointed state: settings, sessions, timers, live set, the machine's own state
 //!   group-N.kept.zst     the log records of the kept entries, in the order of the live set
@@ -11,8 +12,8 @@
 //!
 //! *Kept entries* are log entries that a state machine keeps as part of its state. The *live set* lists them.
 //!
-//! Every future format must retain the two manifest files and the key `format`, so that an older binary can distinguish
-//! a newer backup from a damaged backup.
+//! Every future format must retain the two manifest files and the JSON key `format`, so that an older binary can
+//! distinguish a newer backup from a damaged backup.
 
 use margay_engine::codes::{Code, Failure};
 use margay_types::{GroupId, History};
@@ -30,8 +31,8 @@ pub(super) const FORMAT: u32 = 1;
 pub(super) const MANIFEST: &str = "manifest.json";
 pub(super) const MANIFEST_HASH: &str = "manifest.xxh128";
 
-/// The epoch from which [`Hours`] are counted. It must never change, because restores with `--above now` have derived
-/// version numbers from it.
+/// The time from which [`Hours`] are counted. It must never change: `margay restore --above now` derives a keyspace's
+/// version numbers from these hours, and those numbers must keep growing.
 const FIRST_HOUR: &str = "2025-01-01T00:00:00Z";
 
 /// The time at which a backup was taken, and the current time, both in full hours since `FIRST_HOUR`.
@@ -52,7 +53,8 @@ pub(super) struct Manifest {
     /// The stopped node whose files were read. Null if the backup was taken from a running cluster.
     pub(super) stopped_node: Option<String>,
     pub(super) keyspaces: Vec<SavedKeyspace>,
-    /// A line for each part that could not be saved, with the reason.
+    /// One message for each item that could not be saved, such as a keyspace or a group. The message includes the
+    /// reason.
     pub(super) left_out: Vec<String>,
     /// Whether the backup is consistent across groups: at some instant, the committed log of every group ended exactly
     /// at the group's saved state.
@@ -61,11 +63,11 @@ pub(super) struct Manifest {
     /// The reason why the groups of a running cluster were saved one by one, rather than at the same instant.
     #[serde(default)]
     pub(super) why_one_by_one: Option<String>,
-    /// The keyspaces that the operator has named. Empty if all were to be saved.
+    /// The keyspaces that the operator has named with `--keyspace`. Empty in a backup of all keyspaces.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) chosen: Vec<String>,
-    /// The cluster's grants and settings. Absent if the operator named keyspaces, if the backup is of a stopped node,
-    /// or if they could not be read.
+    /// The cluster's access grants and settings. Absent in a backup of named keyspaces, and in a backup of a stopped
+    /// node. Also absent if reading them failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) cluster_data: Option<ClusterData>,
 }
@@ -78,8 +80,8 @@ pub(super) struct ClusterData {
     pub(super) settings: Vec<(String, u64)>,
 }
 
-/// A grant of a role. The role is stored as a string, so that a role from a later version does not make the backup
-/// unreadable.
+/// A role that was granted to a principal. The role is stored as a string, so that a role from a later version does not
+/// make the backup unreadable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SavedGrant {
     pub(super) principal: String,
@@ -97,17 +99,18 @@ pub(super) struct SavedKeyspace {
     pub(super) created: u64,
     /// The number of members of the keyspace's first group, or 0 if that is unknown.
     pub(super) replicas: usize,
-    /// How the keys are distributed over the groups. Null if the backup is of a stopped node that did not know the
-    /// layout, or had a layout that this version cannot describe. If the node did not know the keyspace at all,
-    /// `all_groups` lists only the groups that were saved.
+    /// How the keys are distributed over the groups. Can be null only in the backup of a stopped node: either the node
+    /// did not know the layout, or `KeyLayout` has no variant for it.
     pub(super) keys: Option<KeyLayout>,
-    /// The ids of the keyspace's groups, in the keyspace's order.
+    /// The ids of all groups of the keyspace, in the keyspace's order. If the backup is of a stopped node that had no
+    /// metadata about the keyspace, only the saved groups are listed.
     pub(super) all_groups: Vec<u32>,
     /// The groups that this backup contains.
     pub(super) groups: Vec<SavedGroup>,
 }
 
-/// Which groups of a keyspace have the slots of its keys.
+/// How the keys of a keyspace are distributed over its groups. With `FirstGroup`, the first group has all keys. With
+/// `Spread`, the keys are divided evenly among the groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum KeyLayout {
@@ -132,8 +135,8 @@ pub(super) struct SavedGroup {
     /// too old to report a hash, and in a backup of a stopped node.
     #[serde(default)]
     pub(super) state_hash: Option<String>,
-    /// The unique ids (*ballots*) of the forced recoveries that the group had gone through, oldest first. Null if they
-    /// are unknown. An operator forces a recovery when a group has lost its quorum.
+    /// The *ballots* (unique ids) of the group's forced recoveries, oldest first. Null if they are unknown. An operator
+    /// forces a recovery when a group has lost its quorum.
     #[serde(default)]
     pub(super) history: Option<Vec<String>>,
 }
@@ -241,7 +244,8 @@ impl Manifest {
 
 impl KeyLayout {
     /// Returns the layout that matches `slots`. Keys are hashed to slots, and `slots` assigns each slot to one of
-    /// `groups`. Returns `None` if neither layout matches, because a later version has assigned the slots differently.
+    /// `groups`. No assignment means `FirstGroup`. Returns `None` for any other assignment than the two known layouts,
+    /// which a later version might create.
     pub(super) fn of(slots: Option<Slots>, groups: &[GroupId]) -> Option<Self> {
         match slots.is_none() || slots == groups.first().copied().map(Slots::all_in) {
             true => Some(Self::FirstGroup),
@@ -256,7 +260,8 @@ impl SavedGroup {
         self.state.plain_bytes.saturating_add(self.kept.plain_bytes)
     }
 
-    /// Returns the warnings for the operator about this group, one per line. Only a backup of a stopped node has any.
+    /// Returns the warnings for the operator about this group: the range of entries that may be uncommitted, followed
+    /// by `remarks`. Only a backup of a stopped node has any.
     pub(super) fn caveats(&self) -> impl Iterator<Item = String> {
         let (first, last) = (self.committed.saturating_add(1), self.index);
         let tail = (first <= last).then(|| {
@@ -287,6 +292,7 @@ pub(super) fn ballots_of(history: &History) -> Vec<String> {
     ballots.map(|it| format!("{it:016x}")).collect()
 }
 
+/// Returns the content of the hash file for the given content of the manifest.
 fn hash_line(manifest: &[u8]) -> String {
     format!("{:032x}  {MANIFEST}\n", xxh3_128(manifest))
 }

@@ -1,22 +1,25 @@
 //! `margay backup` and `margay restore`: save keyspaces to a directory or a stream, verify such a backup, and create
-//! keyspaces from it. The main modules work together as follows:
+//! keyspaces from it. A keyspace consists of Raft groups, and a backup contains the state of each group.
 //!
-//! ```text
-//!   create ──> running: fetches from the leaders ──┬──> target ──> DIR: manifest, two files per group
-//!          └─> stopped: reads a node's files ──────┘
+//! `backup create` is implemented in the module `create`, which uses these modules:
 //!
-//!   running ──> consistent_cut: checkpoints all groups at the same instant, using shards and capacity
-//!           └─> group_saver: fetches one group after the other
+//! * `running` saves a running cluster. It calls `consistent_cut` to checkpoint all groups at the same instant, and
+//!   `group_saver` to fetch each checkpoint.
+//! * `stopped` saves the replicas in the data directory of a stopped node.
+//! * `target` writes the backup: a manifest, and two files for each group.
 //!
-//!   restore ──> plan: selects and checks the states ──> job: one keyspace ──> group_restore: one group
-//! ```
+//! `margay restore` is implemented in the module `restore`, which uses these modules:
 //!
-//! The module `saved` reads and checks the files of one group, for `create`, `verify` and `restore` alike.
+//! * `plan` selects and verifies the saved states.
+//! * `job` restores one keyspace. It calls `group_restore` for each group.
 //!
-//! States are streamed, so the command normally has only one piece of a state in memory. There are two exceptions:
+//! The module `saved` reads and verifies the files of one group, for all of these subcommands and for `backup verify`.
 //!
-//! * The backup of a stopped node runs the state machines, one at a time.
-//! * The module `import` builds a complete state from a snapshot of etcd.
+//! States are streamed, so a command normally has only a small piece of a state in memory. Two cases need a complete
+//! state in memory:
+//!
+//! * The backup of a stopped node rebuilds each group's state machine, one at a time.
+//! * The module `import` builds a state from a snapshot of etcd.
 
 mod capacity;
 mod cluster_data;
@@ -85,7 +88,7 @@ impl Backup {
         }
     }
 
-    /// Returns whether the subcommand contacts the nodes of `--endpoints`.
+    /// Returns whether the subcommand contacts a running cluster, rather than working only on local files.
     pub(super) const fn asks_cluster(&self) -> bool {
         matches!(&self.verb, Verb::Create(create) if create.asks_cluster())
     }

@@ -1,5 +1,7 @@
 //! Locates the nodes of a cluster for a backup or restore, and keeps one connection to each node open for many
 //! requests.
+//!
+//! The nodes are taken from the *cluster map*, which lists the cluster's nodes and the members of each Raft group.
 
 use crate::cluster::node_tables::fetch_table;
 use crate::cluster::{in_parallel, read_map, with_members};
@@ -13,15 +15,15 @@ use margay_wire::admin::{Keyspace, Map, MapRequest, NodeInfo, NodeInfoRequest};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The lower bound of the time that a node has to identify itself before it is skipped.
+/// The minimum of `identity_timeout`.
 const IDENTITY_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// How long a node is skipped after a request to it has timed out. Without this backoff, every group on that node would
-/// wait for the timeout again.
+/// How long a node is skipped after a request to it has timed out. Without this backoff, the command would wait for the
+/// full timeout again for every group on that node.
 pub(super) const SILENT_BACKOFF: Duration = Duration::from_secs(2);
 
-/// Returns whether the cluster confirms that this keyspace was deleted. A new keyspace with the same name counts as a
-/// different keyspace. Returns `false` if the cluster does not answer, or if its list predates the keyspace's creation.
+/// Returns whether the cluster confirms that `keyspace` was deleted, even if a new keyspace has taken its name. Returns
+/// `false` if the cluster does not answer, or answers with a list of keyspaces that is older than `keyspace`.
 pub(super) fn is_deleted(globals: &Globals, keyspace: &Keyspace) -> bool {
     let is_it = |it: &Keyspace| it.name == keyspace.name && it.created == keyspace.created;
     keyspace_list(&globals.addresses(), globals.timeout())
@@ -30,7 +32,8 @@ pub(super) fn is_deleted(globals: &Globals, keyspace: &Keyspace) -> bool {
 
 /// The cluster map, and the connections to the cluster's nodes.
 pub(super) struct NodeConnections {
-    /// The global options, with the cluster's other nodes added to the endpoints.
+    /// The global command-line options. Their endpoints are extended by the cluster's other nodes, and exclude stale
+    /// nodes (see `without_stale_nodes`).
     pub(super) globals: Globals,
     pub(super) map: Map,
     addresses: BTreeMap<NodeId, String>,
@@ -41,6 +44,7 @@ pub(super) struct NodeConnections {
 }
 
 impl NodeConnections {
+    /// Reads the cluster map through the endpoints in `globals`, and finds the addresses of the nodes in it.
     pub(super) fn find(globals: &Globals) -> Result<Self, Failure> {
         let (globals, map) = without_stale_nodes(&with_members(globals)?)?;
         let map = map.map_or_else(|| read_map(&globals), Ok)?;
@@ -93,6 +97,7 @@ impl NodeConnections {
     }
 
     /// Sends a request to a node, without retries. Fails immediately if a request to that node has recently timed out.
+    /// The connection is kept for reuse if the node has answered, even with a refusal.
     pub(super) fn ask<Q: Question>(
         &mut self,
         node: NodeId,
@@ -144,7 +149,7 @@ pub(super) struct NodeEndpoint {
 }
 
 impl NodeEndpoint {
-    /// Connects to the node and checks its identity. The address may have passed to a node of another cluster, which
+    /// Connects to the node and checks its incarnation. A node of another cluster may have taken over the address, and
     /// could have groups with the same ids.
     pub(super) fn connect(&self) -> Result<(Line, NodeInfo), OperatorError> {
         let (mut line, address) = (Line::to(self.address.clone()), self.address.clone());
@@ -155,14 +160,17 @@ impl NodeEndpoint {
     }
 }
 
+/// Returns how long to wait for a node to identify itself, or to answer a similarly cheap request. It is a fraction of
+/// the command's timeout, so that an unresponsive node does not use up all of that.
 fn identity_timeout(globals: &Globals) -> Duration {
     IDENTITY_TIMEOUT_MIN.max(globals.timeout() / 5)
 }
 
-/// Returns `globals` without the endpoints whose nodes have missed a forced recovery of group 0 (the metadata group).
-/// Such nodes may still be running, and their stale map may even have a greater version than the current map.
+/// Returns `globals` without the endpoints of *stale* nodes, which have missed a forced recovery of group 0 (the
+/// metadata group). An operator forces a recovery when a group has lost its quorum. Stale nodes may still be running,
+/// and their map may even have a greater version than the valid map.
 ///
-/// Also returns the newest map among the nodes that know the latest recovery. Fails if two nodes have been through
+/// Also returns the newest map that the remaining nodes have, if any of them answers. Fails if two nodes report
 /// conflicting recoveries.
 fn without_stale_nodes(globals: &Globals) -> Result<(Globals, Option<Map>), Failure> {
     let (addresses, timeout) = (globals.addresses(), identity_timeout(globals));

@@ -1,5 +1,5 @@
-//! Limits the transfer rate of a backup or restore, draws its progress bar, and turns an interrupting signal into an
-//! error. Also defines `AttemptError`, which ends the work on one group early.
+//! Limits the transfer rate of a backup or restore, draws its progress bar, and turns SIGINT and SIGTERM into an error.
+//! Also defines `AttemptError`, the error of an attempt to save or restore one Raft group.
 
 use crate::local::interruption;
 use crate::terminal::{Console, Progress, exact_size, rough_size};
@@ -15,7 +15,7 @@ use std::time::Duration;
 /// The pause before a busy node is polled again.
 pub(super) const SHORT_PAUSE: Duration = Duration::from_millis(5);
 
-/// The reason why the work on one group has ended early.
+/// The reason why an attempt to save or restore a group has failed.
 pub(super) enum AttemptError {
     /// Another attempt may succeed, perhaps with another node.
     Retry(String),
@@ -44,15 +44,15 @@ pub(super) fn rate(text: &str) -> Result<u64, String> {
 
 /// Tracks the progress of a backup or restore, and enforces `--rate`.
 ///
-/// The work consists of *parts*, usually one per group. Each part has an equal share of the progress bar. Within that
-/// share, the bar follows the bytes of the current *task*, such as one transfer.
+/// The work consists of *parts*, usually one per group. Each part has an equal share of the progress bar. Within a
+/// part, the bar advances with the completed bytes of the current *task*, such as one transfer.
 ///
-/// All times are measured from the creation of the pacer.
+/// The `Duration` fields are points in time, measured from the creation of the pacer.
 pub(super) struct Pacer<'a> {
     progress: Progress<'a>,
     /// The rate limit, in bytes per second.
     rate: Option<u64>,
-    /// Used only as a stopwatch.
+    /// Measures the time since the creation of the pacer. Its deadline is not used.
     clock: Deadline,
     /// The time at which the rate limit allows the next transfer.
     due: Duration,
@@ -121,7 +121,8 @@ impl<'a> Pacer<'a> {
     pub(super) fn transfer(&mut self, bytes: usize) -> Result<(), Failure> {
         self.add_progress(bytes)?;
         let Some(rate) = self.rate else { return Ok(()) };
-        // Idle time earns at most `PAUSE` of credit. Otherwise a burst would follow each long pause.
+        // After an idle period, let `due` lag behind the clock by at most `PAUSE`. Otherwise a burst of transfers would
+        // follow.
         self.due = self.due.max(self.clock.elapsed().saturating_sub(PAUSE));
         self.due += Duration::from_nanos((bytes as u64).saturating_mul(1_000_000_000) / rate);
         while let Some(left) = self.due.checked_sub(self.clock.elapsed()) {
@@ -130,6 +131,7 @@ impl<'a> Pacer<'a> {
         Ok(())
     }
 
+    /// Sleeps for `pause`, and updates the progress bar. Fails if a signal has interrupted the command.
     pub(super) fn wait(&mut self, pause: Duration) -> Result<(), Failure> {
         sleep(pause);
         self.add_progress(0)
@@ -155,6 +157,7 @@ impl<'a> Pacer<'a> {
         self.progress.note(text);
     }
 
+    /// Draws the progress bar.
     fn show(&mut self, now: Duration) {
         let (done, all) = (self.bytes.0.min(self.bytes.1), self.bytes.1);
         let permille =

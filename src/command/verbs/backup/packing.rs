@@ -11,18 +11,19 @@ pub(super) enum InputFormat {
     Bolt,
     Gzip,
     Zstd,
-    /// A format that Margay cannot unpack. The string is the shell command that can.
+    /// A compression format that Margay cannot unpack. The string is a shell command that unpacks it.
     Foreign(&'static str),
     Unknown,
 }
 
+/// The number of bytes that `detect` examines. They include every position in `MAGIC`.
 const HEAD_BYTES: u64 = 512;
 
-/// The magic bytes of each format, with their offset in the input.
+/// The signatures of the formats, as `(offset, magic bytes, format)`.
 const MAGIC: [(usize, &[u8], InputFormat); 8] = [
     (0, b"\x1f\x8b", InputFormat::Gzip),
     (0, b"\x28\xb5\x2f\xfd", InputFormat::Zstd),
-    // A skippable frame, with which `pzstd` begins.
+    // The output of `pzstd` begins with this other magic number, that of a skippable zstd frame.
     (0, b"\x50\x2a\x4d\x18", InputFormat::Zstd),
     (0, b"PK\x03\x04", InputFormat::Foreign("unzip -p")),
     (0, b"\xfd7zXZ", InputFormat::Foreign("xz -dc")),
@@ -51,7 +52,7 @@ pub(super) fn decompress(input: impl Read + 'static) -> io::Result<(InputFormat,
         (InputFormat::Gzip, bytes) => detect(MultiGzDecoder::new(bytes)),
         (InputFormat::Zstd, bytes) => {
             let mut decoder = zstd::Decoder::new(bytes)?;
-            // Accept the large windows that `zstd --long` can use.
+            // Accept windows of up to 2^31 bytes, which `zstd --long` can produce.
             decoder.window_log_max(31)?;
             detect(decoder)
         }

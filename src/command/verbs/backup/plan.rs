@@ -1,7 +1,10 @@
-//! Selects what a restore takes from its backups: the keyspaces, and the newest saved state of each group. The files of
-//! the selected states are verified.
+//! Selects what a restore takes from its backups: the keyspaces, and the newest saved state of each of their Raft
+//! groups. Also verifies the files of the selected states.
 //!
 //! A restore can read several backups, because the backup of a stopped node may contain only some groups of a keyspace.
+//!
+//! A *forced recovery* is an operator's intervention after a group has lost its quorum. Each saved state can record the
+//! forced recoveries of its group, in the field `history`.
 
 use super::manifest::{Hours, KeyLayout, Manifest, SavedGroup, SavedKeyspace, damaged};
 use super::pacer::Pacer;
@@ -13,7 +16,8 @@ use std::path::{Path, PathBuf};
 /// A keyspace, merged from one or more backups.
 pub(super) struct KeyspaceBackup {
     pub(super) cluster: String,
-    /// The time of the first backup in which the keyspace was found, and the current time.
+    /// When the first backup with this keyspace was taken, and the current time. `restore --above now` derives the
+    /// keyspace's new version numbers from both.
     pub(super) hours: Hours,
     /// The description of the keyspace. Its field `groups` is empty, because the saved groups were moved to `states`.
     pub(super) keyspace: SavedKeyspace,
@@ -22,7 +26,7 @@ pub(super) struct KeyspaceBackup {
 }
 
 /// Reads the manifests of the backups, and returns the keyspaces in `names`, or all keyspaces if `names` is empty. A
-/// keyspace that occurs in several backups, such as those of stopped nodes, is merged.
+/// keyspace that occurs in several backups is returned once, with the states from all of them.
 pub(super) fn find(
     directories: &[PathBuf],
     names: &[String],
@@ -87,8 +91,8 @@ impl KeyspaceBackup {
             groups: Vec::new(),
         };
         let mut hours = Manifest::new(&cluster).hours();
-        // An etcd file does not record when it was made. Use a fixed hour, so that a repeated `restore --above now`
-        // recognises the keyspace of its first run.
+        // An etcd file does not record when it was made. Use hour 0 rather than the current hour. Otherwise a later
+        // repetition of `restore --above now` would not recognise the keyspace that the first run has created.
         hours.taken = 0;
         Self {
             cluster,
@@ -98,6 +102,8 @@ impl KeyspaceBackup {
         }
     }
 
+    /// Merges `other`, which was read from `directory`, into this keyspace. Fails if `other` is a different keyspace
+    /// with the same name, or if a group has conflicting histories.
     fn add(&mut self, other: Self, directory: &Path) -> Result<(), Failure> {
         let (own, theirs) = (&mut self.keyspace, other.keyspace);
         if (&self.cluster, own.created) != (&other.cluster, theirs.created) {
@@ -131,8 +137,8 @@ impl KeyspaceBackup {
     }
 
     /// Returns how the keyspace's keys are distributed over its groups. Uses the layout that the backup records, or
-    /// else `named`, the value of `--keys`. Fails if neither is known, or if they conflict for a keyspace with several
-    /// groups.
+    /// else `named`, which is the value of `--keys`. Fails if both are absent. Also fails if they differ and the
+    /// keyspace has several groups.
     pub(super) fn keys(&self, named: Option<KeyLayout>) -> Result<KeyLayout, Failure> {
         let differs = self
             .keyspace
@@ -191,12 +197,13 @@ impl KeyspaceBackup {
         Ok(sources)
     }
 
-    /// Returns the newest saved state of a group, with the directory of its backup. States are compared by:
+    /// Returns the newest saved state of a group, with the directory of its backup. The criteria are, in this order:
     ///
-    /// 1. The number of forced recoveries, if all backups record it. This comes first because the nodes that a recovery
-    ///    left out may have reached greater terms afterwards.
-    /// 2. The term and then the index of the last entry, as in a Raft election.
-    /// 3. The number of warnings, where fewer is better.
+    /// 1. More forced recoveries, provided that all candidates record their history. The term must not come first: the
+    ///    nodes that were excluded by a recovery may have kept running and reached greater terms.
+    /// 2. A greater term and then a greater index of the last entry, as in a Raft election.
+    /// 3. Fewer `remarks`, which are warnings about damage and the like.
+    /// 4. A greater hash, only to break ties.
     fn newest(&self, group: u32) -> Option<&(PathBuf, SavedGroup)> {
         let states = self.states.iter().filter(|(_, it)| it.group == group);
         let are_known = states.clone().all(|(_, it)| it.history.is_some());

@@ -5,18 +5,19 @@ use crate::terminal::{Console, counted, rough_size, table};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
-/// The JSON output about a backup.
+/// The report about a backup. It is printed as JSON or as text.
 #[derive(Serialize)]
 struct Report<'a> {
     directory: String,
     #[serde(flatten)]
     manifest: &'a Manifest,
-    /// The old backups that `--keep` has deleted.
+    /// The paths of the old backups that were deleted because of the option `--keep`.
     #[serde(skip_serializing_if = "Option::is_none")]
     deleted: Option<Vec<String>>,
 }
 
-/// Prints the report about a backup whose files have all been verified.
+/// Prints the report about a backup whose files have all been verified. Also warns if the name of the directory is a
+/// time in the future.
 pub(super) fn print(
     console: &Console,
     directory: &Path,
@@ -37,7 +38,8 @@ pub(super) fn print(
     }
 }
 
-/// Prints the report about a streamed backup. It goes to standard error, because standard output carries the backup.
+/// Prints the report about a backup that was written to standard output. The report goes to standard error, as a
+/// warning if the backup has left anything out.
 pub(super) fn print_to_stderr(console: &Console, manifest: &Manifest) {
     let text = text(&Report {
         directory: "-".to_owned(),
@@ -50,6 +52,7 @@ pub(super) fn print_to_stderr(console: &Console, manifest: &Manifest) {
     }
 }
 
+/// Formats the report as text.
 fn text(
     Report {
         directory,
@@ -111,6 +114,8 @@ fn text(
     lines.join("\n")
 }
 
+/// Returns the table cells for a keyspace: its name, state machine, number of saved groups, uncompressed size and
+/// compressed size.
 fn row(keyspace: &SavedKeyspace) -> Vec<String> {
     let (groups, all) = (&keyspace.groups, keyspace.all_groups.len());
     vec![

@@ -1,12 +1,14 @@
 //! `margay restore`: creates keyspaces from a backup, or from a database file of etcd.
 //!
-//! The checks for all keyspaces come first, so that a damaged file or a name conflict is found before the cluster is
-//! changed. The keyspaces are then restored one after the other:
+//! The command first verifies the files of all keyspaces, and asks the cluster whether it can accept them. A damaged
+//! file or a name conflict is thus found before the cluster is changed.
 //!
-//! ```text
-//!   all keyspaces   read and verify the files ──> ask the cluster whether it can accept them
-//!   each keyspace   create it ──> send each group its state ──> wait for quorums ──> open each group for clients
-//! ```
+//! The keyspaces are then restored one after the other, each in these steps:
+//!
+//! 1. Create the keyspace.
+//! 2. Send each of its Raft groups the saved state.
+//! 3. Wait until a quorum of each group has the state.
+//! 4. Open the groups for clients.
 
 use super::cluster_data::{self, Part};
 use super::era_floor::{self, EraFloor};
@@ -108,7 +110,7 @@ struct Report {
     /// A summary of the imported etcd file.
     #[serde(skip_serializing_if = "Option::is_none")]
     etcd: Option<Summary>,
-    /// The outcome for the grants and settings, as lines of text.
+    /// The lines of text that report what was done about the cluster's access grants and settings.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     cluster_data: Vec<String>,
 }
@@ -129,7 +131,7 @@ impl Restore {
             };
             return Ok(console.usage_error(&format!("{flag} takes exactly one --keyspace")));
         }
-        // clap does not enforce `requires = "only"` if an option that conflicts with `--only` is present.
+        // `requires = "only"` is not enough: clap ignores it if an option that conflicts with `--only` is present.
         if self.dry_run && self.only.is_empty() {
             return Ok(console.usage_error("--dry-run is for --only"));
         }
@@ -171,6 +173,8 @@ impl Restore {
         Ok(Exit::Done)
     }
 
+    /// Checks all keyspaces, and then restores them. A keyspace that an earlier run has completely restored is left
+    /// unchanged. Fails if that applies to all keyspaces.
     fn restore_keyspaces(
         &self,
         from: &[PathBuf],
@@ -284,6 +288,13 @@ impl Restore {
         Ok((nodes, jobs, None))
     }
 
+    /// Builds the job that restores one keyspace. `sources` has the state of each group, or `None` for a group that
+    /// starts empty.
+    ///
+    /// Without `--replicas`, the saved number of replicas is kept if it is above the default and the cluster has enough
+    /// nodes. Otherwise the request says 0, which selects the default.
+    ///
+    /// The job also gets an *era*, the high part of the version numbers that the restored keyspace will issue.
     fn prepare(
         &self,
         backup: KeyspaceBackup,
@@ -324,8 +335,8 @@ impl Restore {
     }
 }
 
-/// Fails if the keyspaces do not seem to fit into the cluster. The estimate puts each group in turn on the nodes with
-/// the most remaining capacity. The cluster may place the groups differently.
+/// Fails if the keyspaces do not seem to fit into the cluster. This is an estimate: it assigns each group in turn to
+/// the nodes with the most remaining capacity, but the cluster may place the groups differently.
 fn require_capacity<'a>(
     jobs: impl Iterator<Item = &'a RestoreJob>,
     map: &Map,
@@ -342,6 +353,7 @@ fn require_capacity<'a>(
     needs.require_capacity(&usage, map)
 }
 
+/// Returns the warning about the groups that started empty because no backup contains them.
 fn empty_warning(restored: &RestoredKeyspace) -> String {
     let groups: Vec<String> = restored.empty_groups.iter().map(u32::to_string).collect();
     format!(

@@ -2,10 +2,12 @@
 //!
 //! The folder may also contain unrelated data, so a finished backup is deleted only if all of these hold:
 //!
-//! * It is of the same *series* as the new backup: it has the same cluster, the same selection of keyspaces, and the
-//!   same stopped node, if any.
-//! * Its directory is named by a time, and contains only files that a backup writes.
-//! * That time is before the new backup's. If several runs overlap, the latest backup therefore survives.
+//! * It is of the same *series* as the new backup. Two backups are of the same series if they have the same cluster,
+//!   the same selection of keyspaces, and the same source (the running cluster, or one particular stopped node).
+//! * The name of its directory is a timestamp, and the directory contains only files that a backup writes.
+//! * That timestamp is earlier than the new backup's. If several runs overlap, the latest backup therefore survives.
+//!
+//! While a backup is being written or deleted, the name of its directory ends in `.partial`.
 
 use super::files::require_unchanged;
 use super::folder::is_timestamp;
@@ -33,8 +35,11 @@ pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
     }
 }
 
-/// Deletes the backups that are older than the latest `count` complete ones, which include `newest`. Returns the
-/// paths of the deleted backups. Deletes nothing if `newest` itself is incomplete.
+/// Retains `newest` and the latest `count - 1` older backups that have no defect (see `defect_of`), and deletes the
+/// backups that are older than those. Returns the paths of the deleted backups.
+///
+/// Deletes nothing if `newest` itself has a defect. Backups that `validate_older` rejects are neither counted nor
+/// deleted.
 pub(super) fn prune(
     console: &Console,
     newest: NewBackup<'_>,
@@ -50,8 +55,8 @@ pub(super) fn prune(
     let mut saved: BTreeSet<_> = groups_of(newest.1).collect();
     for (path, other) in older_backups(console, newest)?.into_iter().rev() {
         let unsaved: BTreeSet<_> = groups_of(&other).filter(|it| !saved.contains(it)).collect();
-        // Retain a stopped node's backup if it has a group that the newer backups lack. That group may just have moved
-        // to another node, rather than been deleted.
+        // Retain a stopped node's backup if it has a Raft group that the newer backups lack. The group may still exist,
+        // and merely have moved to another node.
         let is_needed = other.stopped_node.is_some() && !unsaved.is_empty();
         if kept_count < count || is_needed {
             if !verify_retained(console, &path, &other)? {
@@ -101,6 +106,7 @@ fn verify_retained(console: &Console, path: &Path, manifest: &Manifest) -> io::R
     Ok(is_unchanged)
 }
 
+/// Warns that a backup is not deleted, and does not count towards `--keep`.
 fn warn_of_uncounted(console: &Console, path: &Path, reason: &str) {
     console.warn(&format!(
         "warning: {} stays, and does not count: {reason}",
@@ -108,7 +114,7 @@ fn warn_of_uncounted(console: &Console, path: &Path, reason: &str) {
     ));
 }
 
-/// Returns the reason why a backup is not complete enough to replace an older backup, or `None` if it is complete.
+/// Returns the defect that makes a backup unfit to replace an older backup, or `None` if it has none.
 fn defect_of(manifest: &Manifest) -> Option<&'static str> {
     let mut groups = manifest.keyspaces.iter().flat_map(|it| &it.groups);
     if !manifest.left_out.is_empty() {
@@ -120,8 +126,8 @@ fn defect_of(manifest: &Manifest) -> Option<&'static str> {
     }
 }
 
-/// Returns the saved groups, each as the keyspace's name, the keyspace's creation index, and the group's id. The
-/// creation index distinguishes a keyspace from a recreated keyspace with the same name.
+/// Returns the saved Raft groups, each as `(keyspace name, keyspace creation index, group id)`. The creation index
+/// distinguishes a keyspace from a recreated keyspace with the same name.
 fn groups_of(manifest: &Manifest) -> impl Iterator<Item = (String, u64, u32)> {
     manifest.keyspaces.iter().flat_map(|keyspace| {
         let groups = keyspace.groups.iter();
@@ -133,7 +139,7 @@ fn is_partial(path: &Path) -> bool {
     path.extension().is_some_and(|it| it == "partial")
 }
 
-/// Returns the directories in `folder` that are named by a time, oldest first. Unfinished backups are included.
+/// Returns the directories in `folder` whose name is a timestamp, with or without `.partial`, oldest first.
 fn backups_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -149,7 +155,7 @@ fn backups_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Returns the backups that may be deleted, oldest first. Warns about each other finished backup, except `newest`.
+/// Returns the candidates for deletion, oldest first. Warns about each backup that `validate_older` rejects.
 fn older_backups(console: &Console, newest: NewBackup<'_>) -> io::Result<Vec<(PathBuf, Manifest)>> {
     let mut older = Vec::new();
     for path in backups_in(newest.0.parent().unwrap_or(newest.0))? {
@@ -192,6 +198,7 @@ fn files_of(manifest: &Manifest) -> impl Iterator<Item = &SavedFile> {
     groups.flat_map(|it| [&it.state, &it.kept])
 }
 
+/// Returns whether each file that the manifest lists exists and has the listed size. Hashes are not checked.
 fn has_all_files(path: &Path, manifest: &Manifest) -> bool {
     files_of(manifest).all(|file| {
         let found = path.join(&file.name).metadata();

@@ -1,11 +1,12 @@
-//! Saves the groups of a running cluster.
+//! Saves the Raft groups of a running cluster.
 //!
-//! The backup first tries to checkpoint all groups at the same instant, so that it is consistent across groups. For
-//! that, `consistent_cut` makes the leaders *hold*, which briefly stops them from appending entries. If this fails, the
-//! groups are saved one by one, unless `--one-moment` was given.
+//! If there are several groups, the backup first tries to checkpoint all of them at the same instant, so that it is
+//! consistent across groups. Such a set of checkpoints is a *cut*. To take a cut, the module `consistent_cut` puts each
+//! leader on *hold*, which briefly stops the leader from appending entries. If no cut can be taken, the groups are
+//! saved one by one, unless `--one-moment` forbids that.
 //!
 //! In both cases, each leader *pins* a checkpoint, which means that it retains the checkpoint until the backup has
-//! fetched it. The list of keyspaces comes from group 0, which holds the cluster's metadata.
+//! fetched it. The list of keyspaces comes from group 0, which stores the cluster's metadata.
 
 use super::cluster_data;
 use super::consistent_cut::{ConsistentCut, Obstacle};
@@ -25,9 +26,9 @@ use margay_wire::admin::{Keyspace, KeyspaceList, KeyspaceListRequest, SlotMap, S
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-/// The minimum pause between two attempts to save all groups at the same instant. During the pause, the commands that
-/// the holds have delayed can run. A random jitter of up to the same length is added, so that two concurrent backups do
-/// not keep breaking each other's holds.
+/// The minimum pause between two attempts to take a cut. The pause lets the groups execute the client commands that the
+/// holds have delayed. A random jitter of up to the same length is added, so that two concurrent backups do not keep
+/// colliding.
 const ATTEMPT_PAUSE_MS: u64 = 200;
 
 /// Whether a backup may fall back to saving its groups one by one.
@@ -46,7 +47,7 @@ struct Backup<'a, 'b> {
     is_of_all: bool,
     /// The keyspaces to save.
     chosen: Vec<Keyspace>,
-    /// `chosen` reflects the keyspaces that were created up to this index in the log of group 0.
+    /// The index in the log of group 0 up to which `chosen` takes the creation of keyspaces into account.
     listed: Index,
     /// The assignment of keys to groups, if it has been read.
     slots: Option<SlotMap>,
@@ -88,8 +89,8 @@ pub(super) fn save(
         slots,
         manifest,
     };
-    // A single group is consistent by itself, and needs no holds. In a backup of all keyspaces, group 0 is checkpointed
-    // too, and counts as a further group.
+    // A cut is needed only for two or more groups. In a backup of all keyspaces, group 0 is part of the cut, so one
+    // further group is enough.
     let needs_holds = backup.group_count() > usize::from(!backup.is_of_all);
     let obstacle = match needs_holds {
         true => backup.save_at_once()?,
@@ -115,11 +116,11 @@ pub(super) fn save(
     Ok(manifest)
 }
 
-/// Returns a list of keyspaces that reflects all creations before this call. Also returns the slot map (the assignment
-/// of keys to groups) of the node that provided the list, if that map could be read.
+/// Returns a list that includes every existing keyspace that was created before this call. Also returns the slot map
+/// (the assignment of keys to groups), if the node that provided the list answers that request too.
 ///
-/// A deposed leader of group 0 could return a stale list. The list is therefore requested from a node that has just
-/// pinned a checkpoint of group 0. That proves its leadership, because a quorum must commit an entry for the pin.
+/// A deposed leader of group 0 could return a stale list. The node is therefore first asked to pin a checkpoint of
+/// group 0. A successful pin proves that the node leads, because a quorum must commit an entry for it.
 fn confirmed_list(
     nodes: &mut NodeConnections,
     pacer: &mut Pacer<'_>,
@@ -158,8 +159,8 @@ impl Backup<'_, '_> {
         self.chosen.iter().map(|it| it.groups.len()).sum()
     }
 
-    /// Saves all groups at the same instant, with retries. Returns `None` on success, or the reason why that was not
-    /// possible.
+    /// Saves all groups from a cut, with retries. Returns `Ok(None)` on success, and `Ok(Some(reason))` if it gives up
+    /// on the cut.
     fn save_at_once(&mut self) -> Result<Option<String>, Failure> {
         let mut attempts = 0;
         loop {
@@ -191,10 +192,10 @@ impl Backup<'_, '_> {
         }
     }
 
+    /// Makes one attempt to take a cut and to save all groups from it.
     fn try_at_once(&mut self) -> Result<(), Obstacle> {
-        // Include group 0 in the cut (the set of simultaneous checkpoints), to learn which keyspaces exist at that
-        // instant. A newly created keyspace may contain writes that led to writes in the other keyspaces, so it must
-        // not be missed.
+        // A backup of all keyspaces includes group 0 in the cut, to learn which keyspaces exist at that instant.
+        // Otherwise it could miss a new keyspace, and yet contain writes that depend on that keyspace's data.
         let others: &[GroupId] = if self.is_of_all {
             &[GroupId::SYSTEM]
         } else {
@@ -215,8 +216,8 @@ impl Backup<'_, '_> {
         })
     }
 
-    /// Fails if a keyspace was created after the list was read, and at or before `index` in the log of group 0. Such
-    /// keyspaces are added to `chosen`, so that the next attempt includes them.
+    /// Checks that `chosen` lacks no keyspace that was created up to `index` in the log of group 0. Otherwise adds the
+    /// missing keyspaces to `chosen` and fails, so that the next attempt includes them.
     fn require_all_listed_at(&mut self, index: Index) -> Result<(), Obstacle> {
         let (globals, listed) = (&self.nodes.globals, self.listed);
         let list = attempts(globals.deadline(), PAUSE).find_map(|()| {
@@ -255,8 +256,9 @@ impl Backup<'_, '_> {
         })
     }
 
-    /// Saves the chosen keyspaces, from the pins of `cut` if there is a cut. Returns [`AttemptError::Retry`] with the
-    /// reason if a group could not be copied from its pin in the cut.
+    /// Saves the chosen keyspaces. With a `cut`, fetches the checkpoints that the cut has pinned, and returns
+    /// [`AttemptError::Retry`] if that fails for a keyspace that still exists. Without a cut, pins and fetches one
+    /// group after the other.
     fn save_keyspaces(&mut self, cut: Option<&ConsistentCut>) -> Result<(), AttemptError> {
         self.manifest.keyspaces.clear();
         let (mut done, count) = (0, self.group_count());
@@ -301,6 +303,8 @@ impl Backup<'_, '_> {
         Ok(())
     }
 
+    /// Saves the groups of one keyspace. For the progress bar, `done` is the number of groups in the preceding
+    /// keyspaces, and `count` is the number of groups in the whole backup.
     fn save_keyspace(
         &mut self,
         keyspace: &Keyspace,
@@ -367,8 +371,8 @@ impl Backup<'_, '_> {
     }
 }
 
-/// Checks that no group of a keyspace that is being restored serves clients yet. A group that does may have
-/// acknowledged commands, so the backup must not omit its keyspace. Groups that a restore starts empty can serve before
+/// Fails unless all groups of `keyspace` are still being restored, and so are closed to clients. An open group may have
+/// acknowledged commands, so the backup must not omit its keyspace. A group that a restore starts empty can open before
 /// the others.
 fn require_closed(globals: &Globals, keyspace: &Keyspace) -> Result<(), Failure> {
     let closed = groups_being_restored(globals);

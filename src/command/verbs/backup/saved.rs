@@ -1,11 +1,11 @@
-//! Verifies the files of one group in a backup, and reads them for the new group that a restore creates.
+//! Verifies the two files that a backup has for one Raft group, and reads them for a restore.
 //!
 //! One file has the group's state. The other has its *kept entries*, the log entries that the state machine keeps as
 //! part of that state. The state includes the *live set*, which identifies each kept entry by its index and checksum.
 //!
-//! The files cannot be restored unchanged, because the checksum of a log record covers the id of its group. The records
-//! and the live set are therefore rewritten for the new group's id. Both files list the entries in the same order, so
-//! they are read side by side.
+//! A restore creates a new group with its own id, and the checksum of a log record covers the group's id. The checksums
+//! must therefore be recomputed, both in the records of the kept entries and in the live set. The two files list the
+//! entries in the same order, so they can be read side by side.
 
 use super::files::{Records, require_unchanged, stream};
 use super::manifest::{SavedGroup, damaged, hash_text};
@@ -20,7 +20,8 @@ use std::path::Path;
 pub(super) type ChunkConsumer<'a> = dyn FnMut(Vec<u8>) -> Result<(), AttemptError> + 'a;
 
 impl SavedGroup {
-    /// Reads and verifies both files of the group. Returns the summary at the beginning of the state.
+    /// Reads and verifies both files of the group. Returns the outline, which is the summary at the beginning of the
+    /// state.
     pub(super) fn check(
         &self,
         directory: &Path,
@@ -44,10 +45,11 @@ impl SavedGroup {
         }
     }
 
-    /// Passes the state to `consume` in chunks, with the live set rewritten for the group `to`.
+    /// Passes the state to `consume` in chunks, with the checksums in the live set recomputed for the group `to`.
     ///
-    /// The hash of the state is checked at the end, so a mismatch is reported after most chunks were consumed. That is
-    /// safe, because a replica installs the chunks only after a final request, which the restore then does not send.
+    /// The size and the hash of the state are checked at the end, when most chunks have already been consumed. That is
+    /// safe: a replica installs the chunks only on a separate, final request, and the restore does not send that
+    /// request after an error.
     pub(super) fn read_state(
         &self,
         directory: &Path,
@@ -97,7 +99,7 @@ impl SavedGroup {
         chunks.finish()
     }
 
-    /// Passes the kept entries to `consume` in batches, with each record rewritten for the group `to`.
+    /// Passes the records of the kept entries to `consume` in batches, with each record rewritten for the group `to`.
     pub(super) fn read_entries(
         &self,
         directory: &Path,

@@ -1,7 +1,8 @@
-//! Sends one step of the hold protocol (see `consistent_cut`) to many groups at once.
+//! Sends one step of the hold protocol (see `consistent_cut`) to many Raft groups at once.
 //!
-//! During a *hold*, a leader delays its clients' commands so that all groups can be checkpointed at the same instant. A
-//! hold must last only a few round trips, so all shards of all nodes are contacted in parallel.
+//! During a *hold*, a leader delays its clients' commands, so that all groups can be checkpointed at the same instant.
+//! To keep the holds short, all nodes are contacted in parallel. Each node divides its groups among *shards* (threads).
+//! Every shard gets its own request, and these requests run in parallel too.
 
 use super::nodes::{NodeConnections, NodeEndpoint, SILENT_BACKOFF};
 use crate::cluster::in_parallel;
@@ -17,7 +18,7 @@ use std::thread;
 pub(super) type GroupsByNode = BTreeMap<NodeId, Vec<GroupId>>;
 
 /// One shard's answer about `groups`, or the error that prevented an answer. If a node cannot be reached at all, a
-/// single reply covers all its groups.
+/// single reply covers the groups of all its shards.
 pub(super) struct Reply {
     pub(super) node: NodeId,
     pub(super) groups: Vec<GroupId>,
@@ -28,18 +29,20 @@ pub(super) struct Reply {
 #[derive(Default)]
 pub(super) struct ShardConnections(BTreeMap<NodeId, NodeContact>);
 
+/// The address of one node, and the connections to it.
 struct NodeContact {
     endpoint: NodeEndpoint,
     /// The idle connections to the node. Each connection carries one request at a time, for any shard.
     lines: Mutex<Vec<Line>>,
-    /// The number of shards of the node. Valid whenever `lines` is not empty.
+    /// The number of shards of the node, as it reported on connecting. It is 0 before the first connection.
     shard_count: u16,
     /// Set after a request has timed out. The node is skipped until this deadline.
     skipped_until: Option<Deadline>,
 }
 
 impl ShardConnections {
-    /// Updates the nodes' addresses from the cluster map in `nodes`.
+    /// Copies the nodes' addresses from `nodes`. Closes the connections to a node whose address or identity has
+    /// changed.
     pub(super) fn update_endpoints(&mut self, nodes: &NodeConnections) {
         for node in nodes.map.nodes.iter().map(|it| it.node) {
             let is_new = |endpoint: &NodeEndpoint| {
@@ -90,6 +93,8 @@ impl ShardConnections {
 }
 
 impl NodeContact {
+    /// Sends `action` to each shard that has any of `groups`, in parallel. Returns one reply per shard, or a single
+    /// error if the node is skipped or cannot be connected to.
     fn ask(
         &mut self,
         node: NodeId,
@@ -118,6 +123,8 @@ impl NodeContact {
             .collect()
     }
 
+    /// Sends `step` over an idle connection, or a new one. The connection is kept for reuse if the node has answered,
+    /// even with a refusal.
     fn ask_shard(&self, step: &HoldStep) -> Result<HoldAnswer, OperatorError> {
         let idle = self.idle_lines().pop();
         let mut line = idle.map_or_else(|| self.endpoint.connect().map(|(line, _)| line), Ok)?;
@@ -132,6 +139,8 @@ impl NodeContact {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the node's number of shards. If there is no idle connection, first connects and asks the node. Fails
+    /// while the node is skipped.
     fn shard_count(&mut self) -> Result<u16, OperatorError> {
         if self
             .skipped_until
@@ -149,6 +158,7 @@ impl NodeContact {
         Ok(self.shard_count)
     }
 
+    /// Builds a reply from `answer`. If the request has timed out, also marks the node to be skipped for a while.
     fn record_reply(
         &mut self,
         node: NodeId,

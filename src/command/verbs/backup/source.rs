@@ -1,5 +1,8 @@
-//! The state that a restore installs in one group. It is either read from the files of a backup, or built in memory
-//! from a snapshot of etcd.
+//! The state that a restore installs in one Raft group. It is either read from the files of a backup, or built in
+//! memory from a snapshot of etcd.
+//!
+//! A state from a backup can have *kept entries*: log entries that the state machine keeps as part of its state. They
+//! are stored and sent separately.
 
 use super::manifest::SavedGroup;
 use super::pacer::AttemptError;
@@ -11,17 +14,17 @@ use std::path::PathBuf;
 /// The verified state of one group.
 pub(super) struct Source {
     pub(super) content: Content,
-    /// The summary at the beginning of the state, such as its index, term and state machine.
+    /// The summary at the beginning of the state. It includes the index, the term and the name of the state machine.
     pub(super) outline: Outline,
-    /// The hash by which the new group recognises the state that it expects. For a backup it covers the compressed
-    /// file, and for an import the encoded state.
+    /// Identifies the state, so that the restored group can check that it is sent the expected one. For a backup, this
+    /// is the hash of the compressed state file. For etcd, it is the hash of the encoded state.
     pub(super) hash: u128,
 }
 
 pub(super) enum Content {
-    /// A group in the backup at this path.
+    /// The directory of a backup, and the group's entry in that backup's manifest.
     Saved(PathBuf, Box<SavedGroup>),
-    /// A state in memory, and its encoded size in bytes.
+    /// A state that was built in memory from a snapshot of etcd, and its encoded size in bytes.
     #[cfg_attr(
         not(feature = "etcd"),
         expect(dead_code, reason = "only an import makes one")
@@ -30,8 +33,7 @@ pub(super) enum Content {
 }
 
 impl Source {
-    /// Returns the uncompressed size of the state, without its kept entries (the log entries that the state machine
-    /// keeps as part of its state).
+    /// Returns the uncompressed size of the state, without its kept entries.
     pub(super) fn state_bytes(&self) -> u64 {
         match &self.content {
             Content::Saved(_, saved) => saved.state.plain_bytes,
@@ -39,11 +41,13 @@ impl Source {
         }
     }
 
+    /// Returns the uncompressed size of the state, including its kept entries.
     pub(super) fn plain_bytes(&self) -> u64 {
         self.saved()
             .map_or(self.state_bytes(), SavedGroup::plain_bytes)
     }
 
+    /// Returns the group's entry in the manifest, or `None` for a state from etcd.
     pub(super) fn saved(&self) -> Option<&SavedGroup> {
         match &self.content {
             Content::Saved(_, saved) => Some(saved),
@@ -51,7 +55,8 @@ impl Source {
         }
     }
 
-    /// Passes the state to `take` in chunks, adapted to the new group `to`.
+    /// Passes the state to `take` in chunks. The checksums of the kept entries depend on the group's id, so those that
+    /// the state lists are recomputed for the group `to`.
     pub(super) fn read_state(
         &self,
         to: GroupId,
@@ -67,7 +72,7 @@ impl Source {
         }
     }
 
-    /// Passes the kept entries to `take` in batches, adapted to the new group `to`. An imported state has no kept
+    /// Passes the kept entries to `take` in batches, rewritten for the group `to`. A state from etcd has no kept
     /// entries.
     pub(super) fn read_entries(
         &self,

@@ -1,12 +1,12 @@
 //! Backs up the replicas in the data directory of a stopped node.
 //!
 //! Each replica's state machine is rebuilt from its checkpoint and its *kept entries*, the log entries that the machine
-//! keeps as part of its state. The rest of the log is then applied, and the resulting state is saved. If the machine
-//! cannot be run, only the checkpoint is saved.
+//! keeps as part of its state. The log after the checkpoint is then applied, and the resulting state is saved. If the
+//! machine cannot be run, only the checkpoint and its kept entries are saved.
 //!
-//! A log on disk does not record how much of it is committed. It is applied as far as possible, because the most
-//! recently acknowledged commands are at its end. Damage, or an entry that stops the machine, ends the replay early.
-//! The manifest records which entries may be uncommitted, and what could not be saved.
+//! A log on disk does not record how much of it is committed. As much of it as possible is applied, because the most
+//! recently acknowledged commands are at its end. The replay ends early at a damaged entry, or at an entry on which the
+//! state machine fails. The manifest records which entries may be uncommitted, and what could not be saved.
 
 use super::manifest::{KeyLayout, Manifest, SavedGroup, SavedKeyspace};
 use super::pacer::{AttemptError, Pacer};
@@ -88,6 +88,8 @@ pub(super) fn save(
     Ok(manifest)
 }
 
+/// Adds a saved group to its keyspace in the manifest, keeping the groups sorted by id. Adds the keyspace first if
+/// necessary.
 fn add_group(manifest: &mut Manifest, stored: &StoredReplica, saved: SavedGroup) {
     let (name, created) = (stored.keyspace(), stored.origin().0.number());
     let keyspaces = &mut manifest.keyspaces;
@@ -112,6 +114,7 @@ fn add_group(manifest: &mut Manifest, stored: &StoredReplica, saved: SavedGroup)
     keyspace.groups.insert(position, saved);
 }
 
+/// Fails if no group of a keyspace in `names` was saved, or if no group was saved at all.
 fn require_keyspaces_saved(manifest: &Manifest, names: &[String]) -> Result<(), Failure> {
     let missing = names
         .iter()
@@ -131,9 +134,11 @@ fn require_keyspaces_saved(manifest: &Manifest, names: &[String]) -> Result<(), 
     Err(failure.remedy("margay inspect verify --data DIR   shows what the node has"))
 }
 
-/// Makes the names of the keyspaces unique. The node may still have replicas of a keyspace that is no longer in use,
-/// and whose name another keyspace has taken. The old keyspace has no known key layout, and gets its creation index
-/// appended to its name.
+/// Renames keyspaces that share a name. That happens if the node still has replicas of an old keyspace whose name a new
+/// keyspace has taken.
+///
+/// A keyspace with a known key layout is the current one, and keeps the name. The others get their creation index
+/// appended.
 fn disambiguate_names(keyspaces: &mut [SavedKeyspace]) {
     let names: Vec<String> = keyspaces.iter().map(|it| it.name.clone()).collect();
     for keyspace in keyspaces.iter_mut().filter(|it| it.keys.is_none()) {
@@ -156,11 +161,12 @@ fn numbered(name: &str, number: u64) -> String {
 struct Layout {
     /// The lists of all keyspaces and groups.
     directory: DirectoryAnswer,
-    /// The keyspaces whose keys are spread over their groups, each with its assignment.
+    /// The keyspaces whose keys are spread over several groups, each with its assignment of key slots to groups.
     spread: Vec<KeyspaceSlots>,
 }
 
 impl Layout {
+    /// Queries the state machine of group 0, which runs in `host`. Returns `None` if it cannot list the keyspaces.
     fn of(host: &Host) -> Option<Self> {
         fn ask<Q: SystemQuery>(host: &Host) -> Option<Q::Output> {
             let mut output = Vec::new();
@@ -173,8 +179,8 @@ impl Layout {
         })
     }
 
-    /// Adds to each saved keyspace its complete list of groups, its key layout and its number of replicas. If `names`
-    /// is empty, also lists in `left_out` each keyspace that has no saved group.
+    /// Adds to each saved keyspace that group 0 knows its complete list of groups, its key layout and its number of
+    /// replicas. If `names` is empty, also lists in `manifest.left_out` each keyspace that has no saved group.
     fn complete(&self, manifest: &mut Manifest, names: &[String]) {
         for known in &self.directory.keyspaces {
             let all_groups: Vec<u32> = known.groups.iter().map(|it| it.number()).collect();
@@ -204,8 +210,11 @@ impl Layout {
     }
 }
 
-/// Saves one replica. Here, [`AttemptError::Retry`] means that the replica cannot be saved this way, and carries the
-/// reason for the manifest.
+/// Saves one replica. `found` gives access to the replica's log, and `stored` to its checkpoint. `remarks` collects
+/// warnings for the manifest.
+///
+/// The methods return [`AttemptError::Retry`] for a failure that affects only this replica. Despite the name, the
+/// failed step is not repeated. The reason is recorded in the manifest.
 struct ReplicaSaver<'a, 'b, 'c, 'd> {
     found: &'a mut FoundReplica<'b, 'c>,
     stored: &'a StoredReplica,
@@ -215,6 +224,8 @@ struct ReplicaSaver<'a, 'b, 'c, 'd> {
 }
 
 impl ReplicaSaver<'_, '_, '_, '_> {
+    /// Saves the state after replaying the log, or else the checkpoint. Only the entries up to the checkpoint are
+    /// reported as committed.
     fn save(&mut self, target: &Target) -> Result<SavedGroup, AttemptError> {
         let group = self.found.group;
         let files = match self.save_replayed(target) {
@@ -280,6 +291,7 @@ impl ReplicaSaver<'_, '_, '_, '_> {
         self.save_entries(&live, files)
     }
 
+    /// Copies the kept entries that `live` lists from the log to `files`.
     fn save_entries(
         &mut self,
         live: &LiveSet,
@@ -298,8 +310,11 @@ impl ReplicaSaver<'_, '_, '_, '_> {
         Ok(files)
     }
 
-    /// Rebuilds the state machine, and applies as much of the log as can be trusted. If an entry stops the machine,
-    /// only the entries before it are applied.
+    /// Rebuilds the state machine, and applies the log up to the first damage. If the machine fails on an entry, only
+    /// the entries before that one are applied.
+    ///
+    /// The entries are visited twice. The first pass finds *skip entries*, with which an operator makes the machine
+    /// omit a callback of an earlier entry.
     fn replay(&mut self) -> Result<Replay, AttemptError> {
         let mut last = self.found.group.salvageable_end();
         loop {
@@ -326,7 +341,7 @@ impl ReplicaSaver<'_, '_, '_, '_> {
                 self.remarks.extend(lost.first().map(text));
                 return Ok(replay);
             };
-            // A machine that has stopped has lost its state. Start again, and end before the failing entry.
+            // A machine that has failed has lost its state. Rebuild it, and this time end before the failing entry.
             self.remarks.push(stopped.to_string());
             last = index.previous();
         }

@@ -1,10 +1,11 @@
-//! Writes and reads a backup as a stream: a tar archive of the backup's files, with the manifest last.
+//! Writes and reads a backup as a stream: a tar archive of the backup's files, with the manifest last. Both directions
+//! use a *private folder*, a temporary directory in `TMPDIR` that only its owner can access.
 //!
-//! The writer sends a group's files only after it has written them to a private folder and verified them there. It
-//! therefore needs space for one group in `TMPDIR`. If a group is saved again after a failed attempt, its files occur
-//! twice in the archive, and the later copy wins, as with `tar`.
+//! The writer first writes the files of one Raft group to the private folder, verifies them there, and then sends them.
+//! It therefore needs space for one group. If a group is saved again after a failed attempt, its files can occur twice
+//! in the archive. The later copy wins, as with `tar`.
 //!
-//! The reader unpacks the complete archive into `TMPDIR`, because a restore verifies all files that it needs before it
+//! The reader unpacks the complete archive into the private folder, because a restore verifies its files before it
 //! creates anything.
 
 use super::manifest::MANIFEST_HASH;
@@ -68,6 +69,8 @@ impl InterruptibleFile {
         })
     }
 
+    /// Waits until the file is ready for `event`, or `poll` reports an error. Fails if a signal has interrupted the
+    /// command.
     fn wait_for(&self, event: PollFlags) -> io::Result<()> {
         let pause = Timespec::try_from(PAUSE).expect("it is short");
         while !self.is_interrupted.load(Ordering::Relaxed) {
@@ -90,8 +93,10 @@ impl Read for InterruptibleFile {
 }
 
 impl Write for &InterruptibleFile {
-    /// Waits until the output is writable, then writes. The write may still block, but a signal ends it: a writable
-    /// pipe accepts at least some bytes, so the kernel returns a short write instead of restarting the call.
+    /// Waits until the output is writable, then writes.
+    ///
+    /// A large write to a pipe can still block, but a signal ends it. The pipe was writable, so some bytes have been
+    /// written by then. The kernel therefore returns a short write, and does not restart the call.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.wait_for(PollFlags::OUT)?;
         (&self.file).write(bytes)
@@ -116,8 +121,8 @@ impl ArchiveWriter {
             ));
         }
         let output = InterruptibleFile::new(io::stdout(), pacer).map_err(send_failure)?;
-        // Reject `/dev/null`, because the cluster would record a backup that was discarded. This also covers a closed
-        // standard output.
+        // Reject `/dev/null`: the backup would be discarded, and yet be reported to the cluster as taken. A standard
+        // output that was closed at startup is `/dev/null` too, because Rust's runtime reopens it.
         let device = |it: fs::Metadata| (it.file_type().is_char_device(), it.rdev());
         if output.file.metadata().map(device).ok() == fs::metadata("/dev/null").map(device).ok() {
             return Err(misused(
@@ -152,8 +157,10 @@ impl ArchiveWriter {
         send().map_err(send_failure)
     }
 
-    /// Writes the end of the archive. If the output is a pipe, first waits until the reader has drained it. A small
-    /// backup fits into the pipe's buffer, and would otherwise be reported as written even if it is never read.
+    /// Writes the end marker of the archive, which is two zero blocks of 512 bytes.
+    ///
+    /// If the output is a pipe, first waits until the reader has drained it. Otherwise a small backup could fit into
+    /// the pipe's buffer, and be reported as written although it is never read.
     pub(super) fn finish(&self, pacer: &mut Pacer<'_>) -> Result<(), Failure> {
         let kind = self
             .output
@@ -191,14 +198,15 @@ fn send_failure(error: io::Error) -> Failure {
         .remedy("delete what the reader has stored, which is no backup, and repeat the command")
 }
 
-/// The path of a backup or an etcd file. If the input was unpacked, this also owns the temporary folder.
+/// The local path from which a backup or an etcd file can be read. If the input was unpacked, this also owns the
+/// private folder, and deletes it on drop.
 pub(super) struct BackupDirectory {
     pub(super) path: PathBuf,
     _unpacked: Option<TempDir>,
 }
 
-/// Resolves the path that the user gave as a backup. `-`, a pipe, an archive or a compressed file is unpacked into a
-/// private folder, which is deleted when the result is dropped. Other paths are returned unchanged.
+/// Makes the input that the user has named readable at a local path. Standard input (`-`), a pipe, an archive or a
+/// compressed file is unpacked into a private folder. Other paths are returned unchanged.
 pub(super) fn find(path: &Path, pacer: &mut Pacer<'_>) -> Result<BackupDirectory, Failure> {
     let unreadable = |error: io::Error| {
         let failure = Failure::new(Code::FileUnreadable).with("file", path.display());
@@ -243,6 +251,8 @@ pub(super) fn find(path: &Path, pacer: &mut Pacer<'_>) -> Result<BackupDirectory
     })
 }
 
+/// Opens `path` if it needs unpacking, which is the case for a pipe, an archive or a compressed file. Otherwise returns
+/// `None`, also if the path does not exist.
 fn open_if_packed(path: &Path) -> io::Result<Option<File>> {
     let file = match File::open(path) {
         Err(error) if error.kind() != io::ErrorKind::PermissionDenied => return Ok(None),
@@ -265,7 +275,7 @@ fn temp_folder_failure(error: io::Error) -> Failure {
         .remedy("set TMPDIR to a folder with room for the whole backup")
 }
 
-/// Stores a streamed etcd file at `path`, because such a file cannot be parsed sequentially.
+/// Stores an etcd file from a stream at `path`, because parsing it needs random access. Returns `path`.
 fn spool(input: impl Read, path: PathBuf, pacer: &mut Pacer<'_>) -> Result<PathBuf, Failure> {
     pacer.begin_task("receiving the file of etcd".to_owned(), 0);
     store(input, &path, pacer).map(|_| path)
@@ -287,6 +297,7 @@ fn store(mut input: impl Read, path: &Path, pacer: &mut Pacer<'_>) -> Result<u64
     Ok(bytes)
 }
 
+/// Extracts a tar archive into `folder`. Fails unless the archive contains the files of exactly one backup.
 fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), Failure> {
     let mut archive = tar::Archive::new(input);
     let mut first_parent: Option<PathBuf> = None;
@@ -346,8 +357,8 @@ fn require_end(rest: impl Read) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the error for a stream that contains several backups. Such a stream is refused because only one backup would
-/// be verified or restored, and possibly the oldest.
+/// Returns the error for a stream that contains several backups. If such a stream were accepted, only one of them would
+/// be verified or restored, possibly the oldest.
 fn several_backups_failure(reason: &str) -> Failure {
     Failure::new(Code::BackupUnfit)
         .with("file", "the stream")

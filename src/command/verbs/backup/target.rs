@@ -1,10 +1,13 @@
-//! Manages the directory of a new backup.
+//! Manages the directory of a new backup. `DIR` below is the path that the backup will have.
 //!
 //! An unfinished backup must not be mistaken for a complete backup. The directory is therefore called `DIR.partial`
 //! until all its files are durable and have been read back, and is then renamed to `DIR`.
 //!
 //! A command that fails removes `DIR.partial`. If the command is killed, the next command for the same `DIR` clears and
-//! reuses the directory, unless it may hold a complete backup.
+//! reuses the directory, unless it may contain a complete backup.
+//!
+//! A *streamed* backup goes to standard output as a tar archive. Its directory is temporary, only stages the files, and
+//! is never renamed.
 
 use super::files::{Writer, write_failure};
 use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup, ballots_of, hash_text};
@@ -23,7 +26,7 @@ pub(super) struct Target {
     /// The final name, `DIR`.
     path: PathBuf,
     partial: PathBuf,
-    /// The open `DIR.partial`. Its file lock shows other commands that this command is still running.
+    /// The open `DIR.partial`. A file lock on it tells other commands that the directory is in use.
     directory: File,
     /// The parent directory, which is fsynced after the rename. It is opened at the start, so that a missing permission
     /// is reported before any work is done.
@@ -34,15 +37,16 @@ pub(super) struct Target {
     stream: Option<ArchiveWriter>,
 }
 
-/// The two files of a group that is being saved: its state, and the log entries that the state machine keeps as part of
-/// that state.
+/// The two files of a Raft group that is being saved. `state` receives the checkpointed state. `kept` receives the log
+/// entries that the state machine keeps as part of that state.
 pub(super) struct GroupFiles {
     group: GroupId,
     pub(super) state: Writer,
     pub(super) kept: Writer,
     /// The hash that the node computed for the state, if it is known.
     pub(super) state_hash: Option<u128>,
-    /// The forced recoveries that the group has gone through, if they are known.
+    /// The group's forced recoveries, if they are known. An operator forces a recovery when a group has lost its
+    /// quorum.
     pub(super) history: Option<History>,
 }
 
@@ -55,6 +59,7 @@ impl Target {
         Ok(target)
     }
 
+    /// Creates and locks `DIR.partial`, where `DIR` is `path`. Fails if `path` exists.
     pub(super) fn begin(path: &Path) -> Result<Self, Failure> {
         let path = std::path::absolute(path).map_err(|error| write_failure(path, error))?;
         let name = path
@@ -185,8 +190,10 @@ impl Target {
         self.parent.sync_all().map_err(failed)
     }
 
-    /// Checks that the files and the manifest are still as this command wrote them, comparing the files by size. Where
-    /// file locks do not work, or apply to only one host, another command may have cleared the directory.
+    /// Checks that the manifest is unchanged, and that the files of the groups still have their sizes.
+    ///
+    /// The lock on the directory does not guarantee that: on some file systems, locks do not work or apply to only one
+    /// host. Another command may then have cleared the directory.
     fn require_intact(&self, manifest: &Manifest) -> Result<(), Failure> {
         let changed = |name: &str| {
             write_failure(
@@ -219,7 +226,11 @@ impl Drop for Target {
 }
 
 /// Empties the directory that a killed command has left behind, and restricts access to its owner. Fails without
-/// changes if the directory has foreign files, may be a complete backup, or belongs to another user.
+/// changes in these cases:
+///
+/// * The directory contains something that no backup writes.
+/// * It contains the manifest's hash, which is written last, so it may be a complete backup.
+/// * It belongs to another user.
 fn reuse_leftover(path: &Path, directory: &File) -> io::Result<()> {
     if backup_files(path)?.iter().any(|name| name == MANIFEST_HASH) {
         return Err(io::Error::other(

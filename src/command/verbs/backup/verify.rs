@@ -1,5 +1,5 @@
-//! `margay backup verify`: reads and checks all files of a backup. It needs no cluster, and the binary need not contain
-//! the backup's state machines.
+//! `margay backup verify`: reads and checks all files of a backup, or a snapshot of etcd. It needs no running cluster.
+//! It does not run the backup's state machines, so the binary need not contain them.
 
 use super::import;
 use super::manifest::Manifest;

@@ -1,9 +1,10 @@
-//! Identifies a node that is listed for a bootstrap (the forming of a new cluster), and keeps a connection to it.
+//! Identifies a node that the operator has listed for a bootstrap, and keeps a connection to it. A *bootstrap* creates
+//! a new cluster.
 //!
-//! A bootstrap makes two sequential passes over its nodes: it reserves each node with a *claim* that expires, and then
-//! it forms each node. A new TLS connection costs three round trips before its first request. With a new connection for
-//! every request, the claims on distant nodes would expire before the last node is formed. So the bootstrap keeps one
-//! connection to each node.
+//! A bootstrap visits its nodes twice, one node at a time. The first pass reserves each node with a *claim*, which
+//! expires after a while. The second pass makes each node a member. A new TLS connection costs three round trips, so
+//! with a new connection for every request, claims could expire before the second pass ends. The bootstrap therefore
+//! keeps one connection to each node.
 
 use crate::cluster::{AddressSource, in_parallel, operator_failure, retry};
 use margay_client::input::Endpoint;
@@ -17,24 +18,25 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The timeout for resolving a name, and for asking its addresses which node they lead to. Some addresses may never
-/// answer.
+/// The timeout for resolving a host name, and also for asking each of the resulting IP addresses for its node's
+/// identity. Some addresses may never answer.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A listed node that has reported its identity, and the connection to that node.
 pub(super) struct Candidate<'a> {
     pub(super) endpoint: &'a Endpoint,
     pub(super) info: NodeInfo,
-    /// The newest rules (cluster version) that the node's binary supports.
+    /// The newest cluster version that the node's binary supports. The code calls a cluster version `Rules`.
     pub(super) newest_rules_known: Rules,
     line: Mutex<Line>,
 }
 
 impl<'a> Candidate<'a> {
-    /// Asks the node at `endpoint` for its identity, and retries until the node answers.
+    /// Asks the node at `endpoint` for its identity, and retries after transient errors.
     ///
     /// # Errors
-    /// Fails if the node has not answered by the deadline, or if the endpoint's name leads to several nodes.
+    /// Fails if the node refuses or has not answered by the deadline, or if the endpoint's host name resolves to
+    /// several different nodes.
     pub(super) fn find(endpoint: &'a Endpoint, deadline: Deadline) -> Result<Self, Failure> {
         let name = endpoint.to_string();
         let mut line = Line::to(name.clone());
@@ -71,8 +73,8 @@ pub(super) fn ask_with_retries<Q: Question>(
     })
 }
 
-/// Adds the IP addresses of `name` to an `Unreachable` failure, because the name may resolve to other addresses than
-/// the operator expects.
+/// Adds the IP addresses of the endpoint `name` to an `Unreachable` failure, because they may not be the addresses that
+/// the operator expects. Returns other failures unchanged.
 fn with_addresses(failure: Failure, name: &str) -> Failure {
     if failure.code() != Code::Unreachable || name.parse::<SocketAddr>().is_ok() {
         return failure;
@@ -83,11 +85,12 @@ fn with_addresses(failure: Failure, name: &str) -> Failure {
         .fold(failure, |all, it| all.with("at", it.ip()))
 }
 
-/// Checks that `name` stands for a single node: each of its addresses that answers must lead to the node `first`.
+/// Checks that the endpoint `name` stands for a single node. Each of its IP addresses that answers must report the same
+/// incarnation (the id of a node's data directory) as `first`.
 ///
-/// The name of a Kubernetes headless service, or of a scaled Compose service, has an address for each node, and each
-/// host sorts its own address first. Without this check, every node would conclude that it is the only listed node, and
-/// would create its own cluster.
+/// The name of a Kubernetes headless service, or of a scaled Compose service, resolves to the addresses of all nodes.
+/// On each host, the resolver puts that host's own address first. Without this check, every node would reach only
+/// itself under the name, and would create a cluster of its own.
 fn require_one_node(name: &str, first: &NodeInfo) -> Result<(), Failure> {
     let addresses = resolve(name, Deadline::after(ADDRESS_TIMEOUT));
     let mut addresses =

@@ -1,19 +1,18 @@
 //! Reserves all nodes of a bootstrap before it *forms* any of them. To form a node is to make it a member of the new
 //! cluster.
 //!
-//! Two concurrent bootstraps could otherwise each form some of the same nodes. With reservations (*claims*), one of the
-//! two changes nothing. A claim names the *genesis*, which is the initial configuration of the new cluster.
+//! Without reservations, two concurrent bootstraps of the same nodes could each form some of them. A reservation is
+//! called a *claim*. It names the *genesis*, which is the initial configuration of the new cluster. Until the claim
+//! expires, the node accepts no other genesis. A claim is not written to disk.
 //!
-//! ```text
-//!   claim     all nodes, one by one     for a while, the node accepts no other genesis; nothing is written to disk
-//!   form      all nodes                 only after every node was reserved
-//!   release   all nodes                 if the attempt has failed
-//! ```
+//! An attempt to bootstrap claims its nodes one by one, and forms them only when all are claimed. If the attempt fails,
+//! it releases them.
 //!
-//! All attempts claim nodes in the same order, sorted by incarnation (the id of a node's data directory). So they
-//! cannot deadlock: one attempt gets all its nodes, and continues.
+//! All attempts claim nodes in the order of their incarnations (the ids of their data directories). As with ordered
+//! locks, this prevents a deadlock between attempts.
 //!
-//! A node whose version does not support claims refuses the request. Such a node is formed without a claim.
+//! A node of an older version, which does not support claims, answers `BadRequest`. Such a node is formed without a
+//! claim.
 
 use super::candidate::{Candidate, ask_with_retries};
 use super::conflict::{ForeignNode, conflict};
@@ -25,17 +24,19 @@ use margay_wire::Refusal;
 use margay_wire::genesis::Genesis;
 use std::time::Duration;
 
-/// How long a claim reserves a node. The attempt must form the node within half of this time, or not at all.
+/// How long a claim reserves a node. As a safety margin, an attempt allows itself only half of this time for claiming
+/// and forming all nodes.
 const CLAIM_DURATION: Duration = Duration::from_secs(30);
 
 /// How long to wait for a node to confirm that it was released. The claim expires in any case.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Reserves all nodes for this attempt, and returns the deadline for forming them.
+/// Claims all nodes for this attempt, and returns the deadline for forming them. While another attempt has claimed a
+/// node, retries until `deadline`.
 ///
 /// # Errors
-/// Fails if another attempt still holds a node at the deadline, or if a node cannot be claimed for another reason. All
-/// nodes are released in that case.
+/// Fails if a node is still claimed by another attempt at `deadline`, or cannot be claimed for another reason. All
+/// nodes are released in both cases.
 pub(super) fn claim(
     candidates: &[Candidate<'_>],
     genesis: &Genesis,
@@ -45,7 +46,8 @@ pub(super) fn claim(
         let forming = deadline.at_most(CLAIM_DURATION / 2);
         match claim_each(candidates, genesis, deadline) {
             Ok(None) if forming.left().is_some() => return Ok(forming),
-            // All nodes are reserved, but the earliest claims would expire too soon. Claim all nodes again.
+            // All nodes are claimed, but that took so long that the first claims may expire before the nodes are
+            // formed. Renew all claims.
             Ok(None) if deadline.left().is_some() => {}
             Ok(None) => return Ok(forming),
             Ok(Some(busy)) if !deadline.pause(PAUSE) => break busy,
@@ -68,8 +70,11 @@ pub(super) fn release(candidates: &[Candidate<'_>], genesis: &Genesis) {
     });
 }
 
-/// Tries once to claim each node, in order. Returns `Ok(None)` on success. Returns `Ok(Some(failure))` if another
-/// attempt currently holds a node, in which case the caller may retry.
+/// Tries once to claim each node, in order. Returns:
+///
+/// * `Ok(None)` on success;
+/// * `Ok(Some(failure))` if another attempt has claimed a node, so that a retry may succeed;
+/// * `Err(failure)` for any other failure.
 fn claim_each(
     candidates: &[Candidate<'_>],
     genesis: &Genesis,

@@ -1,14 +1,15 @@
 //! Builds the error for a bootstrap that lists a node of another cluster, with advice for the operator.
 //!
-//! A bootstrap sends its *genesis* (the initial configuration of its cluster) to each listed node. The advice depends
-//! on how many nodes have already accepted it:
+//! A bootstrap creates a cluster by sending its *genesis* (the initial configuration) to each listed node. The advice
+//! depends on how many of the listed nodes have already accepted this genesis:
 //!
-//! * If none has, the advice is about the other cluster.
-//! * If a minority has, this cluster never existed, and those nodes need newly formatted directories.
-//! * If a quorum has, both clusters may be in use, and the operator must choose.
+//! * None: the advice is about the other cluster.
+//! * Some, but no majority: the new cluster has never had a quorum. The nodes that accepted the genesis need newly
+//!   formatted data directories.
+//! * A majority: both clusters may be in use, and the operator must choose between them.
 //!
-//! The last two cases can arise from concurrent bootstraps, because nodes of older versions cannot be reserved in
-//! advance.
+//! The last two cases can arise from concurrent bootstraps. A bootstrap normally reserves its nodes first, but nodes of
+//! older versions cannot be reserved.
 
 use super::candidate::Candidate;
 use crate::cluster::node_names;
@@ -20,7 +21,7 @@ use margay_wire::admin::{Formation, Map, MapNode};
 use margay_wire::genesis::Genesis;
 use std::time::Duration;
 
-/// How long to wait for the cluster map of the foreign node, which lists the nodes of its cluster.
+/// How long to wait for the other cluster's map, which lists the nodes of that cluster.
 const MAP_TIMEOUT: Duration = Duration::from_secs(3);
 
 const OTHER_NODES_REMEDY: &str = "for another cluster, name nodes that belong to none";
@@ -65,7 +66,7 @@ pub(super) fn conflict(
     let ours = format!("{names} by an attempt with this name and list");
     let failure = failure.with("formed", ours);
     if holders.len() > genesis.nodes().len() / 2 {
-        // The nodes that have accepted this attempt are a quorum, so their cluster may be in use.
+        // A majority of the nodes has accepted this genesis, so the new cluster may be in use too.
         return failure
             .remedy(format!(
                 "margay status --endpoints {}   shows the cluster of the others",
@@ -81,8 +82,11 @@ pub(super) fn conflict(
         .remedy("too few nodes accepted this attempt, so its cluster was never formed")
 }
 
-/// Adds advice for the case that no listed node has accepted this attempt. `map` describes the other cluster. That
-/// cluster may be in use, so the advice never suggests wiping its members.
+/// Adds advice for the case that no listed node has accepted `genesis`. `map` describes the other cluster. That cluster
+/// may be in use, so the advice never suggests wiping its members.
+///
+/// A listed node may be blank (without a cluster) although `map` has a member at its address. The advice is then about
+/// that member's missing data. Otherwise the advice is how to inspect or complete the other cluster.
 fn advise(
     failure: Failure,
     foreign: &ForeignNode<'_>,

@@ -1,15 +1,17 @@
-//! Lets blank nodes (nodes without a cluster) *found* their cluster: they run the bootstrap themselves, from the
-//! settings `cluster.name`, `cluster.nodes` and `cluster.found_until`.
+//! Lets *blank* nodes, which belong to no cluster, create their cluster without an operator. This is called *founding*.
+//! Each node runs the bootstrap itself, using the settings `cluster.name` and `cluster.nodes`.
 //!
-//! A node cannot distinguish the empty disk of a new installation from a disk that has failed to mount. So founding is
-//! permitted only until the time `found_until`, and the settings of every listed node must permit it. All nodes run the
-//! same attempt concurrently. Once one node has joined the new cluster, the others can finish the attempt, even after
-//! that time.
+//! A node cannot distinguish the empty disk of a new installation from a disk that has failed to mount. Two rules keep
+//! it from founding a second cluster by mistake:
 //!
-//! `cluster.nodes` lists only the initial nodes. If those lose their disks before `found_until`, nodes that joined
-//! later still hold the cluster's data, and a second cluster must not be founded next to them. The surviving members
-//! keep trying to connect to the initial nodes. So founding also requires that every listed node has listened for some
-//! seconds without being contacted by a member.
+//! * Founding may begin only before the time in the setting `cluster.found_until`. This must hold for the setting of
+//!   every listed node. Once one node has become a member, the others can finish the founding even after that time.
+//! * Every listed node must have accepted connections for some seconds without being contacted by a member of an
+//!   existing cluster.
+//!
+//! The second rule is needed because `cluster.nodes` lists only the initial nodes. Suppose that they all lose their
+//! disks before `cluster.found_until`, while nodes that joined later still have the cluster's data. Those survivors
+//! keep trying to connect to the initial nodes, and so reveal that the cluster exists.
 
 use super::candidate::Candidate;
 use super::{Bootstrap, claim_and_form, require_blank_or_same, require_distinct};
@@ -29,8 +31,8 @@ pub(in crate::verbs) const FAR_AHEAD_REASON: &str =
     "`cluster.found_until` is more than a day ahead";
 /// The timeout of a step that asks all nodes in parallel. Such a step takes at most seven round trips, with TLS.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The additional timeout per node for reserving and forming the nodes. Each of these two steps takes one round trip
-/// for every node.
+/// The time that is added to `STEP_TIMEOUT` for each node, when the nodes are first reserved and then made members.
+/// Both steps contact one node after the other.
 const FORMING_TIME_PER_NODE: Duration = Duration::from_secs(1);
 
 /// Checks that a value of `cluster.found_until`, in Unix seconds, permits founding a cluster now.
@@ -49,7 +51,7 @@ pub(in crate::verbs) fn require_founding_open(
 }
 
 /// Returns whether a value of `cluster.found_until` is more than a day ahead. Such a value does not permit founding
-/// now, but would permit it during the last day before that time.
+/// now, but it will do so once it is at most a day ahead.
 pub(in crate::verbs) fn is_far_ahead(until_seconds: u64) -> bool {
     until_seconds > margay_tls::unix_seconds() + AHEAD_SECONDS_MAX
 }
@@ -80,8 +82,8 @@ impl Founder {
     /// Makes one attempt to found the cluster. `own` is the incarnation (the id of the data directory) of this blank
     /// node.
     ///
-    /// `Ok` does not always mean that the cluster was founded. It is also returned while a listed node is still
-    /// listening for existing members, which is a normal part of founding.
+    /// Also returns `Ok`, without founding, if a listed node has not yet waited long enough for members to contact it.
+    /// That is a normal stage, and a later attempt can proceed.
     ///
     /// # Errors
     /// Returns the reason why the cluster cannot be founded at the moment.
@@ -96,8 +98,8 @@ impl Founder {
         let is_member = |it: &&Candidate<'_>| it.info.formation != Formation::Blank;
         let member = answers.iter().flatten().find(is_member);
         let has_begun = member.is_some();
-        // Check this before reporting the listed nodes that do not answer, because those may have left the member's
-        // cluster long ago.
+        // If a cluster already exists without this node, report that first. `require_distinct` would instead report the
+        // listed nodes that do not answer, and those may have left the cluster long ago.
         member.map_or(Ok(()), |it| require_known_to(it, own))?;
         let candidates = require_distinct(console, answers)?;
         if !candidates.iter().any(|it| it.info.incarnation == own) {
@@ -119,8 +121,11 @@ impl Founder {
         claim_and_form(console, candidates, &genesis, deadline)
     }
 
-    /// Checks that a blank node agrees to this founding, and returns its state. The node agrees if no member has
-    /// contacted it, it has the same cluster name and node list, and its `cluster.found_until` permits founding.
+    /// Checks that a blank node agrees to this founding, and returns its state. The node agrees if all of these hold:
+    ///
+    /// * No member of an existing cluster has contacted it.
+    /// * It has the same `cluster.name` and `cluster.nodes` as this node.
+    /// * Its `cluster.found_until` permits founding now.
     fn ask_for_consent(
         &self,
         candidate: &Candidate<'_>,
@@ -155,11 +160,11 @@ impl Founder {
     }
 }
 
-/// Checks that the cluster of `member` includes this node, whose incarnation is `own`. That is the case if this node's
-/// founding has begun but is unfinished.
+/// Checks that the cluster of `member` lists this node, whose incarnation is `own`. A cluster lists a blank node if its
+/// founding has begun, but has not reached that node yet.
 ///
-/// The check also passes if the member cannot supply a cluster map yet. The caller then decides by comparing the
-/// member's genesis (initial configuration) with that of this attempt.
+/// The check also passes if the member cannot supply the cluster map (the list of nodes). The caller then compares the
+/// member's genesis (initial configuration) with the genesis of this attempt.
 ///
 /// # Errors
 /// Fails if the cluster exists without this node. The remedy names the command that adds the node.

@@ -1,18 +1,16 @@
 //! `margay bootstrap`: forms a cluster from running nodes that are *blank*, which means that they belong to no cluster.
 //!
-//! Each node is identified by its *incarnation*, the id of its data directory. The command builds the *genesis* (the
-//! initial configuration: the cluster's name and its first nodes), and sends it to all nodes:
+//! An attempt has these steps:
 //!
-//! ```text
-//!   identify   ask all nodes       each must be blank, or already part of this attempt
-//!   genesis    built locally       lists the incarnations in the order of --nodes; its hash is the cluster's id
-//!   claim      ask all nodes       reserves them for this attempt: see `claims`
-//!   form       send to all nodes   each node makes the genesis durable before it votes
-//!   leader     wait                until group 0, the cluster's metadata group, has a leader
-//! ```
+//! 1. Ask each node for its *incarnation*, the id of its data directory.
+//! 2. Build the *genesis*, the cluster's initial configuration. It has the cluster's name, and the incarnations in the
+//!    order of `--nodes`. Its hash is the cluster's id. Each node must be blank, or already have this genesis.
+//! 3. *Claim* the nodes, which reserves them for this attempt (see `claims`).
+//! 4. *Form* the nodes by sending them the genesis. Each node makes the genesis durable before it votes.
+//! 5. Wait until group 0, the Raft group for the cluster's metadata, has a leader.
 //!
-//! The command itself stores nothing. The same list yields the same genesis, so the command can be repeated from any
-//! host, regardless of the step at which an earlier attempt stopped.
+//! The command itself stores nothing. The same name and nodes yield the same genesis, so an interrupted command can be
+//! repeated from any host.
 
 mod candidate;
 mod claims;
@@ -41,8 +39,8 @@ use std::time::Duration;
 /// How long a node's first start may take on a slow disk.
 const FIRST_START_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// A factor for estimating how long a bootstrap takes. The estimate is the time of one request on a new connection,
-/// multiplied by this factor and by the number of nodes.
+/// A bootstrap is estimated to take this many request times for each node. A *request time* is the measured duration of
+/// one request on a new connection.
 const REQUEST_TIMES_PER_NODE: u32 = 4;
 
 /// Form a cluster from new nodes that are running
@@ -146,9 +144,13 @@ impl Bootstrap {
         Ok(FormedCluster { genesis, leader })
     }
 
-    /// Returns the deadline of a bootstrap without `--timeout`, after sending one request to each node. The deadline is
-    /// later than `usual` if the nodes are far away, or if a request times out. A node may then be at its first start,
-    /// where it creates its logs before it answers.
+    /// Returns the deadline of a bootstrap without `--timeout`. Sends one request to each node, and extends the
+    /// standard deadline `usual` in two cases:
+    ///
+    /// * If a request times out, allows `FIRST_START_TIMEOUT`. The node may be starting for the first time, and then
+    ///   creates its logs before it answers.
+    /// * If all nodes answer, but too slowly to finish by `usual`, allows the estimated duration of the bootstrap, up
+    ///   to `FIRST_START_TIMEOUT`.
     fn default_deadline(&self, console: &Console, usual: Deadline) -> Deadline {
         let first_start = Deadline::after(FIRST_START_TIMEOUT);
         let answers = in_parallel(&self.nodes, |endpoint: &Endpoint| {
@@ -194,6 +196,7 @@ impl Bootstrap {
         in_parallel(&endpoints, |it| Candidate::find(it, deadline))
     }
 
+    /// Builds the genesis of a cluster that consists of `candidates`.
     fn genesis(&self, candidates: &[Candidate<'_>]) -> Result<Genesis, Failure> {
         let nodes = candidates
             .iter()
@@ -269,8 +272,11 @@ fn claim_and_form(
         .inspect_err(|_| release(&candidates, genesis))
 }
 
-/// Chooses the rules (the cluster version) of the new cluster: the newest that this binary and all nodes support. If
-/// some nodes already belong to an unfinished attempt, returns the rules of that attempt instead.
+/// Chooses the version of the new cluster, which the code calls its *rules*. Normally this is the newest version that
+/// this binary and all nodes support.
+///
+/// The version is part of the genesis, and so affects the cluster's id. If a node has already accepted `genesis` with
+/// an older version, returns that version, so that the earlier attempt can be finished.
 fn rules_for(candidates: &[Candidate<'_>], genesis: &Genesis) -> Rules {
     let all_know = candidates
         .iter()
@@ -309,7 +315,8 @@ fn require_blank_or_same(candidates: &[Candidate<'_>], genesis: &Genesis) -> Res
     Ok(())
 }
 
-/// Sends the genesis to the nodes one by one, and records in each candidate that its node has accepted it.
+/// Sends the genesis to the nodes one by one. Marks each candidate as a member once it has accepted, so that the error
+/// for a later node can say which nodes were formed.
 fn form_all(
     console: &Console,
     candidates: &mut [Candidate<'_>],
@@ -371,6 +378,7 @@ fn form(
     }
 }
 
+/// Prints the result. `deadline` only provides the elapsed time.
 fn report(console: &Console, formed: &FormedCluster, deadline: Deadline) {
     let FormedCluster { genesis, leader } = formed;
     let nodes: Vec<ReportNode> = genesis

@@ -1,4 +1,5 @@
-//! `margay listen`: opens a session, and prints the events (notifications) that the state machine sends to it.
+//! `margay listen`: opens a client session with a state machine, and prints the *events* (notifications) that the
+//! machine sends to that session.
 
 use super::target::{Target, read_input};
 use crate::local::interruption;
@@ -48,6 +49,8 @@ struct Line {
 }
 
 impl Listen {
+    /// Prints events until `--count` is reached, a signal arrives, or standard output is closed. Fails at once if the
+    /// machine has no events, in which case the JSON schema of its events is `false`.
     pub(crate) fn execute(
         &self,
         console: &Console,
@@ -104,8 +107,8 @@ impl Listen {
     }
 }
 
-/// Returns a flag that the first SIGINT or SIGTERM sets. The caller can then close its session, instead of leaving it
-/// to expire. A second signal ends the process.
+/// Installs signal handlers, and returns a flag that the first SIGINT or SIGTERM sets. The caller can then close its
+/// session, instead of leaving it to expire. A second signal ends the process.
 fn stop_flag() -> Result<Arc<AtomicBool>, Failure> {
     let should_stop = Arc::new(AtomicBool::new(false));
     interruption::catch_first(&should_stop).map_err(|error| {

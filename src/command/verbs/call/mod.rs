@@ -1,8 +1,8 @@
-//! `margay call`, `query` and `listen`: run the commands and queries of a state machine, and receive its events, all as
-//! JSON.
+//! `margay call`, `query` and `listen`: run the commands and queries of a state machine, and receive its *events*, all
+//! as JSON. An event is a notification that the machine sends to a client's session.
 //!
-//! They work with any machine that has a description of its types. The description drives the conversion between JSON
-//! and the machine's binary encoding.
+//! These subcommands work with any machine that provides a description of its types. The description is used to convert
+//! between JSON and the machine's binary encoding.
 
 mod listen;
 mod target;
@@ -80,12 +80,15 @@ enum Level {
 }
 
 /// The JSON output of `margay call` and `margay query`.
+///
+/// `token` records how far this call has seen the log. A query with `--at-least TOKEN` reads a state that is at least
+/// as new.
 #[derive(Serialize)]
 struct Report {
     output: Value,
     token: Option<String>,
-    /// Whether each session to which the command sent events has received them or has ended. Present only for
-    /// `margay call --level linearizable`.
+    /// Whether the command's events have reached all their recipients. A session that has ended counts as reached.
+    /// Present only for `margay call --level linearizable`.
     #[serde(skip_serializing_if = "Option::is_none")]
     received: Option<bool>,
 }
@@ -163,6 +166,7 @@ impl Query {
     }
 }
 
+/// Prints `output`, which is JSON text. With `-o json`, wraps it in a `Report`.
 fn print(console: &Console, connection: &Connection, output: String, received: Option<bool>) {
     let is_for_programs = console.output() == crate::terminal::Output::Json;
     let token = is_for_programs.then(|| connection.session.token().ok());

@@ -1,5 +1,8 @@
 //! Connects `margay call`, `query` and `listen` to one Raft group of a keyspace, and converts between JSON and the
 //! encoding of the group's state machine.
+//!
+//! A keyspace is *spread* if its keys are divided among several groups. `Target` has the arguments that select the
+//! keyspace and the group.
 
 use crate::cluster::{call_failure, flaws_of, keyspaces, machine_trouble, with_stop_reason};
 use crate::terminal::{ByteFormat, Console, Globals, argument_value, decode_text, refused};
@@ -18,7 +21,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
 
-/// How long to wait for the sessions to close. A session that is still open then expires by its own timeout.
+/// How long to wait for the client's sessions to close. A session that is still open after this time is left to expire.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Args, Debug)]
@@ -36,7 +39,8 @@ pub(super) struct Target {
     group: Option<u32>,
 }
 
-/// A client for the chosen group, with the description of its machine. Dropping the connection closes its sessions.
+/// A session with the chosen group, and the name and type description of the group's state machine. Dropping the
+/// connection closes all sessions of `client`.
 pub(super) struct Connection {
     pub(super) client: Client,
     pub(super) session: Session<AnyMachine>,
@@ -46,8 +50,11 @@ pub(super) struct Connection {
 }
 
 impl Target {
-    /// Connects to the keyspace, and chooses one of its groups: by `--group`, by `--key`, or else by the key in the
-    /// operation's input. Fails if the keys are spread over several groups and none of these is given.
+    /// Connects to the keyspace, and chooses one of its groups. The last argument describes the command or query that
+    /// will be run.
+    ///
+    /// The group is chosen by `--group`, by `--key`, or else by the key in `input`. Fails if the keyspace is spread and
+    /// none of these is given.
     pub(super) fn connect(
         &self,
         console: &Console,
@@ -104,6 +111,7 @@ impl Target {
 }
 
 impl Connection {
+    /// Looks up the command or query `name`, and returns it together with `input` in the machine's encoding.
     pub(super) fn encode(
         &self,
         kind: Kind,
@@ -119,8 +127,10 @@ impl Connection {
         })
     }
 
-    /// Runs a command, and returns its output as JSON. The flag in the result is set if `until` asked to wait for the
-    /// command's events, and each of their recipients has received them or has ended.
+    /// Runs a command, and returns its output as JSON, and a flag.
+    ///
+    /// The flag matters only for `Until::Received`, which waits for the delivery of the events that the command sends
+    /// to sessions. It is set if each of these sessions has received its events or has ended.
     pub(super) fn call(
         &self,
         session: &Session<AnyMachine>,
@@ -149,8 +159,8 @@ impl Connection {
         Ok((output, done.is_received_by_all))
     }
 
-    /// Returns the full output of an operation. A built-in machine may omit large queue items or truncate long values
-    /// in an output, and this function fetches them with further queries.
+    /// Returns the full output of an operation. Built-in machines may leave large queue items and parts of long values
+    /// out of `output`. This function fetches the missing data with further queries.
     pub(super) fn complete_output(
         &self,
         operation: &Operation,
@@ -171,6 +181,11 @@ impl Connection {
             .expect("its queries block")
     }
 
+    /// Converts a client error into a failure for the operator.
+    ///
+    /// `BadOperation` and `TimedOut` do not reveal their cause. For these errors, asks the nodes whether the machine
+    /// has stopped, cannot be run, or has panicked in a query. For a `BadOperation` without such a cause, adds the
+    /// flaws that the nodes report in the machine's types.
     pub(super) fn failure(&self, error: ClientError) -> Failure {
         let is_unknown = error == ClientError::Refused(Refusal::BadOperation);
         let is_unexplained = is_unknown || error == ClientError::TimedOut;
@@ -200,7 +215,7 @@ impl Drop for Connection {
 }
 
 /// Parses an argument as JSON. Reads the JSON from a file if the argument is `@FILE`, and from standard input if it is
-/// `-`.
+/// `-`. A missing argument yields `null`.
 pub(super) fn read_input(argument: Option<&str>) -> Result<Value, Failure> {
     let argument = argument.unwrap_or_default();
     let file = argument
@@ -225,6 +240,7 @@ pub(super) fn read_input(argument: Option<&str>) -> Result<Value, Failure> {
     })
 }
 
+/// Adds the reason why the input is invalid, and the offending field if it is known.
 fn with_mistake(failure: Failure, mistake: &Mistake) -> Failure {
     match mistake.field.as_str() {
         "" => failure.with("reason", &mistake.reason),

@@ -9,9 +9,10 @@ use margay_tls::{Credentials, Usage};
 
 /// Returns the problems with the node's certificates:
 ///
-/// * If the node would refuse a file at startup, only that file is reported.
-/// * Otherwise, a certificate that lacks the node's host or expires soon is reported.
-/// * For a node without TLS, only a forgotten `security.mode` is reported.
+/// * For a node without TLS, there is a problem only if `security.cert` is set and `security.mode` was left at its
+///   default.
+/// * If the node would refuse its certificate, key or CA file at startup, that file is the only reported problem.
+/// * Otherwise, reports if the certificate is not valid for the node's address, and if it expires soon.
 pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
     let problem = |key: &str, code: Code, reason: String| Problem {
         code,
@@ -44,8 +45,8 @@ pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
     };
     let listen = Some(config.listen).filter(|it| !it.ip().is_unspecified());
     let known = identity::known_address(&config.data);
-    // A node that has not joined a cluster may still be added under a host name instead of its listen address. So the
-    // listen address is checked only if the certificate has no host names besides `localhost`.
+    // If the node has not joined a cluster, its address there is not known yet. It could be the listen address, or a
+    // host name. Assume the listen address only if the certificate has no host names besides `localhost`.
     let has_names = credentials
         .certificate()
         .hosts()

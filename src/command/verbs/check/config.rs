@@ -3,11 +3,12 @@
 //! The exit code is 10 if a problem is found. It is 3 if the check is impossible because a configuration file cannot be
 //! read.
 //!
-//! The settings can be checked on a different host than the node's. If this host has the node's data directory, the
-//! check also covers the directory, the cores and the process limits. If the settings are valid, the certificates that
-//! they name are read on any host.
+//! The settings can be checked on a different host than the node's. If they are valid, the certificate files that they
+//! name are checked too, so those files must be present. If this host has the node's data directory, the check also
+//! covers that directory, the CPU cores and the process limits.
 //!
-//! The check does not cover whether the port is free, or the logs, which `margay inspect verify` checks.
+//! The check does not test whether the port is free. It does not read the logs either; `margay inspect verify` does
+//! that.
 
 use super::certificates;
 use crate::local::capacity::ShardPlan;
@@ -48,7 +49,8 @@ struct Report {
 struct Row {
     code: u16,
     title: &'static str,
-    /// What `name` refers to: a `setting`, `file`, `profile` or `flag`.
+    /// The kind of thing that `name` names: `setting`, `file`, `profile` or `flag`. A profile is a named set of
+    /// settings.
     subject: &'static str,
     name: String,
     value: Option<String>,
@@ -57,7 +59,7 @@ struct Row {
     file: Option<String>,
     line: Option<usize>,
     reason: Option<String>,
-    /// The known name that is most similar to a misspelt one.
+    /// If `name` is unknown, the most similar known name.
     nearest: Option<String>,
     remedy: Option<String>,
 }
@@ -68,7 +70,7 @@ impl CheckConfig {
         let found = Config::new(&layers);
         let local_problems = found.iter().flat_map(|it| {
             let certificates = certificates::problems(it, &layers);
-            // After a certificate problem, skip the check of the proxies, which would report the same file again.
+            // After a certificate problem, ignore a problem of the proxies. It could be about the same file.
             let services = services_problem(it, &layers).filter(|_| certificates.is_empty());
             local_problem(it, &layers)
                 .into_iter()
@@ -105,8 +107,8 @@ impl CheckConfig {
     }
 }
 
-/// Returns the problem with the data directory, the cores or the file descriptor limit that would keep the node from
-/// starting on this host. Returns `None` if there is none, or if this host does not have the node's directory.
+/// Checks whether the node could start on this host, given its data directory, the CPU cores and the file descriptor
+/// limit. Returns the first problem. Returns `None` if there is none, or if this host does not have the data directory.
 fn local_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     if !has_manifest(&config.data) {
         return None;
@@ -149,8 +151,8 @@ fn local_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     problem(CORES, code, details)
 }
 
-/// Returns the problem, if any, that would keep the node from forming its cluster from its settings, or from starting
-/// its etcd proxy or JSON proxy.
+/// Checks the settings of the node's optional *services*: the automatic creation of the cluster, the etcd proxy and the
+/// JSON proxy. Returns the first problem, if any.
 fn services_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     let failure = Services::plan(config)
         .and_then(|it| it.check_certificates())
@@ -173,10 +175,11 @@ fn services_problem(config: &Config, layers: &Layers) -> Option<Problem> {
 
 /// The key of the setting that names the node's data directory.
 const DATA: &str = "data";
-/// The key of the setting that assigns CPU cores to the shards.
+/// The key of the setting that assigns CPU cores to the shards (the node's worker threads).
 const CORES: &str = "shards.cores";
 
-/// Returns the exit code. An unreadable file may be valid or not, so it counts as a check that could not be done.
+/// Returns the exit code for `problems`. An unreadable file takes precedence over other problems, because the check was
+/// then incomplete.
 fn exit(problems: &[Problem]) -> Exit {
     let is_unread = |problem: &Problem| problem.code == Code::FileUnreadable;
     if problems.is_empty() {
@@ -260,7 +263,8 @@ fn what(problem: &Problem) -> String {
     match (&problem.subject, &problem.value) {
         (Subject::Setting(name), Some(value)) => format!("{name} = {value}"),
         (Subject::Setting(name) | Subject::Flag(name), _) => name.clone(),
-        // The column `SOURCE` shows the line with `extends`, so the profile's name goes into this column.
+        // An unknown profile was named as a parent, with the key `extends`. The column `SOURCE` shows that line, so the
+        // profile's name goes into this column.
         (Subject::Profile(name), _) if problem.source.is_some() => name.clone(),
         (Subject::File(_) | Subject::Profile(_), _) => NOTHING.to_owned(),
     }
@@ -269,7 +273,7 @@ fn what(problem: &Problem) -> String {
 /// The placeholder for an empty table cell.
 const NOTHING: &str = "-";
 
-/// Formats the problem's title, reason and remedy on one line.
+/// Returns the column `PROBLEM`: the problem's title, reason and remedy on one line.
 fn sentence(problem: &Problem) -> String {
     let mut sentence = problem.code.title().to_owned();
     if let Some(reason) = &problem.reason {

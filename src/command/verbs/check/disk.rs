@@ -1,5 +1,5 @@
-//! `margay check disk`: times writes in the data directory with the same probe that a node runs at startup, and
-//! compares the disk with the expectations of a tuning profile.
+//! `margay check disk`: times writes in the data directory, with the same probe that a node runs at startup. It
+//! compares the results with a *tuning profile*, a named set of settings and of expectations about the host.
 
 use super::report::{EXIT_CODES, Report};
 use super::this_host::{profile, this_host};
@@ -40,7 +40,7 @@ struct DiskReport {
     measured: Option<Throughput>,
 }
 
-/// The disk's throughput per second, as found by `--measure`.
+/// The operations and the bytes per second that `--measure` has found.
 #[derive(Serialize)]
 struct Throughput {
     iops: u64,
@@ -97,6 +97,7 @@ impl CheckDisk {
     }
 }
 
+/// Creates a temporary folder in `directory` for test writes.
 fn temporary_folder(directory: &Path) -> Result<TempDir, Failure> {
     if !directory.exists() {
         return Err(Failure::new(Code::DirectoryFailed)
@@ -104,8 +105,8 @@ fn temporary_folder(directory: &Path) -> Result<TempDir, Failure> {
             .with("reason", "it does not exist")
             .remedy("create it, or name another directory on the same disk"));
     }
-    // The probe overwrites and removes a file with a fixed name. `directory` is not locked and may be in use by another
-    // process, so the probe gets a temporary folder inside it.
+    // The probe overwrites and removes a file with a fixed name. Another process, such as a running node, may be using
+    // that name in `directory`, because this command takes no lock.
     let folder = tempfile::Builder::new()
         .prefix("margay-check-")
         .tempdir_in(directory);
@@ -114,8 +115,9 @@ fn temporary_folder(directory: &Path) -> Result<TempDir, Failure> {
     Ok(folder)
 }
 
-/// Probes the disk in a temporary folder. Falls back to buffered I/O even if the settings require direct I/O. A lack of
-/// direct I/O then appears as a failed check instead of an error.
+/// Probes the disk in a temporary folder. If the disk does not support direct I/O, falls back to buffered I/O even
+/// though the settings may forbid that. The report can then show a failed check, instead of the command ending with an
+/// error.
 fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, Failure> {
     let folder = temporary_folder(directory)?;
     let wanted = if wanted == DirectIo::On {
@@ -151,7 +153,8 @@ impl ProbeReport {
 
 impl Throughput {
     fn measure(directory: &Path, disk: &DiskFacts) -> Result<Self, Failure> {
-        // The measurement would stall a running node, and the node's own writes would be missing from the result.
+        // Refuse while a node is running. The measurement would stall the node, and the node's own I/O would make the
+        // result too low.
         if let Ok(Some(process)) = DirectoryLock::holder_of(directory) {
             return Err(Failure::new(Code::DirectoryLocked)
                 .with("directory", directory.display())

@@ -1,5 +1,5 @@
-//! `margay check host`: compares the settings of this host with the expectations of a tuning profile. It changes
-//! nothing.
+//! `margay check host`: compares this host, for example its kernel settings, with a *tuning profile*. A profile is a
+//! named set of node settings and of expectations about the host. The subcommand changes nothing.
 
 use super::report::{EXIT_CODES, Report, Verdict};
 use super::this_host::{profile, this_host};
@@ -36,8 +36,9 @@ impl CheckHost {
         let mut layers = self.settings.layers(globals);
         let has_data = layers.get("data").is_some();
         if !has_data {
-            // The settings are invalid without a data directory, but most checks need none. The placeholder is on no
-            // disk, so no limit is derived from a disk's size.
+            // The settings are invalid without a data directory, but most checks do not need one, so supply a
+            // placeholder. A path under `/proc` is on no real disk, so no default is derived from the size of an
+            // unrelated disk.
             layers.add_flag("data", "/proc/none".to_owned(), "--data");
         }
         let config = settings::resolve(console, &layers)?;
@@ -60,8 +61,8 @@ impl CheckHost {
     }
 }
 
-/// Returns a shell script for the checks that did not pass. It describes each in comments, and has commands for those
-/// that a kernel setting can fix.
+/// Returns a shell script for the checks that did not pass. The script describes each of them in comments. If a kernel
+/// setting can fix a check, the script also has the command that changes the setting.
 fn script(report: &Report) -> String {
     let mut lines = vec![
         "#!/bin/sh".to_owned(),
@@ -94,8 +95,8 @@ fn script(report: &Report) -> String {
     lines.join("\n")
 }
 
-/// Turns the text into a single comment line. Text from a profile may have several lines, and none of them may be
-/// executed as a command.
+/// Turns the text into a single comment line of a shell script. Text from a profile may contain line breaks, and the
+/// shell would run the further lines as commands.
 fn comment(text: &str) -> String {
     format!("# {}", text.replace(char::is_control, " "))
 }

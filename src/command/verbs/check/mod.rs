@@ -1,7 +1,8 @@
 //! `margay check`: checks the settings, the host or the disk of a node, without starting the node.
 //!
-//! All three subcommands take the settings of `margay run`. They exit with code 10 if the verdict is negative. A check
-//! that cannot be carried out ends with the exit code of its error, such as 3 for an unreadable configuration file.
+//! All three subcommands accept the same settings as `margay run`. They exit with code 10 if the settings, the host or
+//! the disk fail the check. If the check cannot be carried out, the exit code depends on the error. For example, it is
+//! 3 for an unreadable configuration file.
 
 mod certificates;
 mod config;

@@ -1,5 +1,8 @@
-//! Compares a host with the expectations of a tuning profile, for `check host` and `check disk`. The report has a row
-//! for each expectation, and an overall verdict.
+//! Compares a host with a *tuning profile*, for `check host` and `check disk`. A profile lists expectations about the
+//! host, such as the value of a kernel setting.
+//!
+//! Testing one expectation is a *check*. The report has a row for each check. The host is *good* if all checks of the
+//! severity `critical` have passed.
 
 use crate::terminal::{columns, table};
 use margay_engine::codes::Exit;
@@ -12,7 +15,7 @@ pub(super) const EXIT_CODES: &str = "\
 Give it the options of the node. Without --profile, it checks what every node needs.
 Exit code: 0 if all critical checks pass, 10 if one fails or is unknown, 3 if it cannot check.";
 
-/// The results of all checks of one subcommand.
+/// The results of all checks of one subcommand. `proof` is the benchmark that the profile suggests, if any.
 #[derive(Serialize)]
 pub(super) struct Report {
     /// Whether all critical checks passed.
@@ -20,21 +23,22 @@ pub(super) struct Report {
     profile: String,
     /// The directory whose disk was checked.
     directory: Option<String>,
-    /// The cores that shards may run on.
+    /// The CPU cores that the node's shards (worker threads) may run on.
     cores: Vec<usize>,
     pub(super) checks: Vec<Row>,
     proof: Option<Benchmark>,
 }
 
-/// The benchmark with which the operator can measure the profile's effect: the command to run with and without the
-/// profile, and the results to compare.
+/// A benchmark with which the operator can measure the profile's effect. `run` is the command to run with and without
+/// the profile. `compare` says which of its results to compare.
 #[derive(Serialize)]
 struct Benchmark {
     run: String,
     compare: Option<String>,
 }
 
-/// One expectation of the profile, and the value that was found on the host.
+/// One check: the name of the expectation (`check`), the value that it requires, and the value that was found on the
+/// host.
 #[derive(Serialize)]
 pub(super) struct Row {
     pub(super) check: &'static str,
@@ -44,10 +48,10 @@ pub(super) struct Row {
     pub(super) result: Verdict,
     /// The profile's reason for the expectation.
     why: Option<String>,
-    /// Why the current value could not be read.
+    /// If the current value could not be read, the error message.
     reason: Option<String>,
     remedy: Option<String>,
-    /// The writes that fix a failed check, each as a kernel file and its new value.
+    /// The writes that would fix a failed check, each as the path of a kernel setting and the value to write to it.
     #[serde(skip)]
     pub(super) writes: Vec<(String, String)>,
 }
@@ -62,6 +66,8 @@ pub(super) enum Verdict {
 }
 
 impl Report {
+    /// Checks `host` against those expectations of `profile` that `is_wanted` selects. A `Fact` is the property of the
+    /// host that an expectation is about.
     pub(super) fn new(
         host: &InspectedHost,
         profile: &Profile,
@@ -91,7 +97,8 @@ impl Report {
         }
     }
 
-    /// Formats the table of checks, notes on those that did not pass, the profile's benchmark, and the verdict.
+    /// Formats the report. It consists of the table of checks, notes on the checks that did not pass, the profile's
+    /// benchmark, and the summary.
     pub(super) fn text(&self) -> String {
         let header = ["CHECK", "REQUIRED", "CURRENT", "SEVERITY", "PASSED"];
         let mut parts = vec![table(&header, self.checks.iter().map(Row::cells))];
@@ -119,7 +126,7 @@ impl Report {
         parts.join("\n\n")
     }
 
-    /// Formats the overall verdict as one line.
+    /// Formats one line that says whether the host is good, and counts the checks by their result.
     pub(super) fn summary(&self) -> String {
         let count = |result| {
             self.checks
@@ -165,7 +172,7 @@ impl Row {
         }
     }
 
-    /// Returns the explanatory texts that this row has, each with its label.
+    /// Returns those of `why`, `reason` and `remedy` that are present, each with its label for the text output.
     pub(super) fn notes(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let all = [
             ("why", &self.why),
@@ -176,6 +183,7 @@ impl Row {
             .filter_map(|(key, text)| Some((key, text.as_deref()?)))
     }
 
+    /// Returns whether this is a critical check that has failed or whose result is unknown.
     fn is_fatal(&self) -> bool {
         self.severity == Severity::Critical.name() && self.result != Verdict::Passed
     }
@@ -194,8 +202,9 @@ impl Row {
 }
 
 impl Verdict {
-    /// Evaluates an expectation. A reading with several values, such as one for each core or device, passes only if all
-    /// values pass.
+    /// Evaluates an expectation against `reading`, the values found on the host. There can be several values, such as
+    /// one for each core or device, and all must meet the expectation. The result is `Unknown` if the values could not
+    /// be read, or if one of them cannot be evaluated.
     fn new(expectation: &Expectation, reading: &Reading) -> Self {
         let Ok(values) = reading else {
             return Self::Unknown;

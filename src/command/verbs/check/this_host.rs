@@ -11,8 +11,10 @@ use margay_node::runtime::{HostCores, ShardPlacement};
 use std::io::{self, ErrorKind};
 use std::path::{self, Path, PathBuf};
 
-/// Describes this host, with the shards assigned to cores as they would be at startup. Neither io_uring nor the disk is
-/// probed yet.
+/// Describes this host. The node's shards (worker threads) are assigned to cores as they would be at startup. `data` is
+/// the data directory, if the user has named one.
+///
+/// Neither io_uring nor the disk is probed here, so `ring` and `disk_probe` are `None` in the result.
 pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<InspectedHost, Failure> {
     let node = data
         .filter(|data| has_manifest(data))
@@ -46,7 +48,8 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Inspecte
     })
 }
 
-/// Returns the tuning profile that the user chose, or else the base profile, which has the requirements of every node.
+/// Returns the tuning profile (a set of expectations about the host) that the user chose. If there is none, adds the
+/// base profile to `layers` and returns it. The base profile has the expectations that apply to every host.
 pub(super) fn profile(layers: &mut Layers) -> &Profile {
     if layers.profile().is_none() {
         layers.add_profile(Profile::BASE);

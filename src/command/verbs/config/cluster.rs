@@ -1,5 +1,10 @@
-//! `margay config get|set|unset`: reads and changes the cluster-wide settings, which group 0 (the metadata group)
-//! stores for all nodes.
+//! `margay config get|set|unset`: reads and changes the cluster-wide settings. They are stored in group 0, the Raft
+//! group for the cluster's metadata.
+//!
+//! A setting is either a duration or a choice among keywords. Both are stored as a `u64`: the milliseconds, or the
+//! index of the keyword.
+//!
+//! `set` takes the arguments of `unset` and a value, so `Set` embeds `Unset` as its field `named`.
 
 use crate::cluster::changes;
 use crate::terminal::{Console, Globals, argument_value, table, time};
@@ -48,6 +53,7 @@ pub(super) struct Unset {
     dry_run: bool,
 }
 
+/// Parses the argument `KEY`.
 fn setting(name: &str) -> Result<ClusterSetting, String> {
     ClusterSetting::named(name).ok_or_else(|| {
         let names: Vec<&str> = ClusterSetting::ALL.iter().map(|it| it.name).collect();
@@ -58,6 +64,7 @@ fn setting(name: &str) -> Result<ClusterSetting, String> {
     })
 }
 
+/// Parses the argument `VALUE`: a duration, `never`, or a keyword of any setting.
 fn value(text: &str) -> Result<Value, String> {
     if text == NEVER {
         return Ok(Value::TimeMs(ClusterSetting::NEVER));
@@ -93,6 +100,7 @@ struct Row {
 }
 
 impl Row {
+    /// Describes a setting. `set` is its explicitly set value, or `None` if it has its default.
     fn new(setting: ClusterSetting, set: Option<u64>) -> Self {
         let value = set.unwrap_or(setting.default_ms);
         let keyword = setting.word(value);
@@ -107,8 +115,10 @@ impl Row {
     }
 }
 
-/// Applies `put`, if given, and returns the settings that are explicitly set in the cluster. `put` is the name of a
-/// setting and its new value. A value of `None` restores the default.
+/// Returns the name and value of each setting that is explicitly set in the cluster.
+///
+/// If `put` is `Some((name, value))`, first changes that setting. If `value` is `None`, the setting returns to its
+/// default.
 fn ask(
     globals: &Globals,
     put: Option<(String, Option<u64>)>,
@@ -163,6 +173,8 @@ impl Unset {
         self.put(console, globals, None)
     }
 
+    /// Sets the setting to `value`, or to its default for `None`, and prints the result. Used by both `set` and
+    /// `unset`. A dry run contacts the cluster, but changes nothing.
     fn put(&self, console: &Console, globals: &Globals, value: Option<u64>) -> Result<(), Failure> {
         let checked = self.setting.check(value);
         checked.map_err(|refusal| changes::change_failure(&refusal, None))?;

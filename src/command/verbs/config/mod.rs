@@ -1,6 +1,8 @@
-//! `margay config`: lists the available settings and their current values, and changes the cluster-wide settings.
+//! `margay config`: shows and changes settings. There are two kinds:
 //!
-//! The settings of a node are read on this host. The cluster-wide settings are requested from the cluster's nodes.
+//! * Each node has its own settings. `reference` lists their definitions, and `show` prints their values on this host.
+//! * Cluster-wide settings are stored in the cluster. `get`, `set` and `unset` contact the cluster to read and change
+//!   them.
 
 mod cluster;
 
@@ -51,7 +53,7 @@ struct Reference {
 #[derive(Serialize)]
 struct Row {
     key: &'static str,
-    /// The environment variable that sets it.
+    /// The name of the environment variable for this setting.
     variable: String,
     default: Option<&'static str>,
     unit: &'static str,
@@ -112,8 +114,8 @@ impl Config {
 }
 
 impl Show {
-    /// Prints the values. An invalid value is an error, because it would never take effect. A missing value is not,
-    /// because the user may supply it later.
+    /// Prints the values. Fails if a value is invalid. A required value that is missing is only shown as missing,
+    /// because the user may still supply it to `margay run`.
     fn execute(&self, console: &Console, globals: &Globals) -> Result<(), Failure> {
         let layers = self.settings.layers(globals);
         let problems = config::Config::new(&layers).err();
@@ -144,6 +146,7 @@ fn row(setting: &Setting) -> Row {
     }
 }
 
+/// Looks up the value of a setting in `layers`, the stack of sources such as files, environment variables and flags.
 fn value(setting: &'static Setting, layers: &Layers) -> Value {
     let (text, source) = layers.get(setting.key).unzip();
     let location = source.and_then(Source::line);
@@ -170,8 +173,8 @@ const fn restart_label(is_needed: bool) -> &'static str {
     if is_needed { "yes" } else { "no" }
 }
 
-/// Formats the table of settings. The description of each setting's effect follows the table, because it is too long
-/// for a column.
+/// Formats the output of `config reference`: a table of the settings, and then the description of each. The
+/// descriptions are too long for a column.
 fn text(reference: &Reference) -> String {
     let rows = SETTINGS.into_iter().map(|setting| {
         let range = setting.range.map(|range| range.to_string());

@@ -1,7 +1,7 @@
-//! Runs the *doors* of `margay dev`. In this file, a door is either of two proxies: the one that serves etcd's API, or
-//! the JSON gateway.
+//! Runs the *doors* of `margay dev`. Here, a door is a proxy in front of the cluster: either the etcd proxy or the JSON
+//! gateway.
 //!
-//! Each door runs on a thread of the `dev` process, because it has no state that needs to outlive `dev`.
+//! Each door runs on a thread of the `dev` process, because a door has no state that must outlive `dev`.
 
 use crate::local::door::{Admission, bind};
 use crate::terminal::Globals;
@@ -25,11 +25,11 @@ pub(super) enum Api {
 }
 
 impl Api {
-    /// Returns three things about this API:
+    /// Returns a tuple of:
     ///
-    /// * its command-line option,
-    /// * its default address,
-    /// * the program to suspect in an error message if that address is in use.
+    /// * the command-line option that enables this API,
+    /// * the default listen address,
+    /// * the program that probably holds the port if it is in use, for the error message.
     pub(super) const fn option_and_defaults(self) -> (&'static str, SocketAddr, &'static str) {
         match self {
             #[cfg(feature = "etcd")]
@@ -38,6 +38,7 @@ impl Api {
         }
     }
 
+    /// Converts an I/O error of the door that serves this API into a `Failure`.
     fn failure(self, error: io::Error) -> Failure {
         match self {
             #[cfg(feature = "etcd")]
@@ -58,8 +59,13 @@ pub(super) struct DevDoor {
 }
 
 impl DevDoor {
-    /// Binds the door's address. `listen` is the value of `--listen`, with which the user agrees to open ports to the
-    /// network.
+    /// Binds the door's address.
+    ///
+    /// `listen` is the value of `--listen`. By giving that option, the user agrees to open ports to the network.
+    ///
+    /// # Errors
+    /// Fails if `address` cannot be bound. An address other than loopback is accepted only with `--listen` and without
+    /// `--tls`.
     pub(super) fn bind(
         (api, address): (Api, SocketAddr),
         listen: Option<IpAddr>,
@@ -67,8 +73,8 @@ impl DevDoor {
     ) -> Result<Self, Failure> {
         let ((option, usual, likely_holder), mut admission) =
             (api.option_and_defaults(), Admission::default());
-        // The door has no TLS for its clients, and acts as the cluster's administrator. With `--tls`, it must therefore
-        // stay on loopback, or it would let clients bypass TLS.
+        // The door does not authenticate its clients, but acts as the cluster's administrator. With `--tls` it must
+        // stay on loopback, or remote clients could use it to bypass TLS.
         admission.insecure = listen.is_some() && !super::tls::is_wanted(globals)?;
         admission.check_listen_address(address).map_err(|_| {
             Failure::new(Code::DoorExposed)

@@ -2,14 +2,16 @@
 //! be started again.
 //!
 //! ```text
-//!   <folder>/dev.json      the *plan*: the nodes' ports, which never change, because the cluster stores addresses
+//!   <folder>/dev.json      the *plan*: the main port of each node
 //!   <folder>/lock          locked by the `dev` process that uses the folder
 //!   <folder>/n1/ n2/ ...   the data directories of the nodes
 //!   <folder>/n1.log ...    the output of the nodes
 //!   <folder>/certs/        the certificates for `--tls`
 //! ```
 //!
-//! A folder that is not empty and has no `dev.json` belongs to something else, so `dev` refuses to change it.
+//! The ports must be the same at each start, because the cluster stores the addresses of its nodes.
+//!
+//! `dev` refuses a folder that has files but no `dev.json`, because that folder belongs to something else.
 
 use super::super::format::{format, random_incarnation};
 use crate::local::data_directory::{io_failure, require_empty, require_formatted};
@@ -43,7 +45,7 @@ pub(super) struct FolderOptions<'a> {
     pub(super) nodes: Option<u16>,
     /// The port of the first node.
     pub(super) port: Option<u16>,
-    /// The address on which all ports listen instead of 127.0.0.1.
+    /// The value of `--listen`: the IP address that the nodes bind instead of 127.0.0.1.
     pub(super) listen: Option<IpAddr>,
     /// Whether a temporary folder is deleted when `dev` exits.
     pub(super) temporary: TempFolderPolicy,
@@ -66,18 +68,19 @@ pub(super) struct DevFolder {
     state: FolderState,
     listen: Option<IpAddr>,
     _lock: DirectoryLock,
-    /// The guard of a temporary folder. Dropping it deletes the folder, unless the user has asked to keep the folder.
+    /// Dropping this guard deletes the temporary folder, unless the user gave `--keep`. `None` if the folder is not
+    /// temporary.
     _temporary: Option<TempDir>,
     /// Whether the folder will be deleted when `dev` exits.
     is_removed: bool,
 }
 
-/// Whether the folder already has a cluster.
+/// Whether the folder had a `dev.json` when it was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FolderState {
-    /// The folder has no `dev.json` yet, so other ports can still be chosen.
+    /// There was no `dev.json`, so the user is still free to choose other ports.
     New,
-    /// The folder has a `dev.json`, so its ports are fixed.
+    /// There was a `dev.json`, so the ports are fixed.
     Existing,
 }
 
@@ -88,15 +91,15 @@ struct Plan {
     ports: Vec<u16>,
 }
 
-/// The name, directory and address of a node.
+/// The settings with which one node is started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DevNodeSpec {
     /// The name: `n1`, `n2`, ...
     pub(super) name: String,
     pub(super) address: SocketAddr,
-    /// The address of the node's HTTP port. The folder does not store this address, so it is chosen at each start.
+    /// The address of the node's HTTP port. It is chosen anew at each start, by `http_ports::assign`.
     pub(super) http: Option<SocketAddr>,
-    /// The address on which all ports listen instead of 127.0.0.1.
+    /// The value of `--listen`: the IP address that the node binds instead of 127.0.0.1.
     pub(super) listen: Option<IpAddr>,
     pub(super) data: PathBuf,
     pub(super) log: PathBuf,
@@ -105,12 +108,12 @@ pub(super) struct DevNodeSpec {
 }
 
 impl DevFolder {
-    /// Opens and locks the folder, and creates it if necessary. Call [`Self::write_plan`] after checking that the ports
-    /// are free.
+    /// Opens and locks the folder, and creates it if necessary. The caller should then call `require_free_ports`,
+    /// followed by [`Self::write_plan`].
     ///
     /// # Errors
-    /// Fails if the folder belongs to something else, if another `dev` process uses it, or if its cluster does not
-    /// match the options.
+    /// Fails if the folder has files but no valid `dev.json`, if another `dev` process uses it, or if its cluster does
+    /// not match the options.
     pub(super) fn open(options: FolderOptions<'_>) -> Result<Self, Failure> {
         let temporary = match options.data {
             Some(_) => None,
@@ -128,7 +131,7 @@ impl DevFolder {
             None => (Plan::new(options), FolderState::New),
         };
         Ok(Self {
-            // The nodes' arguments must not depend on the working directory.
+            // Make the path absolute, so that the nodes' command lines work from any working directory.
             path: path
                 .canonicalize()
                 .map_err(|error| io_failure(&path, &error))?,
@@ -151,7 +154,7 @@ impl DevFolder {
         self.is_removed
     }
 
-    /// Returns the names, directories and addresses of the nodes.
+    /// Returns a spec for each node. `http` and `settings` are left empty for the caller to fill in.
     pub(super) fn node_specs(&self) -> Vec<DevNodeSpec> {
         let ports = self.plan.ports.iter().zip(1..);
         let spec = |(port, number): (&u16, usize)| DevNodeSpec {
@@ -193,7 +196,8 @@ impl DevFolder {
     /// Formats the data directories that are not formatted yet.
     ///
     /// # Errors
-    /// Fails if a directory cannot be used, or if a directory is missing although the cluster was already formed.
+    /// Fails if a directory cannot be used. Also fails if one directory is missing or unformatted while another already
+    /// belongs to a cluster.
     pub(super) fn format_nodes(&self) -> Result<(), Failure> {
         let (mut missing, mut is_formed) = (Vec::new(), false);
         for spec in self.node_specs() {
@@ -231,7 +235,7 @@ impl Plan {
         }
     }
 
-    /// Returns this plan if it matches the options.
+    /// Returns this plan, or fails if `-n` or `--port` contradicts it.
     fn require_match(self, path: &Path, options: FolderOptions<'_>) -> Result<Self, Failure> {
         let refused = |option: &'static str, value: u16, reason: String| {
             Failure::new(Code::ValueRefused)
@@ -266,8 +270,7 @@ impl Plan {
     }
 }
 
-/// Returns the address to bind for a port that local clients reach at `address`. The IP address of `--listen`, if
-/// given, replaces that of `address`.
+/// Returns the address to bind: `address`, with its IP replaced by `listen` (the value of `--listen`) if that is given.
 pub(super) fn listen_address(address: SocketAddr, listen: Option<IpAddr>) -> SocketAddr {
     SocketAddr::new(listen.unwrap_or(address.ip()), address.port())
 }
@@ -308,6 +311,7 @@ fn temporary(kept: TempFolderPolicy) -> Result<TempDir, Failure> {
         .map_err(|error| io_failure(&std::env::temp_dir(), &error))
 }
 
+/// Builds the failure for a node whose port could not be bound.
 fn port_refused(spec: &DevNodeSpec, state: FolderState, error: &io::Error) -> Failure {
     let failure = |code| {
         Failure::new(code)

@@ -7,8 +7,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 /// The difference between a node's default HTTP port (7480) and its default main port (7400).
 const HTTP_PORT_OFFSET: u16 = 80;
 
-/// Assigns an HTTP port to each node, counting up from `first`. Without `first`, the count starts at the first node's
-/// main port plus `HTTP_PORT_OFFSET`, and skips ports that are in use.
+/// Assigns an HTTP port to each node.
+///
+/// If `first` (the value of `--http-port`) is given, the nodes get consecutive ports from there, whether or not these
+/// are free. Otherwise they get the first free ports, starting at the first node's main port plus `HTTP_PORT_OFFSET`.
 pub(super) fn assign(specs: &mut [DevNodeSpec], first: Option<u16>) {
     let own: Vec<u16> = specs.iter().map(|spec| spec.address.port()).collect();
     let usual = own

@@ -1,17 +1,17 @@
 //! `margay dev`: runs a whole cluster on this host, in the foreground, until Ctrl-C.
 //!
-//! ```text
-//!   open folder ──> check ports ──> start nodes ──> they answer ──> bootstrap ──> create keyspaces ──> healthy
-//!                                                                                                        │
-//!   stop nodes, delete a temporary folder <── Ctrl-C, SIGTERM or a closed terminal <── watch the nodes ──┘
-//! ```
+//! 1. It opens the cluster's folder, checks the ports, and starts the nodes.
+//! 2. It runs the startup *stages*: wait for the nodes to answer, bootstrap the cluster, create keyspaces, start the
+//!    doors, and wait until the cluster is healthy.
+//! 3. It watches the nodes until a signal such as Ctrl-C asks it to stop, or no node is left.
+//! 4. It stops the doors and the nodes. A temporary folder is deleted, unless `--keep` is given.
 //!
 //! Each stage is safe to repeat, so starting with the same folder continues the same cluster. If a node exits before
-//! the cluster is healthy, `dev` stops. If a node exits later, `dev` only reports that and keeps the others running,
-//! because people use `dev` to see how a cluster behaves without one of its nodes.
+//! the cluster is healthy, `dev` stops. If a node exits later, `dev` reports it and keeps the others running, because
+//! people use `dev` to see how a cluster behaves without one of its nodes.
 //!
 //! A *keyspace* is a named set of Raft groups that run the same state machine (*machine* for short). A *door* is a
-//! proxy in front of the cluster. Here that word covers both the etcd proxy and the JSON gateway.
+//! proxy in front of the cluster: the etcd proxy or the JSON gateway.
 
 mod door;
 mod folder;
@@ -43,8 +43,8 @@ use tls::DevTls;
 
 /// Name of the cluster.
 const CLUSTER_NAME: &str = "dev";
-/// The keyspace for the built-in machine `map`. Its keys are not spread over its groups, so they can be listed in
-/// order.
+/// The general key-value keyspace. It is named `kv`, but runs the built-in machine `map`. Its keys are not spread over
+/// its groups, so they can be listed in order.
 const KEYS: Keyspace = Keyspace {
     groups: 4,
     ..Keyspace::new("kv", "map")
@@ -53,18 +53,18 @@ const KEYS: Keyspace = Keyspace {
 const LOCKS: Keyspace = Keyspace::new("locks", "lock");
 /// The keyspace for `margay queue`.
 const QUEUES: Keyspace = Keyspace::new("queues", "queue");
-/// The keyspace used by the example commands that `dev` prints. Its machine supports `--ttl`.
+/// The keyspace for the example commands that `dev` prints. It runs the machine `kv`, which supports `--ttl`.
 const DEMO: Keyspace = Keyspace::new("demo", "kv");
 /// The note that is printed if the binary was built without optimisations.
 const UNOPTIMISED: &str = "this build is not optimised: fine for trying things out, not for benchmarks; \
                            `cargo build --release` makes the fast one";
-/// The timeout of one attempt at a stage. Signals and exited nodes are noticed between attempts.
+/// The timeout that `retry_stage` passes to each attempt. Signals and exited nodes are noticed between attempts.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout for all stages together, unless `--timeout` is longer.
+/// The timeout for all stages together. A longer `--timeout` overrides it.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval at which `watch` checks for exited nodes.
 const WATCH_PAUSE: Duration = Duration::from_millis(200);
-/// The highest first port that leaves enough ports for all nodes.
+/// The upper limit of `--port` and `--http-port`. It leaves enough higher ports for the other nodes.
 const PORT_MAX: i64 = u16::MAX as i64 - NODES_MAX as i64;
 
 /// Start a cluster on this host, and run it until Ctrl-C
@@ -138,9 +138,9 @@ struct Startup<'a> {
 }
 
 impl Dev {
-    /// Returns those of `--listen`, `--etcd` and `--gateway` that were given, each with its address and preceded by a
-    /// space. The folder does not store these options, so the printed command that restarts the cluster must repeat
-    /// them.
+    /// Formats the options `--listen`, `--etcd` and `--gateway`, if given, for the printed command that restarts the
+    /// cluster. That command must repeat them, because the folder does not store them. Each option is preceded by a
+    /// space.
     fn unstored_options(&self) -> String {
         let listen = self
             .listen
@@ -152,6 +152,7 @@ impl Dev {
         })
     }
 
+    /// Returns the API and the listen address of each door that the command line asks for.
     fn doors(&self) -> impl Iterator<Item = (Api, std::net::SocketAddr)> {
         let wanted = [
             #[cfg(feature = "etcd")]
@@ -236,6 +237,7 @@ impl Dev {
         Ok(exit)
     }
 
+    /// Prints the first line of output, followed by any warnings about an unoptimised build or exposed ports.
     fn greet(
         &self,
         console: &Console,
@@ -278,8 +280,9 @@ impl Startup<'_> {
         for name in own_machines::machines(catalog) {
             own.extend(self.create(Keyspace::new(name, name))?);
         }
-        // The demo keyspace comes last, because scripts rely on the group numbers of the other keyspaces. It is left
-        // out if the binary has a custom machine with the name of that keyspace or of its machine.
+        // Create the demo keyspace last, because groups are numbered in order of creation, and scripts rely on the
+        // numbers of the other keyspaces' groups. Skip it if the binary registers a custom machine named `demo` or
+        // `kv`.
         let demo = match catalog.is_own(DEMO.name) || catalog.is_own(DEMO.machine) {
             true => None,
             false => self.create(DEMO)?,
@@ -319,6 +322,8 @@ impl Startup<'_> {
         Ok([etcd, gateway])
     }
 
+    /// Runs `create_keyspace` as a stage, and prints the outcome. Returns the keyspace's name, or `None` if it was
+    /// skipped.
     fn create(&mut self, wanted: Keyspace) -> Result<Option<&'static str>, StartAbort> {
         let (name, machine, groups) = (wanted.name, wanted.machine, wanted.groups);
         let keyspace =
@@ -357,6 +362,7 @@ impl Startup<'_> {
         }
     }
 
+    /// Prints a line of progress, with the time since the startup began.
     fn note_stage(&self, text: &str) {
         let seconds = self.deadline.elapsed().as_secs_f32();
         self.console.note(&format!("{text:<60} [{seconds:.1} s]"));
@@ -386,17 +392,18 @@ fn is_transient(failure: &Failure) -> bool {
     matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown)
 }
 
-/// Creates a keyspace if it does not exist, and returns its name. Returns `None` if the binary lacks the machine, or if
-/// a different keyspace has the name. Other refusals are errors for `KEYS`, and also yield `None` for the other
-/// keyspaces.
+/// Creates a keyspace if it does not exist, and returns its name.
+///
+/// Returns `None` if the cluster refuses because the machine is unknown, or because a different keyspace has the name.
+/// Any other refusal also yields `None`, except for the keyspace `KEYS`, where it is an error.
 fn create_keyspace(
     endpoints: &[String],
     wanted: Keyspace,
     attempt: Deadline,
 ) -> Result<Option<&'static str>, Failure> {
     let (name, machine, groups) = (wanted.name, wanted.machine, wanted.groups);
-    // Retry if a node is slow, instead of falling back to version 1 of the machine. That version lacks commands that
-    // the printed examples use.
+    // Ask which version of the machine all nodes support. After a transient failure, let the caller retry: the
+    // fallback, version 1, lacks commands that the printed examples use.
     let version = try_version_of_all(endpoints, machine, attempt);
     let machine_version = match version.map_err(endpoint_failure) {
         Err(failure) if is_transient(&failure) => return Err(failure),
@@ -414,12 +421,12 @@ fn create_keyspace(
     let answer = keyspace_create(endpoints, &request, time).map_err(endpoint_failure)?;
     match answer {
         KeyspaceCreated::Created(_) | KeyspaceCreated::Existed(_) => Ok(Some(name)),
-        // The user may have recreated the keyspace with other settings.
+        // `Exists` can mean that the user has recreated the keyspace with other settings.
         KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine | KeyspaceRefusal::Exists) => {
             Ok(None)
         }
-        // The other keyspaces are optional. They may be refused in an older folder, or if the binary has a custom
-        // machine `lock` or `queue`.
+        // Keyspaces other than `KEYS` are optional. They may be refused in a folder from an older release, or if the
+        // binary has a custom machine named `lock` or `queue`.
         KeyspaceCreated::Refused(_) if name != KEYS.name => Ok(None),
         KeyspaceCreated::Refused(_) => Err(refused::keyspace(name)
             .because(format!(
@@ -442,8 +449,8 @@ fn require_healthy(endpoints: &[String], attempt: Deadline) -> Result<(), Failur
     }
 }
 
-/// Waits until a signal arrives or no node is left, and reports each node that exits in the meantime. The failure of
-/// the last such node determines the exit code.
+/// Waits until a signal arrives or no node is left, and reports each node that exits in the meantime. Returns the exit
+/// code of the last failure that it reported, or `Exit::Done` if there was none.
 fn watch(console: &Console, signals: &Signals, nodes: &mut DevNodes) -> Outcome {
     let mut exit = Exit::Done;
     while !signals.wait_timeout(WATCH_PAUSE).map_err(runtime_failure)? {
@@ -474,6 +481,7 @@ fn greeting(folder: &DevFolder, specs: &[DevNodeSpec]) -> String {
     )
 }
 
+/// Returns the last line of output. `more` holds the options to append to the command that restarts the cluster.
 fn farewell(folder: &DevFolder, more: &str) -> String {
     let path = shell_word::quoted(&folder.path().to_string_lossy());
     if folder.is_removed() {

@@ -1,8 +1,10 @@
 //! Starts, watches and stops the node processes of `margay dev`.
 //!
-//! No node process is left behind, regardless of how `dev` ends. Normally the nodes get SIGTERM, and are killed if they
-//! do not stop in time. If `DevNodes` is dropped because of an error, it kills them. If `dev` itself is killed, the
-//! kernel kills them.
+//! No node process is left behind, however `dev` ends:
+//!
+//! * Normally the nodes get SIGTERM, and are killed if they do not stop in time.
+//! * After an error, dropping `DevNodes` kills them.
+//! * If `dev` itself is killed, the kernel kills them.
 
 use super::folder::{DevNodeSpec, listen_address};
 use crate::local::data_directory::io_failure;
@@ -20,7 +22,8 @@ use std::path::Path;
 use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 
-/// How long a node may take to stop. In that time, it transfers its leaderships and writes its data.
+/// How long a node may take to exit after SIGTERM. It needs this time to hand over the groups that it leads, and to
+/// write its data.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many lines from the end of a node's log are shown when the node has exited.
 const LINES_SHOWN: usize = 8;
@@ -135,7 +138,8 @@ impl DevNodes {
         outcome
     }
 
-    /// Kills the remaining nodes.
+    /// Kills the nodes that are still running. Returns `Ok` only if there were none. Otherwise, the error names the
+    /// first killed node, with `why` as the reason.
     fn kill(&mut self, why: &str) -> Result<(), Failure> {
         let mut outcome = Ok(());
         for node in &mut self.0 {
@@ -182,6 +186,7 @@ impl DevNode {
         }
     }
 
+    /// Builds the failure that reports this node's exit, with the last lines of its log.
     fn exit_failure(&self, status: ExitStatus) -> Failure {
         let spec = &self.spec;
         let log = fs::read(&spec.log).unwrap_or_default();
@@ -198,6 +203,7 @@ fn is_clean_exit(status: ExitStatus) -> bool {
     status.success() || status.signal() == Some(Signal::TERM.as_raw())
 }
 
+/// Returns the arguments of the `margay run` command that starts this node.
 fn run_arguments(spec: &DevNodeSpec) -> Vec<String> {
     let mut arguments = vec![
         "run".to_owned(),

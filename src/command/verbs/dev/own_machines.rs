@@ -1,21 +1,22 @@
 //! Chooses the keyspaces that `margay dev` creates for custom state machines, and builds example commands for them.
 //!
-//! A custom (*own*) machine is one that the author of the binary has registered, as opposed to a built-in machine. A
-//! machine is *described* if it has a JSON schema, so that it can be called from the shell.
+//! A *custom* machine is one that the author of the binary has registered, as opposed to a built-in one.
+//! `Catalog::is_own` tests for this. A machine is *described* if the catalog has a JSON schema for it, so that it can
+//! be called from the shell.
 
 use crate::terminal::shell_word;
 use margay_json::{Catalog, Kind};
 
 /// Returns the names of the custom machines that are described. `dev` creates a keyspace of the same name for each.
 ///
-/// Machines without a description get no keyspace, because existing scripts create those keyspaces themselves, and
-/// would fail if the names were taken.
+/// `dev` creates no keyspace for an undescribed machine. Users' scripts create such keyspaces, and would fail if the
+/// name were already taken.
 pub(super) fn machines(catalog: &Catalog) -> Vec<&'static str> {
     let is_described = |name: &&str| catalog.is_own(name) && catalog.get(name).is_some();
     catalog.names().filter(is_described).collect()
 }
 
-/// Returns example command lines that create keyspaces for the custom machines without a description.
+/// Returns an example `keyspace create` command line for each undescribed custom machine.
 pub(super) fn create_examples(catalog: &Catalog) -> impl Iterator<Item = String> {
     let others = catalog
         .names()
@@ -23,8 +24,8 @@ pub(super) fn create_examples(catalog: &Catalog) -> impl Iterator<Item = String>
     others.map(|name| format!("  margay keyspace create {name} --machine {name}"))
 }
 
-/// Returns example command lines that call the first command and the first query of a machine, and that show the
-/// machine. Returns no lines if the machine is not described.
+/// Returns example command lines for the machine `name`: `call` with its first command, `query` with its first query,
+/// and `machine show`. Returns no lines if the machine is not described.
 pub(super) fn call_examples(catalog: &Catalog, name: &str) -> Vec<String> {
     let Some(description) = catalog.get(name) else {
         return Vec::new();

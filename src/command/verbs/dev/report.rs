@@ -10,13 +10,14 @@ use margay_json::Catalog;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 
-/// The JSON output, which describes the running cluster.
+/// The description of the running cluster, which is also the JSON output. `cluster` is the cluster's id, and `name` is
+/// its name.
 #[derive(Serialize)]
 pub(super) struct Report {
     pub(super) cluster: String,
     pub(super) name: &'static str,
     pub(super) folder: String,
-    /// The name of the key-value keyspace; null if `dev` could not create it.
+    /// The name of the general key-value keyspace (`kv`); null if `dev` could not create it.
     pub(super) keyspace: Option<&'static str>,
     /// The name of the keyspace for locks; null if `dev` could not create it.
     pub(super) locks: Option<&'static str>,
@@ -37,7 +38,8 @@ pub(super) struct Report {
     pub(super) gateway: Option<String>,
 }
 
-/// A node of the running cluster.
+/// A node of the running cluster. `http` is the URL of its HTTP port, and `process` is its process id. `data` and `log`
+/// are the paths of its data directory and its log file.
 #[derive(Serialize)]
 pub(super) struct ReportNode {
     name: String,
@@ -134,8 +136,8 @@ pub(super) fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> St
     program::short_commands(&lines.join("\n"))
 }
 
-/// Returns an `export PATH=..` line if this program was started by its path, as `cargo run` does. The line lets a shell
-/// find the program from any folder.
+/// Returns an `export PATH=..` line that lets a shell find this program. Returns `None` unless the program was started
+/// by a path with a directory, as under `cargo run`.
 fn path_line() -> Option<String> {
     let started_as = PathBuf::from(std::env::args_os().next()?);
     let folder = started_as.parent().filter(|it| *it != Path::new(""))?;

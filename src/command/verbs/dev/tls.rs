@@ -16,12 +16,13 @@ const ADMINISTRATOR: &str = "admin";
 /// How many days the generated certificates are valid.
 const DAYS: u16 = 3_650;
 
-/// The paths of the administrator's certificate files, as they appear in the JSON output.
+/// The paths of the files that the administrator needs for TLS. They are part of the JSON output.
 #[derive(Serialize)]
 pub(super) struct DevTls {
     ca: String,
     cert: String,
     key: String,
+    /// The folder that holds all certificates.
     #[serde(skip)]
     folder: String,
 }
@@ -29,8 +30,8 @@ pub(super) struct DevTls {
 /// Returns whether the command line asks for TLS.
 ///
 /// # Errors
-/// Fails if the command line names certificate files or the mode `prefer`, because `dev` creates its own certificates
-/// and requires them.
+/// Fails if the command line names certificate files, because `dev` creates its own. Also fails for the TLS mode
+/// `prefer`, because the nodes of `dev --tls` require TLS.
 pub(super) fn is_wanted(globals: &Globals) -> Result<bool, Failure> {
     let mut typed = globals.tls.explicit();
     let mode = typed.mode.take();
@@ -42,8 +43,8 @@ pub(super) fn is_wanted(globals: &Globals) -> Result<bool, Failure> {
 }
 
 impl DevTls {
-    /// Creates the missing certificates, and adds the TLS settings to `specs`. Also makes the administrator's
-    /// certificate the default for this process's connections.
+    /// Creates the missing certificates in `path/certs`, and replaces the settings of each spec with the TLS settings.
+    /// Also makes the administrator's certificate the default for this process's connections.
     pub(super) fn provide(
         path: &Path,
         cluster: &str,
@@ -85,7 +86,8 @@ impl DevTls {
         })
     }
 
-    /// Returns the shell commands with which the user acts as the administrator, and grants access to another user.
+    /// Returns example shell commands. They export the paths of the administrator's files, then issue a certificate to
+    /// the user `alice` and grant her read access.
     pub(super) fn lines(&self) -> Vec<String> {
         let files = Choice::VARIABLES[1..]
             .iter()

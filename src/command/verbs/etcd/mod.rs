@@ -29,8 +29,8 @@ use options::DoorOptions;
 use std::io;
 use std::sync::Arc;
 
-/// The largest write is the door's memory budget divided by this number. Large requests may use half of the budget, and
-/// a JSON request takes four times its size in memory.
+/// Dividing the door's memory budget by this number gives the size of the largest write that fits. It is 2 × 4: large
+/// requests may use half of the budget, and a JSON request needs four times its size in memory.
 const WRITE_DIVISOR: usize = 8;
 
 /// Serve the API of etcd from a keyspace, until told to stop
@@ -99,8 +99,8 @@ impl Etcd {
     }
 }
 
-/// Warns that `ETCD_*` environment variables are ignored. An operator who has kept etcd's environment might otherwise
-/// believe that the door uses the certificates that are named there.
+/// Logs a warning if `ETCD_*` environment variables are set, because the door ignores them. An operator who migrates
+/// from etcd might otherwise believe that the door uses the certificates that these variables name.
 fn warn_of_variables() {
     // `ETCD_PORT*` and `ETCD_SERVICE_*` are not settings: Kubernetes sets them for a service that is called etcd.
     let is_setting = |it: &String| {
@@ -116,10 +116,11 @@ fn warn_of_variables() {
     }
 }
 
-/// Connects a door to its keyspace. Creates the keyspace if it is missing, unless `--no-create` is given.
+/// Creates a door that is connected to its keyspace but does not serve yet. Creates the keyspace if it is missing,
+/// unless `--no-create` is given.
 ///
 /// # Errors
-/// Fails if the cluster does not answer, or has no suitable keyspace of that name.
+/// Fails if the cluster does not answer, or if the keyspace is missing or unsuitable for a door.
 pub(super) fn open(
     options: &DoorOptions,
     tls: Option<&Arc<Store>>,
@@ -173,9 +174,10 @@ pub(super) fn open(
             .unwrap_or(settings.progress_interval);
         settings.timeout = globals.timeout.unwrap_or(settings.timeout);
         match Door::connect(settings) {
-            // The node that the door asks may learn of a new keyspace later than the node that created it.
+            // Retry, because the node that answered may not have learned of the new keyspace yet.
             Err(ClientError::NoKeyspace(name)) if name == keyspace && deadline.pause(PAUSE) => {}
-            // A custom server may have its own state machine under the name of the built-in `kv`.
+            // A custom server binary may have replaced the built-in state machine `kv` with its own, which a door
+            // cannot use.
             Err(error @ ClientError::NoKeyspace(_)) => {
                 return Err(Failure::new(Code::DoorWithoutStore)
                     .with("keyspace", keyspace)

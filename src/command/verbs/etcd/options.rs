@@ -13,10 +13,12 @@ use std::time::Duration;
 pub(crate) const LISTEN_DEFAULT: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2379);
 const KEYSPACE_DEFAULT: &str = "etcd";
+/// The value of `--tls-min-version` that admits TLS 1.2.
 const TLS12: &str = "TLS1.2";
+/// The value of `--auto-compaction-mode` that measures the retention in revisions instead of time.
 const BY_REVISION: &str = "revision";
-/// The upper limit of `--max-request-bytes`. The door uploads a large write to the state machine `kv` in pieces, and
-/// that machine's limit for uploads is more than twice this size.
+/// The upper limit of `--max-request-bytes`. The door sends a large write to the state machine `kv` in pieces. This
+/// limit is less than half of the total that `kv` accepts that way (`UPLOAD_BYTES_MAX`).
 const REQUEST_BYTES_MAX: u32 = 120 << 20;
 
 /// Where a door listens, and what it serves.
@@ -107,8 +109,8 @@ impl DoorOptions {
         self.keyspace.as_deref().unwrap_or(KEYSPACE_DEFAULT)
     }
 
-    /// Returns the door's own address for clients, which is the first URL of `--advertise` without its scheme. Returns
-    /// `None` without that option.
+    /// Returns the first URL of `--advertise` without its scheme. This is the address at which clients reach this door.
+    /// Returns `None` without `--advertise`.
     pub(crate) fn advertised(&self) -> Option<String> {
         let (_, host) = self.advertise.first()?.split_once("://")?;
         Some(host.to_owned())
@@ -118,11 +120,11 @@ impl DoorOptions {
         self.tls_min_version.as_deref() == Some(TLS12)
     }
 
-    /// Returns how much history automatic compaction retains, or `None` if it is disabled. As in etcd, the value 0
-    /// disables it.
+    /// Returns how much history automatic compaction retains. Returns `None` if automatic compaction is off, which is
+    /// the case if `--auto-compaction-retention` is absent or 0, as in etcd.
     ///
     /// # Errors
-    /// Fails if the value is not valid for `--auto-compaction-mode`.
+    /// Fails if the retention is not valid for `--auto-compaction-mode`.
     pub(crate) fn retention(&self) -> Result<Option<Retention>, Failure> {
         let text = self.auto_compaction_retention.as_deref().unwrap_or("0");
         let retention = match (text.parse::<u32>(), self.auto_compaction_mode.as_deref()) {
@@ -166,8 +168,10 @@ impl DoorOptions {
         ])
     }
 
-    /// Converts the given options back into command-line arguments. Leaves out `--listen` and the options in
-    /// `admission`, which the JSON gateway has too, and the hidden `--node`.
+    /// Converts the options that the user gave back into command-line arguments.
+    ///
+    /// The result omits the hidden `--node`. It also omits the options that the JSON gateway has too: `--listen` and
+    /// those in `admission`.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let interval = self.progress_interval.map(humantime::format_duration);
         let advertise = Some(self.advertise.join(",")).filter(|it| !it.is_empty());
@@ -216,6 +220,7 @@ impl DoorOptions {
     }
 }
 
+/// Parses the value of `--max-request-bytes`.
 fn request_bytes(text: &str) -> Result<u32, String> {
     let bytes = u32::try_from(margay_client::input::size(text)?).ok();
     bytes
@@ -223,8 +228,8 @@ fn request_bytes(text: &str) -> Result<u32, String> {
         .ok_or_else(|| "it must be from 1 to 120MiB".to_owned())
 }
 
-/// Parses the URL of a door. Both `http` and `https` are accepted regardless of the door's TLS options, because another
-/// proxy may be in front of the door.
+/// Parses one URL of `--advertise`. Both `http` and `https` are accepted whatever the door's TLS options are, because
+/// another proxy may be in front of the door.
 fn url(text: &str) -> Result<String, String> {
     let url = text.trim().trim_end_matches('/');
     let host = url.strip_prefix("http://").or(url.strip_prefix("https://"));

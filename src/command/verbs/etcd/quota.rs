@@ -1,10 +1,9 @@
 //! Applies `--quota-backend-bytes` when an etcd proxy (*door*) starts. The flag sets the size limit of the *store*,
 //! which is the keyspace that the door serves.
 //!
-//! The flag may stay in a configuration file for years, while an operator raises the limit with `keyspace alter` as the
-//! store fills up. If each start of a door reset the limit, a restart after a crash could make the store full again. So
-//! the flag only raises the limit. The one exception is an empty store that still has the default limit, because no
-//! operator has chosen that limit.
+//! The flag may stay unchanged in a configuration file, while an operator raises the limit with `keyspace alter` as the
+//! store grows. If each start reset the limit, a restart could leave the store over its limit. So the flag does not
+//! lower the limit, except on a *new* store: one that is empty and still has the default limit.
 
 use crate::terminal::{Console, Globals};
 use crate::verbs::keyspace::alter_options;
@@ -13,8 +12,8 @@ use margay_engine::codes::Failure;
 use margay_json::Catalog;
 use margay_resources::kv::Limits;
 
-/// Sets the limit of the door's keyspace to `quota_bytes`, unless that would lower the limit of a store in use. Only
-/// logs a warning if the door does not know the store's size.
+/// Sets the store's limit to `quota_bytes`, unless that would lower the limit of a store that is not new. If the door
+/// does not know the store's size, logs a warning and changes nothing.
 ///
 /// # Errors
 /// Fails if the cluster does not answer, or refuses the change.

@@ -16,14 +16,14 @@ use margay_wire::admin::{
 
 /// The built-in state machine that implements etcd's data model.
 pub(super) const MACHINE: &str = "kv";
-/// The number of replicas that a node gives a new store, if the cluster has at least that many nodes.
+/// The number of replicas of a store that `provide_for_node` creates, if the cluster has at least this many nodes.
 const REPLICAS_IF_LARGE: u16 = 5;
 
-/// Ensures that the keyspace of a standalone door exists. Returns whether this call has created it.
+/// Ensures that the store of a standalone door exists. Returns whether this call created it.
 ///
 /// # Errors
-/// Fails if the cluster does not answer, if the keyspace is missing and may not or cannot be created, or if a door
-/// cannot serve the existing keyspace.
+/// Fails if the cluster does not answer, or if a door cannot serve the existing keyspace. Also fails if the keyspace is
+/// missing, and `may_create` is false or the creation is refused.
 pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result<bool, Failure> {
     let map = read_map(globals)?;
     if let Some(check) = find(&map.keyspaces, name) {
@@ -46,17 +46,16 @@ pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result
     create(globals, &map, name, 0)
 }
 
-/// Ensures that the keyspace exists for a door that a node runs, and returns whether that door may start now. The door
-/// does not start while the keyspace is being restored.
+/// Ensures that the store exists for a door that a node runs. Returns `true` if the door may start now. Returns `false`
+/// after creating the store; the caller should then call again with a fresh cluster map.
 ///
-/// An empty store must not take the place of a store that is about to be restored or imported. So the keyspace is
-/// created only if `may_create` is set and `require_consent` succeeds. This function then returns `false`, and the
-/// caller asks again with a new cluster map.
+/// An empty store must not take the place of one that is about to be restored or imported. So the store is created only
+/// if `may_create` is set and `require_consent` succeeds.
 ///
-/// `takeover` tracks whether another program, such as an etcd that is being migrated, has held the door's port.
+/// `takeover` records whether another program has listened on the door's port, such as an etcd that is being migrated.
 ///
 /// # Errors
-/// Returns the reason why the door cannot start yet.
+/// Returns the reason why the door cannot start yet, for example that the store is being restored.
 pub(in crate::verbs) fn provide_for_node(
     globals: &Globals,
     map: &Map,
@@ -84,7 +83,8 @@ pub(in crate::verbs) fn provide_for_node(
     if find(&list.keyspaces, name).is_some() {
         return Err(missing("this node does not know of it yet"));
     }
-    // An operator who runs five etcd members expects to survive the loss of two. 0 selects the default count.
+    // Five nodes get five replicas, so that the store survives the loss of two nodes, as a five-member etcd does. The
+    // value 0 selects the default count.
     let replicas = if map.nodes.len() >= usize::from(REPLICAS_IF_LARGE) {
         REPLICAS_IF_LARGE
     } else {
@@ -102,8 +102,8 @@ pub(in crate::verbs) fn provide_for_node(
             String::new()
         };
         let reason = format!("missing, and not created because {why}");
-        // A regenerated configuration file may have lost its `--keyspace`. In that case, advising a second store would
-        // be wrong.
+        // The store may exist under another name, if `--keyspace` was dropped from the configuration file. Suggest that
+        // first, so that the operator does not create a second store.
         let other_name =
             "if the store has another name, give all nodes the same --keyspace in `etcd.options`";
         return Err(missing(&reason).remedy(other_name).remedy(format!(
@@ -117,9 +117,12 @@ pub(in crate::verbs) fn provide_for_node(
     Ok(false)
 }
 
-/// Checks with all nodes that an empty store may be created. No node may be waiting for an import, and a majority must
-/// know that the cluster has never deleted a keyspace. All nodes must answer, because any of them may share its host
-/// with an etcd whose data is still to be imported.
+/// Asks all nodes whether an empty store may be created. The conditions are:
+///
+/// * No node is waiting for an import of etcd data.
+/// * All nodes answer. A silent node might share its host with an etcd whose data is still to be imported.
+/// * The doors of all nodes are configured for the same keyspace name.
+/// * A majority of the nodes report that the cluster has never deleted a keyspace.
 ///
 /// # Errors
 /// Returns the reason why no store may be created.
@@ -149,6 +152,7 @@ fn require_consent(map: &Map, deadline: Deadline, takeover: &PortConflicts) -> R
     }
 }
 
+/// Looks up the keyspace `name`. Returns `None` if it is missing, or else the result of `require_servable`.
 fn find(all: &[Keyspace], name: &str) -> Option<Result<(), Failure>> {
     all.iter().find(|it| it.name == name).map(require_servable)
 }
@@ -185,6 +189,7 @@ fn create(globals: &Globals, map: &Map, name: &str, replicas: u16) -> Result<boo
     check.map(|()| false)
 }
 
+/// Checks that a door can serve the keyspace: it must run `MACHINE` in exactly one Raft group.
 fn require_servable(keyspace: &Keyspace) -> Result<(), Failure> {
     let reason = if keyspace.machine != MACHINE {
         format!("its machine is `{}`, not `{MACHINE}`", keyspace.machine)
@@ -201,6 +206,8 @@ fn require_servable(keyspace: &Keyspace) -> Result<(), Failure> {
         .remedy("the door of a node takes --keyspace in `etcd.options`"))
 }
 
+/// Builds the failure for a cluster that refuses `MACHINE` as unknown. `is_known` says whether any node has that
+/// machine. If one does, the cluster's upgrade still has to be finalized.
 fn not_offered(name: &str, is_known: bool) -> Failure {
     let failure = Failure::new(Code::DoorWithoutStore).with("keyspace", name);
     let finalize = "start the new binary on all nodes, then: margay upgrade finalize";

@@ -1,5 +1,7 @@
-//! `margay generate alerts`: prints alerting rules for Prometheus. The names of a node's metrics come from the module
-//! `margay_node::monitor::table`, which defines them.
+//! `margay generate alerts`: prints alerting rules for Prometheus. The names of a node's metrics come from
+//! `margay_node::monitor::table`.
+//!
+//! In the `*_alerts` functions, the parameter `job` is a complete PromQL label matcher, such as `job="margay"`.
 
 use crate::terminal::{Console, Outcome, argument_value};
 use clap::Args;
@@ -82,6 +84,7 @@ impl Alerts {
         Ok(Exit::Done)
     }
 
+    /// Converts an alert into a Prometheus rule, as JSON. `--for` overrides the alert's own delay.
     fn rule(&self, alert: &Alert) -> Value {
         let delay = match self.pending_time {
             Some(time) => format!("{}ms", time.as_millis()),
@@ -179,8 +182,8 @@ fn warning_alerts(job: &str) -> Vec<Alert> {
     }
 }
 
-/// Returns the alerts for old and missing backups. `age_seconds` is the greatest acceptable age of a backup. It is also
-/// how long a keyspace may go without its first backup.
+/// Returns the alerts for old and missing backups. One fires if a keyspace's last backup is older than `age_seconds`.
+/// The other fires if a keyspace has had no backup at all for that long.
 fn backup_alerts(job: &str, age_seconds: u64) -> Vec<Alert> {
     let taken = format!("max by (job, keyspace) ({}{{{job}}})", table::BACKUP.name);
     alerts! {
@@ -237,6 +240,7 @@ fn door_alerts(job: &str) -> Vec<Alert> {
     }
 }
 
+/// Formats the rules as a Prometheus rule file with one group, whose name is `job`.
 fn yaml(job: &str, rules: &[Value]) -> String {
     let mut text = format!("groups:\n  - name: {}\n    rules:", json!(job));
     for rule in rules {

@@ -111,8 +111,10 @@ impl BackupUnits {
         )))
     }
 
-    /// Returns the schedule after validating it, with `systemd-analyze` if that is installed. systemd itself would
-    /// refuse a malformed time only later, and would silently accept a time that never occurs.
+    /// Validates the schedule and returns it. Uses `systemd-analyze` if it is installed.
+    ///
+    /// Without this check, a malformed schedule would be reported only when systemd loads the timer, and a schedule
+    /// that never fires would not be reported at all.
     fn checked_schedule(&self) -> Result<&str, Failure> {
         let schedule = self.schedule.as_deref().unwrap_or(SCHEDULE_DEFAULT);
         let is_plain = !schedule.is_empty()
@@ -133,8 +135,8 @@ impl BackupUnits {
     }
 }
 
-/// Fails if the unit exists and backs up another cluster, or writes to another folder. Replacing that unit would stop
-/// its backups unnoticed.
+/// Fails if the file `unit` exists and describes different backups than the unit text `new`: another cluster, or
+/// another folder. Overwriting that file would silently stop those backups.
 fn require_same_backups(unit: &Path, new: &str) -> Result<(), Failure> {
     if fs::read_to_string(unit).is_ok_and(|old| !takes_same_backups(&old, new)) {
         return Err(Failure::new(Code::ValueRefused)
@@ -150,8 +152,8 @@ fn require_same_backups(unit: &Path, new: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns whether two units back up the same cluster to the same folder. If both units name their cluster, the names
-/// must match. Otherwise, the clusters count as the same if the units have an endpoint in common.
+/// Returns whether two unit texts back up the same cluster to the same folder. If both have `--cluster`, the names are
+/// compared. Otherwise, the clusters count as the same if the units have an endpoint in common.
 fn takes_same_backups(old: &str, new: &str) -> bool {
     let both = |key: &str, ends: &[char]| {
         [old, new].map(|unit| unit.split_once(key)?.1.split(ends).next())

@@ -1,5 +1,5 @@
-//! Builds the command line of a systemd unit that is a client of the cluster: the etcd proxy, the JSON proxy or a
-//! backup.
+//! Builds the command line for a systemd unit that runs a client of the cluster: the etcd proxy (*door*), the JSON
+//! gateway, or a backup.
 
 use super::readable;
 use super::unit::{Account, with_targets};
@@ -20,17 +20,18 @@ pub(super) struct ClientCommand {
 
 /// The subcommand that a unit runs.
 pub(super) struct Verb {
-    /// The name of the service in error messages, such as `door`.
+    /// What error messages call the service, such as `gateway`.
     pub(super) noun: &'static str,
-    /// The subcommand and its options.
+    /// The subcommand and its options, except those in `files`.
     pub(super) words: Vec<String>,
     /// The options that take a file, each with its path if the user gave one.
     pub(super) files: Vec<(&'static str, Option<PathBuf>)>,
 }
 
 impl ClientCommand {
-    /// Builds the command line, and adds the options for reaching the cluster: endpoints, TLS files, cluster name and
-    /// timeout. They must be explicit, because the service does not inherit the environment of this shell.
+    /// Builds the command line from `verb`, and adds the options for reaching the cluster: endpoints, TLS files,
+    /// cluster name and timeout. These options must be explicit, because the service does not inherit the caller's
+    /// environment variables.
     pub(super) fn new(
         verb: Verb,
         account: &Account,
@@ -59,8 +60,8 @@ impl ClientCommand {
         words.push(format!("--endpoints={}", globals.addresses().join(",")));
         let own = globals.tls.apply()?;
         if own.mode != Some(Mode::Off) {
-            // Refuse a certificate that comes from this shell's environment, because it probably belongs to an
-            // administrator.
+            // The certificate must be named on the command line. One that comes from an environment variable is
+            // probably the administrator's, and not meant for the service.
             if own.certificate != globals.tls.explicit().certificate {
                 return Err(misused(format!(
                     "name the {noun}'s own certificate with --tls-cert and --tls-key, or say --tls off"

@@ -15,6 +15,7 @@ pub(super) struct Completion {
 }
 
 impl Completion {
+    /// Returns the completion script. `definitions` is the clap definition of the whole command line.
     pub(super) fn text(&self, mut definitions: Command) -> String {
         let name = program::name();
         let mut script = |name: &str| {
@@ -26,8 +27,8 @@ impl Completion {
             return script(name);
         }
         // If the program's name has a hyphen, the bash script of `clap_complete` completes nothing after the first
-        // word. So generate the script for a name with underscores, and put the real name only into the lines that
-        // register it.
+        // word. So generate the script for a name with underscores. Then put the real name back into the `complete`
+        // commands, which register the script with bash.
         let plain = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
         let registered = |name: &str| format!(" -o default {name}\n");
         script(&plain).replace(&registered(&plain), &registered(&quoted(name)))

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 /// The number of panels side by side.
 const COLUMNS: usize = 3;
-/// The width of a panel in a full line of `COLUMNS` panels, in units of Grafana's grid.
+/// The width of a panel when `COLUMNS` panels are side by side, in units of Grafana's grid.
 const WIDTH: usize = 8;
 /// The height of a panel, in units of Grafana's grid.
 const HEIGHT: usize = 7;
@@ -48,6 +48,7 @@ fn source() -> Value {
     json!({ "type": "prometheus", "uid": "${source}" })
 }
 
+/// Returns the dashboard's variables, with which the viewer chooses the data source, the job and the nodes.
 fn variables() -> Value {
     let name = INFO.name;
     json!([
@@ -76,8 +77,8 @@ const QUEUE_PANELS: [(&str, &str, &str, &str); 2] = [
     ),
 ];
 
-/// The panels for doors. Each has a title, a query, a legend and a unit. The queries do not use `SELECTOR`, because
-/// doors are scraped by a separate Prometheus job.
+/// The panels for doors, as `(title, query, legend, unit)`. The queries do not use `SELECTOR`, because doors are
+/// scraped by a separate Prometheus job.
 const DOOR_PANELS: [(&str, &str, &str, &str); 6] = [
     (
         "Keyspace answers",
@@ -114,7 +115,8 @@ const DOOR_PANELS: [(&str, &str, &str, &str); 6] = [
     ),
 ];
 
-/// Returns the row with the panels for doors. It is collapsed, because many clusters have no door.
+/// Returns the Grafana row that holds the panels for doors. `id` is the row's id, and `top` is its y position. The row
+/// is collapsed, because many clusters have no door.
 fn door_row(id: usize, top: usize) -> Value {
     let panel = |(position, (title, query, legend, unit)): (usize, (&str, &str, &str, &str))| {
         let (x, y) = (
@@ -135,6 +137,8 @@ fn door_row(id: usize, top: usize) -> Value {
     })
 }
 
+/// Lays out the dashboard: a Grafana row for each section of `METRICS`, then the panels for queues, then the row for
+/// doors.
 fn panels() -> Vec<Value> {
     let (mut panels, mut top) = (Vec::new(), 0);
     for section in METRICS.chunk_by(|one, next| one.section == next.section) {
@@ -161,7 +165,6 @@ fn panels() -> Vec<Value> {
         }
     }
     let width = COLUMNS * WIDTH / QUEUE_PANELS.len();
-    // `sum` is the name of the PromQL aggregation, which may also be `max`.
     for (column, (title, names, sum, unit)) in QUEUE_PANELS.into_iter().enumerate() {
         let chosen = SELECTOR.replace('}', &format!(",name=~\"{names}\"}}"));
         let query = format!("{sum} by (keyspace, name) ({}{chosen})", MACHINE.name);
@@ -202,8 +205,8 @@ fn targets(metric: &Metric) -> Vec<Value> {
     if metric.labels != ["code"] {
         return vec![target("A", query, "")];
     }
-    // The label `code` has many values, and most of their series are zero and would fill the legend. Show only the
-    // nonzero series, or the sum if all are zero.
+    // The label `code` has many values, and their series are mostly zero. To keep the legend short, show only the
+    // nonzero series. If a node has none, show its sum, which is zero.
     let all = format!("sum by (instance) ({query})");
     let shown = format!("{query} > 0 or on (instance) {all}");
     vec![target("A", shown, "")]

@@ -1,7 +1,7 @@
 //! `margay generate`: generates configuration files, systemd units, monitoring rules, manual pages and similar files.
 //!
-//! Where the files name the program, they use the name of the running binary, because that may be a user's own server
-//! that is built on Margay.
+//! The generated files call the program by the name of the running binary. That name need not be `margay`, because
+//! users can build their own server on Margay.
 
 mod alerts;
 mod backup;

@@ -8,6 +8,7 @@ use margay_engine::codes::{Code, Failure};
 use std::fs;
 use std::path::PathBuf;
 
+/// Embeds files of the template, as an array of `(path, contents)`.
 macro_rules! files {
     ($($path:literal),*) => {
         [$(($path, include_str!(concat!("../../../../tests/template/", $path)))),*]
@@ -25,8 +26,8 @@ const FILES: [(&str, &str); 8] = files![
     "tests/application.rs"
 ];
 
-/// The names that a project cannot have: those of the template's dependencies, client binaries and test, and those that
-/// Rust or Cargo reserve.
+/// The names that a project cannot have, separated by spaces. The template already uses the first few for its
+/// dependencies, binaries and test. Rust or Cargo reserve the rest.
 const RESERVED_NAMES: &str = "margay margay_client margay_json margay_machine schemars serde tokio visit visit_async \
     application std core alloc test build deps examples incremental abstract as async await become box break const \
     continue crate do dyn else enum extern false final fn for gen if impl in let loop macro match mod move mut \
@@ -79,8 +80,8 @@ impl Project {
         ))
     }
 
-    /// Replaces `visits`, the name of the template's package and server binary, with the project's name in the text of
-    /// one file. The template's state machine is also called `visits`, and keeps that name.
+    /// Returns the text of a template file, with the package and its server binary renamed from `visits` to the
+    /// project's name. The template's state machine is also called `visits`, but is not renamed.
     fn with_project_name(&self, text: &str) -> String {
         let name = &self.name;
         text.replace("= \"visits\"", &format!("= \"{name}\""))

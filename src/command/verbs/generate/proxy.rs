@@ -1,8 +1,8 @@
 //! `margay generate systemd --etcd` and `--gateway`: print the systemd unit of a door (etcd proxy) or a gateway (JSON
 //! proxy).
 //!
-//! The options of `margay etcd` or `margay gateway` are copied into the unit's command line. A binary without the
-//! feature `etcd` has a reduced `DoorOptions`, with only the options that doors and gateways have in common.
+//! These commands take the options of `margay etcd` or `margay gateway`, and copy them into the unit's command line.
+//! The options that both proxies share, such as `--listen`, are parsed by `DoorOptions`, even for a gateway.
 
 use super::client_unit::{ClientCommand, Verb, misused};
 use super::unit::{Account, UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name};
@@ -33,7 +33,7 @@ pub(super) struct ProxyUnit {
     json: GatewayOptions,
 }
 
-/// What is left of them in a binary without a door: those that a gateway has, too.
+/// A stand-in for a binary without the feature `etcd`. It has only the options that a gateway needs too.
 #[cfg(not(feature = "etcd"))]
 #[derive(Args, Debug)]
 struct DoorOptions {
@@ -122,7 +122,7 @@ impl ProxyUnit {
     }
 }
 
-/// Fails if `option` is given. `whose` completes the error message "OPTION is for ...".
+/// Fails if `option` is `Some`, with the message "OPTION is for " followed by `whose`.
 fn reject_option(option: Option<&String>, whose: &str) -> Result<(), Failure> {
     option.map_or(Ok(()), |option| {
         Err(misused(format!("`{option}` is for {whose}")))

@@ -11,9 +11,9 @@ const READ: u32 = 4;
 const ENTER: u32 = 1;
 
 /// Prints a warning for each path that `user` cannot read, judging only by the permission bits. Does nothing if the
-/// user does not exist yet. For a file that does not exist yet, checks only its existing folders.
+/// user does not exist yet. If a file does not exist yet, only its existing ancestor folders are checked.
 pub(super) fn warn<'a>(console: &Console, user: &str, paths: impl Iterator<Item = &'a str>) {
-    // `owner` holds the uid of `user`, not that of a file's owner. So `[0]` means that `user` is root.
+    // `owner` has one element, the uid of `user`. It equals `[0]` for root, who may read everything.
     let (Some(owner), Some(groups)) = (ids("-u", user), ids("-G", user)) else {
         return;
     };
@@ -42,8 +42,9 @@ pub(super) fn warn<'a>(console: &Console, user: &str, paths: impl Iterator<Item 
     }
 }
 
-/// Returns the user id or the group ids of `user` by running `id`. Unlike a statically linked program, `id` knows the
-/// users of all name services.
+/// Runs `id OPTION USER`, and returns the numbers that it prints: the uid for `-u`, or the gids for `-G`.
+///
+/// This program may be linked statically, and then cannot look up users in name services such as LDAP. `id` can.
 fn ids(option: &str, user: &str) -> Option<Vec<u32>> {
     let output = Command::new("id")
         .args([option, user])

@@ -7,8 +7,8 @@ use crate::terminal::{Console, Outcome};
 use margay_engine::codes::Exit;
 use serde_json::json;
 
-/// The error for a system call that is not allowed. The call appears not to exist, so the C library falls back to an
-/// older call.
+/// The errno that a forbidden system call returns. With "not implemented", the C library can fall back to an older
+/// call.
 const ENOSYS: u32 = 38;
 
 /// The allowed system calls, grouped by topic. The last group is for the container runtime, which makes these calls

@@ -10,7 +10,7 @@ use std::process::Command;
 /// The text in the template's `Cargo.toml` that is replaced by the chosen source.
 const PLACEHOLDER: &str = "git = \"https://example.com/margay.git\"";
 
-/// The crates that the template depends on, and their folders among Margay's sources.
+/// The Margay crates that the template depends on, as `(crate name, subfolder of Margay's source tree)`.
 const CRATES: [(&str, &str); 4] = [
     ("margay", ""),
     ("margay-machine", "/src/machine"),
@@ -41,6 +41,8 @@ pub(super) enum Source {
 }
 
 impl SourceChoice {
+    /// Returns the source that the options select. The default is the repository and commit that this binary was built
+    /// from.
     pub(super) fn chosen(&self) -> Result<Source, Failure> {
         if let Some(folder) = &self.path {
             return Ok(Source::Folder(folder.clone()));
@@ -51,7 +53,7 @@ impl SourceChoice {
                 .with("reason", "this binary was not built from a repository")
                 .remedy("name Margay's repository with --git URL, or its sources with --path DIR")
         })?;
-        // A repository that the user names may lack the commit from which this binary was built.
+        // Pin this binary's commit only without `--git`, because another repository may lack that commit.
         let own = || self.git.is_none().then(own_commit).flatten();
         Ok(Source::Repository {
             url: url.to_owned(),
@@ -102,8 +104,8 @@ impl fmt::Display for Source {
     }
 }
 
-/// Returns the commit of this binary. A release has it built in. Any other build asks git for the current `HEAD` of the
-/// sources that it was built from.
+/// Returns the commit that this binary was built from. A release build has it embedded. Otherwise, it is approximated
+/// by the current `HEAD` of the source tree that was built.
 fn own_commit() -> Option<String> {
     option_env!("MARGAY_BUILT_AT")
         .map(str::to_owned)

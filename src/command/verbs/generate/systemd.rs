@@ -1,5 +1,5 @@
-//! `margay generate systemd`: prints the systemd unit of a node. It takes the options of `margay run`, and validates
-//! the resulting settings. The modules `proxy` and `backup` generate the other kinds of units.
+//! `margay generate systemd`: prints the systemd unit of a node. The subcommand takes the options of `margay run`, and
+//! validates the resulting settings. The modules `proxy` and `backup` generate the other kinds of units.
 
 use super::backup::BackupUnits;
 use super::proxy::ProxyUnit;
@@ -51,7 +51,7 @@ pub(super) struct Systemd {
     backup: BackupUnits,
 }
 
-/// The description of a node as a systemd service. All paths are absolute.
+/// Everything that is needed to write a node's unit. The paths in it are absolute.
 struct Service {
     user: String,
     binary: String,
@@ -59,7 +59,7 @@ struct Service {
     file: Option<String>,
     /// The settings from the command line, which the unit's command repeats.
     options: SettingOptions,
-    /// The settings from all sources, each with its source.
+    /// The settings from all sources, including the defaults and the profile. Each value records where it came from.
     layers: Layers,
     /// The validated configuration that results from `layers`.
     config: Config,
@@ -129,6 +129,7 @@ impl Systemd {
         service.unit(&data)
     }
 
+    /// Returns the validated name of the service's user: `--user`, or else the program's name.
     fn user(&self) -> Result<String, Failure> {
         let user = self.user.as_deref().unwrap_or(program::name());
         let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-.".contains(it);
@@ -140,6 +141,7 @@ impl Systemd {
         Ok(user.to_owned())
     }
 
+    /// Returns the absolute path of the service's binary: `--binary`, or else the running program.
     fn binary(&self) -> Result<String, Failure> {
         let binary = self.binary.clone().map_or_else(std::env::current_exe, Ok);
         absolute(&binary.map_err(|error| {
@@ -164,6 +166,7 @@ impl Service {
         ))
     }
 
+    /// Returns the node's unit. `data` is the absolute path of the data directory.
     fn unit(&self, data: &str) -> Result<String, Failure> {
         let paths = self.paths(data);
         Ok(format!(
@@ -181,7 +184,7 @@ impl Service {
             + INSTALL_SECTION)
     }
 
-    /// Returns the paths that the node reads and writes, including the targets of symbolic links among them.
+    /// Returns the paths that the node and its proxies use, and the targets of any symbolic links among them.
     fn paths(&self, data: &str) -> Vec<String> {
         let profile = self
             .options
@@ -206,6 +209,7 @@ impl Service {
         )
     }
 
+    /// Returns an escaped command line that runs the subcommand `verb` with the node's options.
     fn command(&self, verb: &str) -> Result<String, Failure> {
         let options = &self.options;
         let flags = [
@@ -224,8 +228,8 @@ impl Service {
         Ok(words.join(" "))
     }
 
-    /// Returns the unit's `Environment=` lines. They have the settings that came from environment variables, and
-    /// `http.listen` unless the operator has set it.
+    /// Returns the unit's `Environment=` lines. There is one for each setting that came from an environment variable.
+    /// If the operator has not set `http.listen`, a further line gives it a default.
     fn environment(&self) -> Result<String, Failure> {
         let mut lines = String::new();
         for setting in SETTINGS {
@@ -256,6 +260,7 @@ impl Service {
         Ok(lines)
     }
 
+    /// Returns whether the node or one of its proxies listens on a port that needs `CAP_NET_BIND_SERVICE`.
     fn has_privileged_port(&self) -> bool {
         let http = self
             .layers

@@ -1,4 +1,4 @@
-//! Helpers that the generators of systemd units share: for nodes, etcd proxies, JSON gateways and backups.
+//! Helpers for generating the systemd units of nodes, etcd proxies, JSON gateways and backups.
 
 use super::unit_word::word;
 use margay_engine::codes::{Failure, program};
@@ -21,7 +21,7 @@ pub(super) fn unit_name() -> String {
     program::name().replace(|it: char| !it.is_alphanumeric() && !"_-.".contains(it), "-")
 }
 
-/// Returns the paths, each followed by its resolved path if that differs, as for a symbolic link.
+/// Returns the paths, each followed by its canonical form if that differs. This adds the targets of symbolic links.
 pub(super) fn with_targets<'a>(named: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let mut paths = Vec::new();
     for path in named {
@@ -39,7 +39,8 @@ pub(super) fn mounts(paths: &[String]) -> Result<String, Failure> {
     Ok(words?.join(" "))
 }
 
-/// Returns the sandboxing directives of a service, relaxed so that none of `paths` is hidden from it.
+/// Returns the sandboxing directives of a service. `ProtectHome=` and `PrivateTmp=` are relaxed if they would hide one
+/// of `paths`. With `has_privileged_port`, the service keeps the capability to bind such a port.
 pub(super) fn sandbox(paths: &[String], has_privileged_port: bool) -> String {
     let is_below = |tops: &[&str]| {
         paths

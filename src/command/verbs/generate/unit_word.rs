@@ -3,7 +3,8 @@
 use margay_engine::codes::{Code, Failure};
 use std::path::{self, Component, Path};
 
-/// Escapes one word of a list, such as a path or an assignment in `Environment=`.
+/// Quotes and escapes `text`, so that systemd reads it as one item of a space-separated list. Examples are a path, or
+/// an assignment in `Environment=`.
 ///
 /// # Errors
 /// Fails if the text has a control character, because not every directive can express one.
@@ -38,7 +39,8 @@ pub(super) fn program(path: &str) -> Result<String, Failure> {
     word(path)
 }
 
-/// Returns the absolute path, without `..`. A service does not run in the directory in which its unit was generated.
+/// Makes `path` absolute, and resolves any `..`. A unit needs absolute paths, because the service has a different
+/// working directory than this process.
 pub(super) fn absolute(path: &Path) -> Result<String, Failure> {
     let whole = match path.components().any(|it| it == Component::ParentDir) {
         true => path.canonicalize(),

@@ -1,5 +1,5 @@
-//! `margay group acknowledge`: clears those warnings of `margay health` that say that a replica of a group has diverged
-//! or may have lost data.
+//! `margay group acknowledge`: clears a group's warnings about a diverged replica or possible data loss.
+//! `margay health` shows these warnings until an operator acknowledges them.
 
 use crate::cluster::{ClusterSnapshot, endpoint_failure, node_names, require_known_group};
 use crate::terminal::{Console, Globals, Outcome};
@@ -31,7 +31,7 @@ struct Report {
     group: u32,
     /// The nodes that had a warning to acknowledge.
     nodes: Vec<u16>,
-    /// The member nodes that do not answer, and so may still have such a warning.
+    /// The nodes that have a replica of the group but did not answer. They may still have a warning.
     unreached: Vec<u16>,
 }
 

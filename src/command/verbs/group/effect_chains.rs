@@ -11,7 +11,7 @@ use margay_types::{GroupId, Index, NodeId};
 use margay_wire::admin::{Chain, ChainLink, ChainRequest, GroupStatus};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How many times the replicas are asked before the verdict `NotCompared` is accepted.
+/// The maximum number of times that the replicas are asked, in search of an index that all their reports contain.
 const ROUNDS_MAX: usize = 8;
 
 /// The effect chain that each answering node has reported for its replica.
@@ -31,7 +31,7 @@ pub(super) enum Verdict {
         /// The lowest index at which a difference was found.
         index: Index,
     },
-    /// There are fewer than two chains, or they have no index in common.
+    /// There are fewer than two chains. Or no difference was found, but no index is in all chains.
     NotCompared,
 }
 
@@ -56,6 +56,7 @@ impl Chains {
         chains
     }
 
+    /// Asks the nodes one after another. Each gets an equal share of the time that remains.
     fn fetch_round(nodes: &[(NodeId, &str)], group: GroupId, deadline: Deadline) -> Self {
         let chain = |(asked_count, (node, address)): (usize, &(NodeId, &str))| {
             let share = deadline.share(nodes.len() - asked_count);

@@ -1,8 +1,10 @@
-//! Fetches and formats statistics about the kept entries of a group.
+//! Fetches and formats statistics about the live entries of a group.
 //!
-//! A *kept* (or *live*) entry is a log entry that the group's state machine retains as part of its state. The
-//! statistics are per command type. If the oldest entry of a command type never changes, the state machine may be
-//! leaking entries.
+//! A *live* entry is a log entry that the group's state machine keeps as part of its state. The wire protocol calls it
+//! a *kept* entry, as in `KeptReport`.
+//!
+//! The statistics are per command type. If the oldest live entry of a command type never changes, the state machine may
+//! be leaking entries.
 
 use crate::cluster::{ClusterSnapshot, in_parallel};
 use crate::terminal::{rough_size, table};
@@ -12,7 +14,8 @@ use margay_wire::admin::{KeptReport, KeptRequest};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// Each node's report about the kept entries of its replica. Nodes of older versions send no report.
+/// Each node's report about the live entries of its replica. A node is missing if it did not answer, or runs a version
+/// without this request.
 #[derive(Debug, Default)]
 pub(super) struct KeptReports(pub(super) BTreeMap<NodeId, KeptReport>);
 
@@ -28,7 +31,7 @@ pub(super) struct LiveEntries {
     commands: Vec<Command>,
 }
 
-/// The live entries of one command type.
+/// The statistics of the live entries of one command type. `operation` is the number of that type.
 #[derive(Debug, Serialize)]
 struct Command {
     operation: u16,
@@ -55,8 +58,10 @@ impl KeptReports {
         Self(reports.into_iter().flatten().collect())
     }
 
-    /// Returns the live entries as reported by the member with the highest applied index, preferring members whose
-    /// state machine has not stopped. Returns `None` if the machine cannot keep entries, or if no member has reported.
+    /// Returns the live entries according to the best report among `members`. Members whose state machine is still
+    /// running are preferred, and then the highest applied index wins.
+    ///
+    /// Returns `None` if the state machine has no command that keeps its entry, or if no member has reported.
     pub(super) fn live(&self, members: impl Iterator<Item = NodeId>) -> Option<LiveEntries> {
         let reports = members.filter_map(|node| Some((node, self.0.get(&node)?)));
         let reports = reports.filter(|(_, it)| it.live.is_some());

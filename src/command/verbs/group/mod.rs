@@ -59,9 +59,11 @@ struct Report {
 struct ReportGroup {
     #[serde(flatten)]
     summary: GroupSummary,
-    /// The greatest known lag of a member, in entries. 0 if no lag is known.
+    /// How many log entries the slowest member is behind. Members whose lag is unknown are ignored; 0 if no lag is
+    /// known.
     lag_entries: u64,
     voters: usize,
+    /// The number of voters whose nodes answer and have the replica.
     voters_present: usize,
     /// The numbers of the nodes that have a member of the group.
     members: Vec<u16>,

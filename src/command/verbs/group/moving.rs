@@ -38,8 +38,8 @@ impl Move {
                 node_name(&map, to),
                 node_name(&map, from)
             ),
-            // If the operator swaps `--from` and `--to` by mistake, the request looks like the repetition of a finished
-            // move, and succeeds without effect.
+            // This advice is printed if there was nothing to move. A request with `--from` and `--to` swapped looks
+            // like a move that has already finished, so it succeeds without effect.
             advice: Some(format!(
                 "If you meant the other way: margay group move {group} --from {to} --to {from}"
             )),

@@ -38,9 +38,9 @@ struct Report {
     address: String,
     /// The progress of the replacement: `possible`, `under-way` or `done`.
     state: &'static str,
-    /// The number of the replica that is or would be replaced. Null once the replacement is done.
+    /// The number of the old replica, which is being replaced or would be replaced. Null once the replacement is done.
     old: Option<u16>,
-    /// The number of the replica that replaces the old one.
+    /// The number of the new replica.
     new: u16,
 }
 
@@ -86,6 +86,7 @@ impl Replace {
     }
 }
 
+/// Formats the report as text. `node` is the node's number and address, formatted for display.
 fn text(report: &Report, node: &str) -> String {
     let Report {
         group,

@@ -1,11 +1,11 @@
 //! `margay group show`: shows one Raft group and its members.
 //!
 //! For each member, the output combines the report of the member's own node with the leader's view of that member. The
-//! output also has:
+//! output also shows:
 //!
 //! * Whether the members' *effect chains* agree. An effect chain is a running hash of a state machine's results.
-//! * Statistics about *kept* (or *live*) entries. These are log entries that some state machines retain as part of
-//!   their state. Such a machine is *rebuilt* by being given its kept entries again.
+//! * Statistics about *kept entries*: log entries that a state machine retains as part of its state. The JSON output
+//!   calls them *live* entries. To *rebuild* such a machine, a replica passes the kept entries to it again.
 
 use super::effect_chains::{Chains, Verdict};
 use super::kept::{KeptReports, LiveEntries};
@@ -41,15 +41,15 @@ struct Report {
     chains_agree: Option<bool>,
     /// The index at which the chains were compared.
     chains_index: Option<u64>,
-    /// The entries that the group's state machine keeps. Null if the machine cannot keep entries, or no node reports
+    /// Statistics about the group's kept entries. Null if the state machine cannot keep entries, or if no node reports
     /// them.
     live: Option<LiveEntries>,
     /// The health problems of the group and of its nodes.
     reasons: Vec<Reason>,
 }
 
-/// A member of the group. The fields that come from the member's own node are null if that node does not answer, or
-/// does not have the replica.
+/// A member of the group. The fields that come from the member's own node are null (or empty, for a list) if that node
+/// does not answer, or does not have the replica.
 #[derive(Debug, Serialize)]
 struct Member {
     replica: Option<u16>,
@@ -62,6 +62,7 @@ struct Member {
     term: Option<u32>,
     commit: Option<u64>,
     applied: Option<u64>,
+    /// The number of committed entries that the member has not applied yet.
     lag_entries: Option<u64>,
     /// The index of the last entry in the member's log.
     last: Option<u64>,
@@ -75,20 +76,20 @@ struct Member {
     chain_index: Option<u64>,
     /// The hash of the member's effect chain at `chain_index`, in hexadecimal.
     chain: Option<String>,
-    /// The reason why the member's state machine does not run: it has stopped, or it is still starting. Null if the
-    /// member reports no such reason.
+    /// The reason why the member's state machine is not running. Despite the field's name, this includes a machine that
+    /// is still starting. Null if the member reports no reason.
     stopped: Option<String>,
-    /// During a rebuild of the member's state machine, the index of the next kept entry to be given to it. Otherwise
-    /// null.
+    /// The index of the next kept entry that the member's state machine will receive during a rebuild. Null if no
+    /// rebuild is in progress.
     rebuilding_at: Option<Index>,
-    /// The kept entries that the member cannot read, and that no other member has sent to it. If there are many, only
-    /// the first are listed.
+    /// The kept entries that the member can neither read from its own log nor get from another member. A long list is
+    /// truncated.
     lost_entries: Vec<Index>,
-    /// The bytes written to the log that stores this replica, since the node's process started. The log is shared by
-    /// all groups of a shard (per-core thread), and the number includes them all.
+    /// The number of bytes written to the log that stores this replica, since the node's process started. All groups of
+    /// a shard (per-core thread) share that log, so this counts their writes too.
     log_written_bytes: Option<u64>,
-    /// The part of `log_written_bytes` that consists of kept entries, which were copied in order to free old log
-    /// segments.
+    /// The part of `log_written_bytes` that was written to copy kept entries out of old log files, so that those files
+    /// can be freed.
     log_copied_bytes: Option<u64>,
 }
 
@@ -164,7 +165,8 @@ impl Member {
         let is_leader = group.leader == Some(member.node);
         // For the leader itself, the durable index of its own log serves as the match index.
         let own = status.filter(|_| is_leader).map(|own| own.durable);
-        // During a replacement two members share a node, and the reports of that node are about only one of them.
+        // While a replica is being replaced, the old and the new replica are members on the same node. The node reports
+        // on only one of them, so ignore its reports for the member that has no `status`.
         let chain = status.and(chains.applied(member.node));
         let kept = status.and(kept.0.get(&member.node));
         Self {
@@ -304,6 +306,7 @@ fn row(member: &Member) -> Vec<String> {
     ]
 }
 
+/// Returns the line of text that says whether the effect chains agree.
 fn chains_line(report: &Report) -> String {
     let chain_count = report
         .members

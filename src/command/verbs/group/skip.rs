@@ -1,8 +1,11 @@
-//! `margay group skip`: skips the callback whose panic has stopped a group's state machine on all nodes.
+//! `margay group skip`: gets a group's state machine running again after the same callback has panicked on every node.
 //!
-//! A *callback* is one call into the state machine: for a command, a timer, or the start or end of a session. A
-//! callback is identified by the index of its log entry and its number within that entry. To skip a callback, each
-//! replica rebuilds its machine, and leaves out that call.
+//! A *callback* is one call into the state machine: for a command, a timer, or the start or end of a client session. It
+//! is identified by a pair: the index of its log entry, and its number within that entry. To skip a callback, each
+//! replica rebuilds its machine and leaves out that call.
+//!
+//! Without `--force`, every replica must first confirm that it has stopped too. A replica that did not panic may have
+//! answered later commands, and the skip could undo those answers.
 
 use super::kept::KeptReports;
 use crate::cluster::{ClusterSnapshot, ask_leader, node_name, read_map, require_known_group};
@@ -44,8 +47,8 @@ struct Report {
     group: u32,
     /// The index of the entry whose callback was skipped. Null if nothing was skipped.
     skipped: Option<u64>,
-    /// The index of the entry at which the machine is stopped by a panic when this subcommand ends. Null if the machine
-    /// is running.
+    /// The index of the entry at which the machine is stopped by a panic when this subcommand exits. After a skip, this
+    /// is a later panic. Null if the machine is running.
     stopped_at: Option<u64>,
 }
 
@@ -100,10 +103,12 @@ impl Skip {
         Ok(stopped_at.map_or(Exit::Done, |_| Exit::ConditionFalse))
     }
 
-    /// Extends `unsure`, the list of nodes that have not confirmed the panic, by the nodes that are still rebuilding
-    /// their machine. To the leader, such a machine looks stopped, although it has not reached the panicking entry yet.
+    /// Adds the nodes that are still rebuilding their machine to `unsure` in `state`, the list of nodes that have not
+    /// confirmed the panic. The leader mistakes a rebuilding machine for a stopped one, although it has not reached the
+    /// panicking entry yet.
     ///
-    /// Does nothing unless `--yes` is given without `--force`, and `unsure` is empty so far.
+    /// This extra check is made only if the skip could otherwise begin: `--yes` is given and `unsure` is empty.
+    /// `--force` disables it.
     fn add_rebuilding_nodes(
         &self,
         mut state: SkipState,
@@ -123,8 +128,10 @@ impl Skip {
         Ok(state)
     }
 
-    /// Returns whether it is too early to decide: the leader's machine has not reached `--index` yet, or the skip needs
-    /// other replicas to confirm that they have stopped too.
+    /// Returns whether it is too early to decide on the skip. That is so in two cases:
+    ///
+    /// * The leader's machine is running, and has not reached `--index` yet.
+    /// * `--yes` is given without `--force`, and some replica has not confirmed that it has stopped too.
     fn is_unsettled(&self, state: &SkipState) -> bool {
         match state {
             SkipState::Runs(applied) => Some(applied.number()) < self.index,

@@ -30,7 +30,7 @@ struct Report {
     group: u32,
     node: u16,
     address: String,
-    /// The progress of the transfer: `possible` (in a dry run) or `done`.
+    /// The outcome of the transfer: `possible` (in a dry run) or `done`.
     state: &'static str,
 }
 

@@ -1,9 +1,10 @@
-//! Opens the data directory of a stopped node for reading, and loads its manifests.
+//! Opens the data directory of a stopped node for reading, and loads its manifests (metadata files).
 //!
-//! The node's manifest has the node's identity and lists its logs. Each log has its own manifest, which lists the log's
-//! segment files. Damaged manifests are recorded rather than treated as errors, so that `inspect` can show them.
+//! The node's manifest holds the node's identity and lists its logs. Each log has its own manifest, which lists the
+//! log's segment files. The node also stores a copy of the *node table* (the list of the cluster's nodes), in the same
+//! file format. A damaged manifest is not treated as an error, so that `inspect` can show the damage.
 //!
-//! Every manifest is stored in two copies, each with a write counter. The *valid* copy is the intact one with the
+//! Every manifest is stored in two copies, each with a write counter. The *current* copy is the intact one with the
 //! greater counter.
 
 use super::file_states::FileStates;
@@ -30,11 +31,12 @@ pub(super) struct DataDirectory {
     pub(super) disk: ReadOnlyDisk,
     /// The node's manifest, which has its identity.
     pub(super) node: FoundManifest<NodeManifest>,
-    /// The node's copy of the cluster's table of nodes. `None` if the directory has no files for that table.
+    /// The stored node table. `None` if the directory has no files for that table.
     pub(super) nodes: Option<FoundManifest<KeptNodes>>,
-    /// The logs that the node's manifest lists. If the manifest is unusable, the logs that exist.
+    /// The logs that the node's manifest lists. If that manifest is unusable, this holds all logs found in the
+    /// directory instead.
     pub(super) logs: Vec<LogDirectory>,
-    /// Ids of logs that exist but are not listed.
+    /// The ids of the logs that exist in the directory, but that the node's manifest does not list.
     pub(super) unlisted: Vec<u32>,
     /// The sizes and modification times of the files before they were read.
     file_states: FileStates,
@@ -43,8 +45,8 @@ pub(super) struct DataDirectory {
 /// One log in the data directory.
 pub(super) struct LogDirectory {
     pub(super) id: u32,
-    /// The node's placement epoch when the log was created. That epoch is a counter for changes of the node's number of
-    /// shards (per-core threads), but this version never raises it. `None` if the node's manifest is unusable.
+    /// The node's *placement epoch* when the log was created, or `None` if the node's manifest is unusable. The epoch
+    /// is meant to count changes of the node's number of shards (per-core threads). This version never raises it.
     pub(super) placement_epoch: Option<u64>,
     /// The path of the log's folder.
     pub(super) path: PathBuf,
@@ -58,9 +60,9 @@ pub(super) struct FoundManifest<T> {
     pub(super) copies: [FoundCopy; 2],
     /// Whether both copies are intact and identical.
     pub(super) agree: bool,
-    /// The write counter of the valid copy, or 0 if neither copy is valid.
+    /// The write counter of the current copy, or 0 if there is no current copy.
     pub(super) counter: u64,
-    /// The content of the valid copy, or the reason why neither copy can be used.
+    /// The content of the current copy, or the reason why the manifest is unusable.
     pub(super) content: Result<T, ManifestError>,
 }
 
@@ -118,14 +120,16 @@ impl DataDirectory {
         })
     }
 
-    /// Checks again, after reading, that no server uses the directory. Otherwise the data that was read is unreliable.
+    /// Checks that no server is using the directory. Call this after reading: if a server has run in the meantime, the
+    /// data that was read is unreliable.
     ///
     /// # Errors
     /// Fails if a server has locked the directory, or if a file has changed since `open`.
     pub(super) fn require_unused(&self) -> Result<(), Failure> {
         match DirectoryLock::holder_of(&self.path) {
             Ok(Some(process)) => Err(in_use(&self.path, &process)),
-            // `open` has already reported that the lock cannot be checked.
+            // An error means that the lock cannot be checked. `open` prints a note in that case, so none is printed
+            // here.
             Ok(None) | Err(_) => match self.file_states.first_change() {
                 Some(changed) => Err(changing(&self.path, changed)),
                 None => Ok(()),
@@ -141,12 +145,12 @@ impl DataDirectory {
             .is_ok_and(|node| node.cluster.is_zero())
     }
 
-    /// Returns the node's copy of the table of nodes, if that copy is usable.
+    /// Returns the stored node table, or `None` if it is absent or unusable.
     pub(super) fn kept_nodes(&self) -> Option<&KeptNodes> {
         self.nodes.as_ref()?.content.as_ref().ok()
     }
 
-    /// Returns why the node is no longer part of its cluster, if its copy of the table of nodes records that.
+    /// Returns why the node is no longer part of its cluster, if the stored node table records a reason.
     pub(super) fn end(&self) -> Option<NodeEnd> {
         let own = self.node.content.as_ref().ok()?;
         self.kept_nodes()?.end_of(own.incarnation)
@@ -161,8 +165,8 @@ impl DataDirectory {
         })
     }
 
-    /// Returns the first line of the output. It names the directory, the node, the cluster, and the *incarnation*,
-    /// which is the random id of the data directory.
+    /// Returns the first line of the output. It names the directory, the node, the cluster, and the node's
+    /// *incarnation* (the random id of its data directory).
     pub(super) fn title(&self) -> String {
         let who = match &self.node.content {
             Ok(node) if node.cluster.is_zero() => {
@@ -182,7 +186,8 @@ impl DataDirectory {
 }
 
 impl DataDirectory {
-    /// Returns notes for the user about missing logs, unlisted logs, and problems with the table of nodes.
+    /// Returns notes for the user: that there are no logs, that a log is unlisted, or that the files of the node table
+    /// differ or are damaged.
     pub(super) fn notes(&self) -> Vec<String> {
         let none = match (&self.node.content, self.logs.is_empty()) {
             (Ok(_), true) => {
@@ -204,8 +209,8 @@ impl DataDirectory {
     }
 }
 
-/// Checks that `path` is the data directory of a node, as a start of the node does, but with error messages that suit
-/// an inspection. Returns a note about foreign files, if there are any.
+/// Checks that `path` is the data directory of a node. This is the check that a starting node makes, with errors
+/// reworded for `inspect`. Returns a note if the directory contains files that do not belong to Margay.
 fn require_node(path: &Path) -> Result<Option<String>, Failure> {
     let failure = match require_formatted(path) {
         Err(failure) => failure,
@@ -224,6 +229,8 @@ fn require_node(path: &Path) -> Result<Option<String>, Failure> {
     )
 }
 
+/// Reads both copies of a manifest in `directory`, and decodes the current copy with `parse`. Damage is not an error:
+/// it is recorded in the result.
 fn read_manifest<T>(
     disk: &ReadOnlyDisk,
     directory: &Path,
@@ -250,6 +257,7 @@ fn read_manifest<T>(
     })
 }
 
+/// Returns the ids of the log folders in `path`, in ascending order.
 fn log_ids(disk: &ReadOnlyDisk, path: &Path) -> Result<Vec<u32>, Failure> {
     let names = poll_once(disk.list(path)).map_err(|error| io_failure(path, &error))?;
     let ids = names

@@ -15,7 +15,8 @@ pub(super) struct DataOption {
 }
 
 impl DataOption {
-    /// Opens the data directory that `--data`, the environment or the configuration names.
+    /// Opens the data directory. Its path is taken from `--data` if given, and otherwise from the node's settings (the
+    /// environment or the configuration).
     pub(super) fn open(
         &self,
         console: &Console,

@@ -1,8 +1,8 @@
 //! Detects whether a directory was modified while it was being read.
 //!
-//! Checking the directory's lock is not enough, because the kernel's list of locks shows only processes in the same
-//! namespace. The sizes and modification times of the files are therefore recorded before the read, and compared
-//! afterwards. That reveals a server in another container, or a copy that is still in progress.
+//! Checking the directory's lock is not enough, because the kernel's list of locks omits processes in other containers.
+//! So the sizes and modification times of the files are recorded before the read, and compared afterwards. This detects
+//! writes by a server in another container, and by a program that is still copying the directory.
 
 use super::read_only_disk::{ReadOnlyDisk, poll_once};
 use margay_engine::storage::Disk;
@@ -10,7 +10,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The recorded state of each file and folder.
+/// The recorded state of each file and folder. The state is `None` if the metadata could not be read.
 #[derive(Debug, Default)]
 pub(super) struct FileStates {
     seen: Vec<(PathBuf, Option<FileState>)>,

@@ -1,10 +1,10 @@
-//! `margay inspect log`: prints each log of a node, with its batches and records in the order in which they were
-//! written. A *batch* is one durable write to a log. Several Raft groups share a log, so a batch may contain records of
-//! any of them.
+//! `margay inspect log`: prints the batches and records of each log of a node, in the order in which they were written.
+//! A *batch* is one durable write to a log. Several Raft groups share a log, so a batch may contain records of any of
+//! them.
 //!
-//! Each batch is read and printed before the next, so even a large log needs little memory. The output marks damaged
-//! batches. It also marks the unacknowledged batches at the end of a log, which a start of the node would discard.
-//! `inspect verify` reports whether the damage affects any group.
+//! Batches are read and printed one at a time, so even a large log needs little memory. The output marks damaged
+//! batches. It also marks the unacknowledged batches at the end of a log as `cut`, because the node would discard them
+//! when it starts. To learn whether the damage affects any group, use `inspect verify`.
 
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
@@ -84,6 +84,7 @@ impl Log {
         }
     }
 
+    /// Prints all logs. A log whose manifest is unusable is reported and skipped, and makes the exit code nonzero.
     fn print(&self, console: &Console, found: &DataDirectory) -> Result<Exit, PrintError> {
         let selection = Selection {
             group: self.group,
@@ -110,6 +111,7 @@ impl Log {
     }
 }
 
+/// Prints the batches of one log that match `selection`.
 fn print_log<W: Write>(
     found: &DataDirectory,
     log: &LogDirectory,
@@ -127,8 +129,8 @@ fn print_log<W: Write>(
         let records = read.as_ref().map(|read| rows(slot, read));
         let mut records = records.unwrap_or_default();
         records.retain(|record| selection.includes(record));
-        // If the batch's *directory* (its list of records) is unreadable, the batch may contain records of any group.
-        // Show it regardless of the selection.
+        // If the batch's list of records (its *directory*) is unreadable, the batch may contain records of any group.
+        // Show such a batch regardless of the selection.
         let may_hide = read.as_ref().is_none_or(|read| !read.directory_is_good);
         if selection.includes_all() || !records.is_empty() || may_hide {
             printer.batch(&batch_row(slot, read.as_ref()), &records)?;
@@ -138,6 +140,7 @@ fn print_log<W: Write>(
     Ok(())
 }
 
+/// Returns the row for a batch. `read` is `None` if the batch is lost and its contents are unknown.
 fn batch_row(slot: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
     let header = read.and_then(|read| read.header);
     BatchRow {
@@ -158,7 +161,7 @@ fn batch_row(slot: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
     }
 }
 
-/// Returns what is wrong with the batch itself, if anything. Damaged records are reported in their own rows.
+/// Returns what is wrong with the batch as a whole, if anything. Damaged records are reported in their own rows.
 fn reason(slot: &BatchOutline, read: Option<&BatchContents>) -> Option<&'static str> {
     match (slot.outcome, read) {
         (BatchOutcome::Cut, _) => Some("never acknowledged"),

@@ -2,11 +2,10 @@
 //!
 //! A log consists of *batches*, each of which is one durable write of several records. A log can be too large to format
 //! in memory, so the output is written one batch at a time. The table therefore has fixed column widths, and the JSON
-//! lists are opened and closed by hand. The methods of `LogPrinter` are called in this order:
+//! lists are opened and closed by hand.
 //!
-//! ```text
-//!   begin ── begin_log ── batch, batch, ... ── end_log ── ... ── end
-//! ```
+//! A caller of `LogPrinter` calls `begin` first and `end` last. In between, for each log, it calls either
+//! `unreadable_log` or this sequence: `begin_log`, `batch` for each batch, `end_log`.
 //!
 //! Each row of the table is self-contained, so that `grep` can find a group, a batch or damaged records.
 
@@ -38,6 +37,7 @@ struct Head<'a> {
 struct UnreadableLog<'a> {
     log: u32,
     error: &'a str,
+    /// Always empty. It gives this object a list of batches, like that of a readable log.
     batches: [u8; 0],
 }
 
@@ -93,16 +93,20 @@ pub(super) struct BatchRow {
     pub(super) segment: Option<u32>,
     pub(super) offset: Option<u32>,
     pub(super) bytes: Option<u32>,
+    /// One of `whole` (intact), `damaged`, `lost`, or `cut` (never acknowledged, and discarded when the node starts).
     pub(super) state: &'static str,
-    /// The recovery epoch of the batch, which rises with each restart of the node.
+    /// The recovery epoch, which identifies the process run that wrote the batch. It rises with each restart of the
+    /// node.
     pub(super) epoch: Option<u64>,
-    /// The number of a batch: all batches up to that number were durable when this batch was written.
+    /// The highest sequence number up to which all batches were known to be durable when this batch was written.
     pub(super) durable: Option<u64>,
+    /// What is wrong with the batch as a whole, or null if nothing is.
     pub(super) reason: Option<&'static str>,
     pub(super) witness: Option<WitnessView>,
 }
 
-/// The state of a batch's *witness*, the record that describes earlier batches which have become durable.
+/// The state of a batch's *witness*. A witness is a record that describes earlier durable batches, so that their
+/// records can be identified even if those batches are damaged.
 #[derive(Serialize)]
 pub(super) struct WitnessView {
     /// The number of batches that the witness describes.
@@ -128,8 +132,9 @@ impl From<WitnessState> for WitnessView {
 #[derive(Serialize)]
 pub(super) struct RecordRow {
     pub(super) offset: u32,
-    /// The kind of the record. Null for damaged records, of which only the coarser `class` is known.
+    /// The kind of the record. Null for damaged records, for which only `class` is known.
     kind: Option<&'static str>,
+    /// A coarser category than `kind`. For example, one class covers all entries that change a group's membership.
     class: &'static str,
     /// The group of the record. Null for a record that belongs to the log itself rather than to a group.
     group: Option<u32>,
@@ -138,9 +143,11 @@ pub(super) struct RecordRow {
     last_index: u64,
     bytes: Option<u32>,
     log_time_ns: Option<u64>,
+    /// `ok` or `damaged`.
     checksum: &'static str,
     detail: String,
-    /// For a record that holds entries which were copied here from an older segment: the indexes of the intact copies.
+    /// The indexes of the intact log entries in a *relocation record*, which holds entries copied from an older
+    /// segment. Empty for other records.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     copies: Vec<Index>,
 }
@@ -185,6 +192,7 @@ impl RecordRow {
         }
     }
 
+    /// Formats the index of the row, or its inclusive range of indexes.
     fn indexes(&self) -> String {
         if self.index == self.last_index {
             self.index.to_string()
@@ -194,10 +202,12 @@ impl RecordRow {
     }
 }
 
+/// Returns the number of a record's group, or `None` if the record belongs to the log itself.
 fn group(id: GroupId) -> Option<u32> {
     (id != GroupId::LOG).then(|| id.number())
 }
 
+/// Returns the indexes of the intact entries in a relocation record. Returns an empty list for other records.
 fn copies(content: &Content) -> Vec<Index> {
     let Content::Relocated(copies) = content else {
         return Vec::new();
@@ -205,8 +215,7 @@ fn copies(content: &Content) -> Vec<Index> {
     copies.iter().map(|it| it.id.index).collect()
 }
 
-/// Describes the content of a record that the storage layer itself interprets. Returns an empty string for most other
-/// records, such as log entries.
+/// Returns the text of a record's `DETAIL` column. The text is empty for some kinds of record, such as log entries.
 fn detail(content: &Content) -> String {
     match content {
         Content::Created(created) => format!(
@@ -321,6 +330,7 @@ impl<W: Write> LogPrinter<W> {
         }
     }
 
+    /// Ends the output of a log. `next_batch` is the sequence number that the log's next batch would get.
     pub(super) fn end_log(&mut self, next_batch: u64) -> io::Result<()> {
         match self.form {
             Output::Table => {
@@ -426,6 +436,7 @@ impl<W: Write> LogPrinter<W> {
 }
 
 impl BatchRow {
+    /// Returns the text of the batch's `DETAIL` column. `shown` is the number of its records that are printed.
     fn detail(&self, shown: usize) -> String {
         let mut detail: Vec<String> = self.reason.iter().map(ToString::to_string).collect();
         detail.extend(self.epoch.map(|epoch| format!("epoch {epoch}")));

@@ -1,5 +1,6 @@
 //! `margay inspect manifest`: shows the node's identity, and the segment files that belong to each of its logs. It
-//! reads only the manifests, not the logs themselves.
+//! reads only the *manifests*, which are the metadata files of the node and of each log. It does not read the logs
+//! themselves.
 
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
@@ -24,17 +25,19 @@ pub(super) struct Manifest {
 #[derive(Serialize)]
 struct Report {
     directory: String,
+    /// The state of the two on-disk copies of the node's manifest.
     manifest: CopiesView,
     /// The content of the node's manifest. Null if neither copy of it can be used.
     node: Option<NodeView>,
-    /// The node's copy of the cluster's table of nodes. Null if the directory has no files for that table.
+    /// The list of the cluster's nodes, as this node has stored it. Null if the directory has no files for that list.
     nodes: Option<TableView>,
     logs: Vec<LogView>,
+    /// The ids of the logs that exist in the directory, but that the node's manifest does not list.
     unlisted_logs: Vec<u32>,
 }
 
-/// The content of the node's manifest. The fields for the cluster and the node's number are null while the node belongs
-/// to no cluster.
+/// The content of the node's manifest. `cluster`, `cluster_name` and `node` are null while the node belongs to no
+/// cluster.
 #[derive(Serialize)]
 struct NodeView {
     /// The random id that the data directory got when it was formatted.
@@ -45,13 +48,16 @@ struct NodeView {
     /// The number of nodes with which the cluster was formed.
     founders: u16,
     shard_count: u16,
-    /// A counter for changes of `shard_count`. This version never raises it.
+    /// A counter that is meant to count changes of `shard_count` (the number of per-core threads). This version never
+    /// raises it.
     placement_epoch: u64,
-    /// The random id of the process run that wrote the manifest. Null if the node was never started.
+    /// The boot id: the random id of the process run that wrote the manifest. Null if the node was never started.
     process_life: Option<String>,
-    /// The election timeout with which the node starts, in ticks. 0 means the default.
+    /// The election timeout with which the node starts, in ticks. 0 means the default. After hearing from a leader, a
+    /// follower promises not to vote for another node for one election timeout, and must honour that after a restart.
     honoured_election_ticks: u32,
-    /// The log index of group 0 (the metadata group) up to which the node has created the requested replicas.
+    /// An index in the log of group 0 (the metadata group), whose entries tell nodes to create replicas. This node has
+    /// carried out all such entries up to this index.
     created_up_to: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Formats manifests and segments (the files of a log), so that all subcommands of `inspect` show them in the same way.
+//! Formats manifests and segments, so that all subcommands of `inspect` show them in the same way. A *segment* is one
+//! file of a log. A *manifest* is a metadata file of a node or of a log, and is stored in two copies.
 
 use super::data_directory::FoundManifest;
 use crate::terminal::table;
@@ -24,13 +25,15 @@ struct CopyView {
     /// One of:
     ///
     /// * `good`: both copies agree.
-    /// * `counts`: the copies differ, and a start of the node would use this one.
-    /// * `stale`: the copy is intact, but a start would use the other one.
+    /// * `counts`: the copies differ, and this is the one that the node would use when it starts.
+    /// * `stale`: this copy is intact, but the node would use the other one.
     /// * `damaged` or `absent`.
     state: &'static str,
+    /// The version of the file format.
     format: Option<u16>,
     /// The write counter, which shows which copy is newer.
     counter: Option<u64>,
+    /// The reason why this copy cannot be used, or null if it is intact.
     reason: Option<String>,
 }
 
@@ -38,12 +41,16 @@ struct CopyView {
 #[derive(Serialize)]
 pub(super) struct SegmentView {
     segment: u32,
+    /// A number that increases each time the segment's file is reused.
     generation: u32,
     /// The state of the segment's file. Null if the file was not read.
     state: Option<&'static str>,
     is_full: bool,
+    /// The sequence number of the segment's first *batch* (one durable write to the log), if known.
     first_batch: Option<u64>,
     last_batch: Option<u64>,
+    /// The hash of the header of the segment's last batch, in hexadecimal. Null unless the manifest lists the segment
+    /// as full.
     last_hash: Option<String>,
 }
 
@@ -96,12 +103,13 @@ impl CopiesView {
     }
 }
 
+/// Returns the label for `CopyView::state` of `copy`, which is one of the two copies of `manifest`.
 fn state<T>(manifest: &FoundManifest<T>, copy: &FoundCopy) -> &'static str {
     let others = manifest.copies.iter().filter(|other| *other != copy);
     let mut others = others.filter_map(|other| other.copy.as_ref().ok());
     match &copy.copy {
         Ok(_) if manifest.agree => "good",
-        // The copy with the greater counter is the valid copy. As at a start of the node, the first copy wins a tie.
+        // A starting node uses the intact copy with the greater counter, or the first copy if the counters are equal.
         Ok(own) if others.all(|other| other.counter < own.counter) => "counts",
         Ok(own) if own.counter == manifest.counter && *copy == manifest.copies[0] => "counts",
         Ok(_) => "stale",
@@ -129,8 +137,8 @@ impl SegmentView {
         self.first_batch.is_some()
     }
 
-    /// Describes a segment whose file was scanned. `batches` has the numbers of the first and the last batch in the
-    /// file.
+    /// Describes a segment whose file was scanned. `batches` holds the sequence numbers of the first and the last batch
+    /// found in the file.
     pub(super) fn found(segment: &ScannedSegment, batches: Option<(u64, u64)>) -> Self {
         let listed = Self::listed(&segment.entry);
         Self {
@@ -180,8 +188,8 @@ pub(super) fn no_usable_copy_text(error: ManifestError) -> String {
     format!("neither copy of its manifest can be used: {error}")
 }
 
-/// Returns the error for a manifest without a usable copy. `log` is `None` for the node's own manifest, whose loss
-/// means that the node's identity is lost.
+/// Returns the error for a manifest without a usable copy. `log` is the id of the log that the manifest belongs to. It
+/// is `None` for the node's own manifest, which holds the node's identity.
 pub(super) fn unusable(directory: &Path, log: Option<u32>, error: ManifestError) -> Failure {
     let failure = match log {
         None => Failure::new(Code::IdentityDamaged).with("directory", directory.display()),

@@ -1,21 +1,19 @@
 //! `margay inspect`: shows the content of a stopped node's data directory. It needs no network and writes nothing: it
-//! makes no repairs, and takes no lock.
+//! makes no repairs, and takes no lock. Its subcommands are:
 //!
-//! ```text
-//!   --data ──> data_directory ──┬──> manifest   the node's identity, and the segment files of each log
-//!                               ├──> log        the records, batch by batch
-//!                               └──> verify     what a start of the node would do
-//! ```
+//! * `manifest`: shows the node's identity, and the segment files of each log.
+//! * `log`: shows the records of each log, in the order in which they were written.
+//! * `verify`: looks for damage, and reports what the node would do if it were started.
 //!
-//! `data_directory` checks that the directory belongs to a node and is not in use. The files are parsed by the server's
-//! own storage code, which reads them through `read_only_disk`.
+//! Each subcommand opens the directory with the module `data_directory`, which checks that it belongs to a node and is
+//! not in use. The files are parsed by the server's own storage code, which reads them through `read_only_disk`.
 //!
-//! A directory that a server is using is refused (M110); `margay status` shows a running node. A server changes
-//! manifests and spare segments in place, and appends to its logs. A concurrent read could therefore see a state that
-//! never existed, and report a healthy node as damaged, which is worse than no report.
+//! A directory that a server is using is refused with error M110. (Use `margay status` for a running node.) A server
+//! appends to its logs, and overwrites some files in place. A concurrent read could therefore see a state that never
+//! existed, and report a healthy node as damaged.
 //!
-//! The check for a server is repeated after everything has been read. The sizes and modification times of the files are
-//! compared too, because the lock of a server in another container is not visible.
+//! After everything has been read, the directory's lock is checked again. The lock of a server in another container is
+//! not visible, so the sizes and modification times of the files must also be unchanged.
 
 mod data_directory;
 mod data_option;
@@ -52,6 +50,8 @@ enum Verb {
 }
 
 impl Inspect {
+    /// Runs the subcommand. `verify` calls `validate_group` to find out whether this binary can run a group's state
+    /// machine.
     pub(super) fn execute(
         &self,
         console: &Console,

@@ -4,9 +4,9 @@
 //! Files are opened read-only, so this also works on a file system that is mounted read-only. Direct I/O is used where
 //! possible, to show what is on the device rather than in the page cache. All operations are synchronous.
 //!
-//! The storage code treats any file that it cannot open as lost. That is a valid finding for a missing file, but not
-//! for a file that the user lacks permission to read. The disk therefore records the first such error, and callers
-//! check for it before they trust a result.
+//! The storage code treats a file that it cannot open as lost. That is correct for a missing file, but wrong for a file
+//! that the user has no permission to read. So the disk remembers the first failure to open a file, other than "not
+//! found". Callers check `take_open_error` before they trust a result.
 
 use margay_engine::storage::{Block, ColdTask, Disk, OpenMode, Slice, WriteToken};
 use rustix::fs::{CWD, Mode, OFlags, openat, statvfs};
@@ -22,7 +22,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// A disk that refuses writes, and remembers the first existing file that it could not open.
+/// A disk that refuses writes. It remembers the first failure to open a file, other than "not found".
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReadOnlyDisk {
     open_error: Rc<RefCell<Option<(PathBuf, io::Error)>>>,
@@ -44,7 +44,7 @@ pub(super) fn poll_once<F: Future>(future: F) -> F::Output {
 }
 
 impl ReadOnlyDisk {
-    /// Returns and clears the first error from opening an existing file, with the path of that file.
+    /// Returns and clears the remembered failure to open a file, with the path of that file.
     pub(super) fn take_open_error(&self) -> Option<(PathBuf, io::Error)> {
         self.open_error.borrow_mut().take()
     }
@@ -77,8 +77,8 @@ impl ReadOnlyDisk {
 impl ReadOnlyFile {
     fn read(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         match read_full(&self.file, offset, into) {
-            // The device requires a larger alignment for direct I/O than the storage code uses. Fall back to a buffered
-            // read.
+            // This error means that the device requires a larger alignment for direct I/O than the storage code uses.
+            // Fall back to a buffered read.
             Err(error) if error.kind() == ErrorKind::InvalidInput => {
                 read_full(&File::open(&self.path)?, offset, into)
             }
@@ -95,8 +95,8 @@ fn read_full(file: &File, offset: u64, into: &mut [u8]) -> io::Result<usize> {
             Ok(0) => break,
             Ok(count) => done += count,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            // A direct read must start at an aligned offset. The offset is unaligned only after a short read, which
-            // means that the file has ended.
+            // A short read means that the file has ended. It also leaves the next offset unaligned, which direct I/O
+            // rejects with this error. So treat the error as the end of the file.
             Err(error) if error.kind() == ErrorKind::InvalidInput && done > 0 => break,
             Err(error) => return Err(error),
         }
@@ -182,7 +182,7 @@ impl Disk for ReadOnlyDisk {
         Ok(())
     }
 
-    /// Reading never needs background tasks.
+    /// Panics, because the code that reads the files starts no background tasks.
     fn spawn(&self, _: ColdTask) {
         unreachable!("a task while looking")
     }

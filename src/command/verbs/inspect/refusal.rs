@@ -1,5 +1,5 @@
-//! Builds the errors for a data directory that cannot be inspected. Their advice is for a user who wants to read the
-//! directory, rather than start a node on it.
+//! Builds the errors for a data directory that cannot be inspected. The advice in these errors is for a user who wants
+//! to read the directory, not to start a node on it.
 
 use super::read_only_disk::ReadOnlyDisk;
 use crate::local::data_directory::io_failure;
@@ -40,7 +40,8 @@ pub(super) fn no_node(directory: &Path, reason: &str) -> Failure {
         .remedy("name the data directory of the node, as in `margay run --data DIR`")
 }
 
-/// Returns the error for a path that is the folder of a single log. The node's data directory is its parent.
+/// Returns the error for a user who has named the folder of a single log instead of its parent, the node's data
+/// directory.
 pub(super) fn one_log(directory: &Path) -> Failure {
     let above = directory
         .parent()
@@ -55,7 +56,8 @@ pub(super) fn one_log(directory: &Path) -> Failure {
         ))
 }
 
-/// Returns the error for a file that a later version of Margay has written.
+/// Returns the error for a file that a later version of Margay has written. `found` is the file's format version, and
+/// `known` is the newest version that this binary can read.
 pub(super) fn newer(path: &Path, found: u16, known: u16) -> Failure {
     Failure::new(Code::NewerFormat)
         .with("path", path.display())
@@ -64,8 +66,8 @@ pub(super) fn newer(path: &Path, found: u16, known: u16) -> Failure {
         .remedy("inspect it with the version that wrote it, or a later one")
 }
 
-/// Checks that `disk` could open every existing file that it was asked for. Otherwise a file that the user may not read
-/// would be reported as lost.
+/// Checks that `disk` was able to open every existing file that it tried to open. Without this check, a file that the
+/// user has no permission to read would be reported as lost.
 ///
 /// # Errors
 /// Fails with the path of the first file that could not be opened, and the cause.

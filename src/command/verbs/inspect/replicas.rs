@@ -1,8 +1,13 @@
-//! Reads the replicas of a stopped node with the server's own recovery code, for `backup create --data`. From a damaged
-//! replica, it also reads the entries before a gap, which a start of the node would omit.
+//! Reads the replicas of a stopped node for `backup create --data`, using the server's own recovery code.
 //!
-//! Each replica consists of its checkpoint, its *kept entries* (log entries that the state machine keeps as part of its
-//! state), and the log after the checkpoint.
+//! Each replica consists of:
+//!
+//! * its checkpoint;
+//! * its *kept entries*, which are log entries that the state machine retains as part of its state;
+//! * the log entries after the checkpoint.
+//!
+//! If damage has left a gap in a replica's log, a starting node omits the entries before the gap. This module can still
+//! read them.
 
 use super::data_directory::DataDirectory;
 use super::read_only_disk::{ReadOnlyDisk, poll_once};
@@ -28,6 +33,7 @@ pub(crate) struct StoppedNode(DataDirectory);
 pub(crate) struct FoundReplica<'a, 'b> {
     /// The state of the replica, as log recovery reconstructs it from the records.
     pub(crate) group: &'a RecoveredGroup,
+    /// The reader for the files of the log that stores the replica.
     window: &'a mut ReadWindow<'b, ReadOnlyDisk>,
 }
 
@@ -42,8 +48,8 @@ impl StoppedNode {
         self.0.title()
     }
 
-    /// Returns the id of the node's cluster. Returns zero if the node belongs to no cluster, or if its manifest is
-    /// damaged.
+    /// Returns the id of the node's cluster. Returns zero if the node belongs to no cluster, or if the node's manifest
+    /// (metadata file) is damaged.
     pub(crate) fn cluster(&self) -> ClusterId {
         self.0
             .node
@@ -94,8 +100,8 @@ impl FoundReplica<'_, '_> {
         (record.group() == group && EntryId::of(&record) == id).then_some(record)
     }
 
-    /// Calls `take` for each entry after the index `after`, in order. Stops after the index `last`, at the first gap,
-    /// or when `take` returns `false`.
+    /// Calls `take` for the entries in the range `after + 1 ..= last`, in order. Stops early at the first missing or
+    /// damaged entry, or when `take` returns `false`.
     pub(crate) fn visit_entries(
         &mut self,
         after: Index,
@@ -124,12 +130,14 @@ impl FoundReplica<'_, '_> {
         }
     }
 
-    /// Reads `length` bytes at `offset` of the segment (log file) `number`. Returns no bytes if they are not available.
+    /// Reads `length` bytes at `offset` of the segment (log file) with the given `number`. Returns an empty slice if
+    /// they cannot be read. The read itself is widened to multiples of `WRITE_UNIT_BYTES`.
     fn bytes(&mut self, number: u32, offset: u32, length: u32) -> &[u8] {
         let unit = u32::try_from(WRITE_UNIT_BYTES).expect("a few kibibytes");
         let skipped = offset % unit;
         let extent = Extent {
-            // The generation does not matter, because the number alone selects the file.
+            // The generation counts reuses of the file. It does not matter here, because the number alone selects the
+            // file.
             segment: SegmentName {
                 number,
                 generation: 0,

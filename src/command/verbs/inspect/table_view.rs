@@ -1,4 +1,4 @@
-//! Formats a node's local copy of the cluster's table of nodes.
+//! Formats the *node table* (the list of the cluster's nodes) that the inspected node has stored in its data directory.
 
 use super::data_directory::FoundManifest;
 use super::manifest_view::CopiesView;
@@ -6,19 +6,21 @@ use crate::terminal::table;
 use margay_wire::admin::{KeptNodes, NodeRow};
 use serde::Serialize;
 
-/// The state of the table's two files and the table's rows, for the JSON and text output.
+/// The node table, for the JSON and text output.
 #[derive(Serialize)]
 pub(super) struct TableView {
+    /// The state of the two files that each hold a copy of the table.
     files: CopiesView,
     rows: Vec<RowView>,
 }
 
-/// One node in the table, with the address at which the inspected node would connect to it.
+/// One node in the table.
 #[derive(Serialize)]
 struct RowView {
     node: u16,
     /// The random id of the node's data directory.
     incarnation: String,
+    /// The address at which the inspected node would connect to this node.
     address: String,
     zone: String,
     /// The node's membership state, such as `active` or `leaving`.
@@ -28,6 +30,8 @@ struct RowView {
 }
 
 impl TableView {
+    /// Builds the view. Addresses that an operator has given to the inspected node override those in the table. If the
+    /// stored table is unusable, the view has no rows.
     pub(super) fn of(found: &FoundManifest<KeptNodes>) -> Self {
         let mut kept = found.content.clone().unwrap_or_default();
         for address in &kept.addresses {

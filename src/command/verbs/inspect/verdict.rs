@@ -1,9 +1,10 @@
-//! Describes what `inspect verify` has found in one log: the damage, and the state in which a start of the node would
-//! find each replica. The types are serialised as the JSON output, and also format the text output.
+//! Describes what `inspect verify` has found in one log: the damage, and the state that each replica would have if the
+//! node were started. The types here are serialised for the JSON output, and also format the text output.
 //!
-//! A log consists of *segments* (files), which contain *batches* (durable writes) of records from any of the log's
-//! groups. *Kept entries* are log entries that a state machine keeps as part of its state, so its checkpoint depends on
-//! them.
+//! A log consists of *segments* (files). A segment contains *batches*, each of which is one durable write of records.
+//! Several Raft groups share a log, which stores one replica of each.
+//!
+//! *Kept entries* are log entries that a state machine retains as part of its state, so its checkpoint depends on them.
 
 use super::data_directory::LogDirectory;
 use super::manifest_view::{CopiesView, SegmentView, counted, or_dash, segment_name, size, span};
@@ -26,14 +27,14 @@ pub(super) struct LogView {
     manifest: CopiesView,
     segment_bytes: Option<u64>,
     segments: Vec<SegmentView>,
-    /// The number of batches that are part of the log.
+    /// The number of batches in the log, not counting `cut_batches`.
     batches: usize,
     first_batch: Option<u64>,
-    /// The number of batches after the end of the log. They were never acknowledged, and a start discards them.
+    /// The number of unacknowledged batches that follow the end of the log. The node discards them when it starts.
     cut_batches: usize,
     next_batch: Option<u64>,
-    /// The number of damaged or lost batches whose records could not be identified. More batches may be lost, because a
-    /// range of lost batches counts as one. So does an end of the log that may be missing.
+    /// The number of damaged or lost batches whose records could not be identified. This is a lower bound, because a
+    /// range of lost batches counts as one. If batches may be missing at the end of the log, that also counts as one.
     pub(super) unnamed_batches: usize,
     /// The reason why the log cannot be read, or null if it can.
     error: Option<String>,
@@ -50,6 +51,7 @@ pub(super) struct FlawView {
     offset: Option<u32>,
     batch: Option<u64>,
     group: Option<u32>,
+    /// The category of the damaged records. This field and the next three are null unless `what` is `records`.
     class: Option<&'static str>,
     term: Option<u32>,
     index: Option<u64>,
@@ -57,11 +59,12 @@ pub(super) struct FlawView {
     text: String,
 }
 
-/// The state of a replica in the log.
+/// The state of this node's replica of one group.
 #[derive(Serialize)]
 pub(super) struct GroupView {
     pub(super) group: u32,
     replica: Option<u16>,
+    /// The random id of the data directory in which the replica was created.
     incarnation: Option<String>,
     machine: Option<String>,
     term: u32,
@@ -71,23 +74,25 @@ pub(super) struct GroupView {
     last_index: u64,
     last_term: u32,
     checkpoint: Option<CheckpointView>,
-    /// Whether log recovery finds the replica undamaged, so that it can take part in its group.
+    /// Whether log recovery finds the replica undamaged, so that it can take part in its group. The problems in
+    /// `refused`, `lacking_entries` and `CheckpointView::is_intact` do not clear this flag.
     pub(super) serves: bool,
-    /// The reason why the replica counts as damaged. Null if `serves` is set.
+    /// The reason why the replica counts as damaged. Null if `serves` is true.
     reason: Option<String>,
     /// The reason why this binary cannot run the group, or null if no such reason was found.
     pub(super) refused: Option<String>,
+    /// The first index of the damaged range of entries, which ends at `damaged_to`. Both are null if `serves` is true.
     damaged_from: Option<u64>,
     damaged_to: Option<u64>,
-    /// The number of kept entries that the replica's checkpoint depends on.
+    /// The number of kept entries (also called live entries) that the replica's checkpoint depends on.
     live_entries: usize,
     /// The indexes of the kept entries for which the log has no intact record.
     pub(super) lacking_entries: Vec<Index>,
 }
 
-/// The result of trying to create the group's state machine, as a start of the node does.
+/// The result of trying to create a group's state machine, as a starting node would.
 pub(super) enum TrialOutcome {
-    /// The machine was created. Also used for a damaged replica, for which no attempt is made.
+    /// No failure occurred: either the machine was created, or no attempt was made because the replica is damaged.
     Runs,
     /// This binary cannot create the machine, for this reason.
     Refused(String),
@@ -141,7 +146,7 @@ impl LogView {
         }
     }
 
-    /// Describes a log that could be read.
+    /// Describes a log that could be read. `unnamed` has one element for each batch that `unnamed_batches` counts.
     pub(super) fn new(
         log: &LogDirectory,
         outline: &Outline,
@@ -367,6 +372,7 @@ impl GroupView {
             .is_none_or(|checkpoint| checkpoint.is_intact)
     }
 
+    /// Returns the text of the replica's `STATUS` column.
     fn status(&self) -> String {
         match (&self.reason, self.damaged_from, self.damaged_to) {
             (Some(reason), Some(first), Some(last)) if first == last => {

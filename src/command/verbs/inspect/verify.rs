@@ -1,14 +1,11 @@
-//! `margay inspect verify`: reads the manifests and logs of a stopped node, and reports what a start of the node would
-//! do with them.
+//! `margay inspect verify`: reads the logs and manifests (metadata files) of a stopped node. It reports any damage, and
+//! what would happen if the node were started.
 //!
-//! ```text
-//!   no damage                 exit 0    unacknowledged batches at the end of a log do not count as damage
-//!   something is damaged      exit 10   reported by location and by group, with the consequences for a start
-//! ```
+//! The exit code is 0 if nothing is damaged. Unacknowledged writes at the end of a log do not count as damage. The exit
+//! code is 10 if something is damaged, or if this binary cannot run the state machine of some Raft group.
 //!
-//! To match a real start, it uses the server's own recovery code to read the logs, and creates the state machines. A
-//! group that this binary cannot run is not damaged, but is also reported with exit code 10. Free disk space is not
-//! checked.
+//! To match a real start, the subcommand reads the logs with the server's own recovery code, and creates the state
+//! machines. Free disk space is not checked.
 
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
@@ -35,7 +32,7 @@ use std::collections::VecDeque;
 /// The result of trying to create a group's state machine, as a pair:
 ///
 /// * The reason why this binary cannot run the group, or `None` if no reason was found.
-/// * The group's *kept entries*: the log entries that the machine keeps as part of its checkpointed state.
+/// * The group's *kept entries*: the log entries that the machine retains as part of its state.
 type TrialResult = (Option<String>, Vec<EntryId>);
 
 /// A function that tries to create the state machine of a group, from the group's creation record or from the chunks of
@@ -55,33 +52,40 @@ pub(super) struct Verify {
 struct Report {
     directory: String,
     is_clean: bool,
+    /// What would happen if the node were started.
     start: StartView,
+    /// The state of the two on-disk copies of the node's manifest.
     manifest: CopiesView,
     logs: Vec<LogView>,
+    /// The ids of the logs that exist in the directory, but that the node's manifest does not list.
     unlisted_logs: Vec<u32>,
 }
 
-/// What a start of the node would do.
+/// What would happen if the node were started.
 #[derive(Serialize)]
 struct StartView {
     outcome: StartOutcome,
-    /// The groups whose replicas on this node are damaged, and would not take part.
+    /// The groups that the node would run without, because their replicas on this node are damaged.
     without: Vec<u32>,
-    /// Groups that this binary cannot run. Their replicas still store entries and vote.
+    /// The groups whose state machines this binary cannot run. Their replicas would still store entries and vote.
     refused: Vec<u32>,
-    /// Groups whose machines would wait for kept entries from other members.
+    /// The groups that lack kept entries. Their state machines would wait for other members to send those entries.
     lacking_entries: Vec<u32>,
-    /// The reasons why the node cannot start.
+    /// The reasons why the node cannot start. Empty if it can.
     reasons: Vec<String>,
 }
 
-/// The result of a start.
+/// Whether the node would start.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum StartOutcome {
+    /// The node starts, and none of its replicas is known to be lost or excluded as damaged.
     GoesOn,
+    /// The node starts, but some of its replicas are damaged, or may be missing.
     GoesOnWithoutSome,
+    /// The node starts, but belongs to no cluster yet.
     WaitsForBootstrap,
+    /// The node refuses to start.
     Refuses,
 }
 
@@ -129,6 +133,8 @@ fn verify(
     }
 }
 
+/// Reads a log whose manifest is usable, finds its damage, and tries to create the state machine of each undamaged
+/// replica.
 fn read(
     found: &DataDirectory,
     log: &LogDirectory,
@@ -247,6 +253,7 @@ impl StartView {
         lines
     }
 
+    /// Returns the text about the groups that this binary cannot run.
     fn refused_text(&self) -> String {
         let groups = counted(self.refused.len(), "group", "groups");
         format!(
@@ -256,6 +263,7 @@ impl StartView {
         )
     }
 
+    /// Returns the conclusion for the outcome `GoesOnWithoutSome`.
     fn without_text(&self) -> String {
         match self.without.len() {
             0 => format!(
@@ -274,13 +282,15 @@ impl StartView {
     }
 }
 
-/// Returns whether the node belongs to a cluster but has no replica of group 0 (the metadata group). Every node of a
-/// cluster should have that replica. Without it, there is no record of which other replicas are missing.
+/// Returns whether the replica of group 0 (the metadata group) is missing. Every node of a cluster should have that
+/// replica. Without it, there is no record of which other replicas are missing. Returns `false` for a node that is
+/// known to belong to no cluster yet.
 fn lacks_group_0(found: &DataDirectory, logs: &[LogView]) -> bool {
     let mut groups = logs.iter().flat_map(|log| &log.groups);
     !found.is_blank() && groups.all(|group| group.group != GroupId::SYSTEM.number())
 }
 
+/// Returns the advice for a node that cannot start.
 fn refused_remedy(found: &DataDirectory) -> &'static str {
     if found.is_alone() {
         "copy the directory before you do anything else: there is no other copy"
@@ -289,6 +299,7 @@ fn refused_remedy(found: &DataDirectory) -> &'static str {
     }
 }
 
+/// Returns the reasons why the node cannot start. `without` lists the groups whose replicas are damaged.
 fn reasons(found: &DataDirectory, logs: &[LogView], without: &[u32]) -> Vec<String> {
     let mut reasons = Vec::new();
     match &found.node.content {

@@ -1,4 +1,5 @@
-//! `margay keyspace alter`: changes the state machine options or the number of replicas, for all groups of a keyspace.
+//! `margay keyspace alter`: changes either the state machine's options or the number of replicas, in all Raft groups of
+//! a keyspace.
 
 use super::options_update::OptionsUpdate;
 use crate::cluster::changes::{ChangeJob, ChangeOptions};
@@ -20,6 +21,7 @@ Examples:
   margay keyspace alter orders --options state_bytes_max=8GiB
   margay keyspace alter orders --replicas 5"))]
 #[command(override_usage = program::short_commands("margay keyspace alter [OPTIONS] <NAME>"))]
+// The argument group `counts` requires at least one of `--replicas`, `--passive` and `--options`.
 #[command(group(ArgGroup::new("counts").required(true).multiple(true)))]
 pub(super) struct Alter {
     /// Name of the keyspace
@@ -40,11 +42,12 @@ pub(super) struct Alter {
     #[arg(conflicts_with_all = ["replicas", "passive", "no_wait"])]
     options: Vec<OsString>,
 
+    // Flags such as `--dry-run` that control how the change is made. They are unrelated to the machine's options.
     #[command(flatten)]
     change_options: ChangeOptions,
 }
 
-/// The JSON output for a change of options.
+/// The JSON output with `--options`.
 #[derive(Serialize)]
 struct Report {
     keyspace: String,

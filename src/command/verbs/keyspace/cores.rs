@@ -1,15 +1,15 @@
-//! Builds the note that a new keyspace cannot use all cores of the cluster.
+//! Builds a note for the operator if a new keyspace cannot use all cores of the cluster.
 //!
 //! A keyspace consists of Raft groups, and each replica of a group runs on one *shard* (one core of a node). So a
-//! keyspace with few groups leaves shards idle. The operator should learn that at once, because the number of groups is
-//! fixed when the keyspace is created.
+//! keyspace with few groups leaves shards idle. The operator should learn this at once, because the number of groups
+//! cannot be changed after the keyspace is created.
 
 use margay_types::GroupId;
 use margay_wire::admin::Map;
 use std::collections::BTreeSet;
 
-/// The recommended number of groups per shard of a node. With that number, each shard leads about as many groups as any
-/// other.
+/// The recommended number of groups for each shard of the largest node. With this many groups, the leaders are spread
+/// about evenly over the shards.
 const GROUPS_PER_SHARD: usize = 8;
 
 /// Returns a note if some shards have no replica of `groups`. Nodes with a single shard are not considered.

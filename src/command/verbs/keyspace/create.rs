@@ -1,5 +1,7 @@
 //! `margay keyspace create`: creates a keyspace, which is a named set of Raft groups that run the same state machine.
 //! Repeating the command does not create a second keyspace.
+//!
+//! Some features depend on the cluster's *rules*, which is the name for the cluster version that is in force.
 
 use super::options;
 use super::options_update::note_capacity_shortage;
@@ -22,8 +24,8 @@ use std::ffi::OsString;
 
 /// The approximate memory use of a replica that has no data.
 const EMPTY_GROUP_BYTES: u64 = 12 << 10;
-/// `require_capacity` skips its check for fewer groups than this, because so few empty groups need little memory: less
-/// than the gap between two of the thresholds at which a node reacts to its memory use.
+/// The smallest number of groups for which `require_capacity` makes its check. Fewer empty groups need too little
+/// memory to matter: less than the gap between two of a node's memory pressure thresholds.
 const GROUPS_CHECKED_MIN: u32 = 32;
 
 /// Create a keyspace; safe to repeat
@@ -95,12 +97,13 @@ impl Create {
             name: self.name.clone(),
             machine: self.machine.clone(),
             machine_version: match self.machine_version {
+                // 1 is the default of `--machine-version`. The nodes' reports then decide which version to begin with.
                 1 => offers.first_version(&self.machine),
                 named => named,
             },
             options: options.bytes.clone(),
             groups: self.groups,
-            // 0 selects the default number of replicas. That depends on the number of nodes, so the cluster chooses it.
+            // 0 lets the cluster choose the default number of replicas, which depends on the number of nodes.
             replicas: self.replicas.unwrap_or(0),
         };
         options.check(console, request.machine_version)?;
@@ -123,7 +126,8 @@ impl Create {
         if let Some(remark) = remark.filter(|_| !existed && self.machine_version == 1) {
             console.note(&format!("note: {remark}"));
         }
-        // The answer does not say how many replicas an existing keyspace has, or whether that number grows.
+        // `--replicas` cannot be compared with an existing keyspace, because the answer does not include its number of
+        // replicas. So tell the user that the flag had no effect.
         if existed && let Some(replicas) = self.replicas {
             console.note(&program::rename_commands(&format!(
                 "note: the replicas of an existing keyspace are left as they are; \
@@ -154,8 +158,8 @@ impl Create {
         Ok(Exit::Done)
     }
 
-    /// Returns a note for a keyspace that starts with fewer replicas than the default. The note says how the keyspace
-    /// gets the remaining replicas.
+    /// Returns a note for a keyspace that starts with fewer replicas than the default, because there are too few nodes.
+    /// The note says how the keyspace gets the remaining replicas.
     fn growth_note(&self, offers: &MachineOffers<'_>) -> String {
         let how = match offers.rules_in_force() >= Some(Rules::GROWTH) {
             true => format!("it grows to {REPLICAS_DEFAULT} as nodes join"),
@@ -167,10 +171,11 @@ impl Create {
         format!("note: the keyspace has one replica per node; {how}")
     }
 
-    /// Checks that the nodes have enough memory and disk space for the new groups.
+    /// Checks that the nodes have enough memory and disk space for the new groups. The check is skipped for a few
+    /// groups, and if the keyspace exists already.
     ///
-    /// A node that is short of memory would not refuse the request itself. Keyspaces are created through group 0 (the
-    /// metadata group), which is exempt from the node's memory thresholds.
+    /// This client has to check, because a node that is short of memory would still accept the request. The request
+    /// goes to group 0 (the metadata group), which is exempt from the node's memory pressure thresholds.
     fn require_capacity(&self, map: &Map) -> Result<(), Failure> {
         if self.groups < GROUPS_CHECKED_MIN || map.keyspaces.iter().any(|it| it.name == self.name) {
             return Ok(());
@@ -181,6 +186,7 @@ impl Create {
         needs.require_capacity(&usage, map)
     }
 
+    /// Sends the request to the cluster, and returns its answer.
     fn ask(&self, request: &KeyspaceCreate, globals: &Globals) -> Result<KeyspaceCreated, Failure> {
         let (endpoints, timeout) = (globals.addresses(), globals.timeout());
         if !self.spread {
@@ -192,8 +198,8 @@ impl Create {
         }
     }
 
-    /// Describes the first setting in which the existing keyspace of this name differs from the requested one. Returns
-    /// `None` if no node reports that keyspace.
+    /// Compares the request with the existing keyspace of the same name, and describes the first setting that differs.
+    /// Returns `None` if no node reports that keyspace.
     fn fetch_difference(&self, globals: &Globals) -> Option<String> {
         let layout = slot_map(&globals.addresses(), globals.timeout()).ok()?;
         let known = layout
@@ -219,7 +225,7 @@ impl Create {
         })
     }
 
-    /// Returns the failure for a feature `what` that needs newer *rules* (a newer cluster version) than those in force.
+    /// Returns the failure for a feature that needs newer rules than those in force. `what` names the feature.
     fn rules_needed(&self, what: &str, rules: Rules) -> Failure {
         refused::keyspace(&self.name)
             .because(format!(
@@ -250,6 +256,8 @@ impl Create {
         )
     }
 
+    /// Converts the cluster's refusal into the failure for the user. For some refusals, this asks the nodes for
+    /// details.
     fn refused(
         &self,
         refusal: &KeyspaceRefusal,

@@ -1,4 +1,5 @@
-//! `margay keyspace delete`: deletes a keyspace with all its data. The command is safe to repeat.
+//! `margay keyspace delete`: deletes a keyspace (a named set of Raft groups) with all its data. The command is safe to
+//! repeat.
 
 use super::report::ReportKeyspace;
 use crate::cluster::{ClusterSnapshot, attempts, endpoint_failure, in_parallel, node_at};
@@ -37,10 +38,10 @@ struct Report {
     deleted: bool,
     /// Null if the keyspace did not exist.
     keyspace: Option<ReportKeyspace>,
-    /// The approximate number of log entries that the keyspace's groups had written. Null if, for some group, no node
-    /// with a replica answered.
+    /// The approximate number of log entries that the keyspace's groups have written. Null if the keyspace did not
+    /// exist, or if no replica of one of its groups answered.
     entries: Option<u64>,
-    /// The number of open sessions. Null whenever `entries` is.
+    /// The number of open client sessions. Null whenever `entries` is null.
     sessions: Option<u64>,
     /// The nodes that are not known to have removed their replicas.
     pending_nodes: Vec<PendingNode>,
@@ -83,7 +84,8 @@ impl Delete {
                     wait_for_removal(&snapshot, &groups, deadline.at_most(REMOVAL_TIMEOUT));
                 console.result(&report, text);
             }
-            // Another operator has deleted the keyspace in the meantime, or the answer to an earlier try was lost.
+            // Another operator has deleted the keyspace in the meantime, or an earlier attempt succeeded but its answer
+            // was lost.
             KeyspaceDeleted::Gone => console.result(&Report::of_none(), |_| self.absent_text()),
             KeyspaceDeleted::RulesNeeded(rules) => {
                 let reason =
@@ -139,6 +141,7 @@ fn wait_for_removal(
 }
 
 impl Report {
+    /// Returns the report for a keyspace that does not exist.
     const fn of_none() -> Self {
         Self {
             existed: false,
@@ -150,6 +153,8 @@ impl Report {
         }
     }
 
+    /// Returns the report for a keyspace that is not deleted yet. The numbers for each group come from the replica with
+    /// the highest commit index.
     fn of(keyspace: Keyspace, snapshot: &ClusterSnapshot) -> Self {
         let statuses = snapshot.up().flat_map(|(_, status)| &status.groups);
         let mut furthest: BTreeMap<GroupId, &GroupStatus> = BTreeMap::new();

@@ -1,5 +1,6 @@
-//! Encodes the options of a *described* state machine, which is a machine with a JSON schema. The options come from
-//! `NAME=VALUE` arguments, or from a TOML or JSON file.
+//! Encodes the options of a *described* state machine, which is a machine with a JSON schema. The user gives the
+//! options as `NAME=VALUE` arguments, or in a TOML or JSON file. They are converted to JSON, and then to the machine's
+//! own binary encoding.
 
 use crate::terminal::decode_text;
 use margay_client::input::size;
@@ -8,8 +9,8 @@ use margay_json::{Description, Mistake};
 use serde_json::{Map, Value};
 use std::path::Path;
 
-/// Encodes the `NAME=VALUE` pairs in `typed`. Options that are not named keep their values from the encoded options in
-/// `base`, or else get their defaults.
+/// Encodes the `NAME=VALUE` pairs in `typed`. An option that is not named keeps its value from `base`, which holds the
+/// previous encoded options. If `base` is empty or cannot be decoded, the option gets its default.
 pub(super) fn of_pairs(
     description: &Description,
     base: &[u8],
@@ -17,8 +18,9 @@ pub(super) fn of_pairs(
 ) -> Result<Vec<u8>, Failure> {
     let value = |(name, text): &(&str, &str)| {
         let value = match serde_json::from_str(text) {
-            // Use the text as JSON, unless it fits the schema only as a string. `name=5` and `name=true` may be meant
-            // as text, and a very large number must be passed as a string.
+            // Prefer the value parsed as JSON. Use the text as a string if it is not JSON, or if the schema accepts
+            // only the string. For example, `name=5` may be meant as text, and a very large number must be passed as a
+            // string.
             Ok(value) if fits(description, name, &value) => value,
             Ok(value) if !fits(description, name, &Value::from(*text)) => value,
             Ok(_) | Err(_) => Value::from(*text),
@@ -38,8 +40,9 @@ pub(super) fn of_pairs(
         .map_err(|it| refusal(description, Failure::new(Code::ValueRefused), &it))
 }
 
-/// Encodes the options in a TOML or JSON file, whose content is `bytes`. Returns `None` if the file already contains
-/// encoded options. The format is chosen by the file's extension, or else by its content.
+/// Encodes the options in a TOML or JSON file, whose content is `bytes`. Returns `None` if the content is to be used
+/// unchanged, as options that are encoded already. The file's extension determines the format. If the extension is not
+/// `toml`, `json` or `bin`, the format is guessed from the content.
 pub(super) fn of_file(
     description: &Description,
     file: &Path,
@@ -57,7 +60,7 @@ pub(super) fn of_file(
         (Some("bin"), _) | (_, None) => return Ok(None),
         (Some("toml"), Some(text)) => toml_of(text),
         (Some("json"), Some(text)) => margay_json::parse(text.as_bytes()),
-        // A bare number is ambiguous: the character `5` is also the binary encoding of the number 53.
+        // A bare number is ambiguous: the text `5` is also the byte 53, which may be an encoded number.
         (_, Some(text)) if text.trim().parse::<f64>().is_ok() => {
             return Err(with_options(description, malformed())
                 .with("reason", "it has a number, but not the name of an option")
@@ -87,6 +90,7 @@ pub(super) fn of_file(
     encoded.map_err(|mistake| refusal(description, malformed(), &mistake))
 }
 
+/// Parses TOML text, and converts it to JSON.
 fn toml_of(text: &str) -> Result<Value, Mistake> {
     let table: toml::Value = toml::from_str(text).map_err(|error| {
         let before = text.get(..error.span().map_or(0, |it| it.start));
@@ -98,8 +102,7 @@ fn toml_of(text: &str) -> Result<Value, Mistake> {
 
 fn json_of(value: toml::Value) -> Value {
     match value {
-        // TOML integers are exact, so an integer beyond 53 bits can be converted to a string, which is the form that
-        // Margay's JSON uses for large numbers.
+        // Margay's JSON writes an integer beyond 53 bits as a string, so convert such an integer to one.
         toml::Value::Integer(number) if number.unsigned_abs() >> 53 > 0 => {
             number.to_string().into()
         }
@@ -136,6 +139,7 @@ fn encode(description: &Description, mut given: Value) -> Result<Vec<u8>, Mistak
     description.encode_options(&given)
 }
 
+/// Adds the details of `mistake` and a list of the valid options to `failure`.
 fn refusal(description: &Description, failure: Failure, mistake: &Mistake) -> Failure {
     let failure = match mistake.field.as_str() {
         "" => failure,
@@ -144,6 +148,7 @@ fn refusal(description: &Description, failure: Failure, mistake: &Mistake) -> Fa
     with_options(description, failure.with("reason", &mistake.reason))
 }
 
+/// Adds advice to `failure` that lists the machine's options with their defaults.
 fn with_options(description: &Description, failure: Failure) -> Failure {
     let defaults = description.options_json(description.version(), &[]);
     match defaults.unwrap_or_default() {

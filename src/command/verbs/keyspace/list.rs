@@ -1,4 +1,5 @@
-//! `margay keyspace list`: lists all keyspaces.
+//! `margay keyspace list`: lists all keyspaces. A keyspace is a named set of Raft groups that run the same state
+//! machine.
 
 use super::report::ReportKeyspace;
 use crate::cluster::Cluster;
@@ -15,7 +16,7 @@ pub(super) struct List {}
 /// The JSON output.
 #[derive(Serialize)]
 struct ListReport {
-    /// The log index of the cluster's metadata group at which the list was read.
+    /// The log index at which the list was read from the Raft group that stores the cluster's metadata.
     index: u64,
     keyspaces: Vec<ReportKeyspace>,
 }

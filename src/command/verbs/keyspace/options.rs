@@ -1,7 +1,8 @@
 //! Converts the `--options` arguments of a command line into the encoded options of a state machine.
 //!
-//! The arguments are either `NAME=VALUE` pairs or a single file. Pairs work for the built-in (*ready*) machines, and
-//! for *described* machines, which have a JSON schema. Other machines need a file that contains the encoded bytes.
+//! The arguments are either `NAME=VALUE` pairs or a single file. Pairs work for the built-in machines, and for
+//! *described* machines, which have a JSON schema. A described machine also accepts a TOML or JSON file. Other machines
+//! need a file that contains the encoded bytes.
 
 use super::described_options;
 use crate::terminal::{Console, decode_text, exact_size, refused};
@@ -18,16 +19,16 @@ use std::path::Path;
 pub(super) struct EncodedOptions {
     /// The encoded options. Empty if the user has given none.
     pub(super) bytes: Vec<u8>,
-    /// The machine version whose schema was used to encode the options. `None` if no schema was used, or if a file was
-    /// given for a built-in machine.
+    /// The machine version whose schema was used to encode the options, for `check` to compare. `None` if no schema was
+    /// used. It is also `None` for any file given to a built-in machine.
     version: Option<u32>,
     /// A warning that a file looks like text, but was taken as encoded bytes.
     warning: Option<String>,
 }
 
 impl EncodedOptions {
-    /// Checks that the options were encoded for `version`, the machine version of the keyspace. Another version might
-    /// decode the bytes as something else. Also prints the warning, if there is one.
+    /// Checks that the options were encoded for `version`, the version of the state machine that the keyspace runs.
+    /// Another version might decode the bytes differently. Also prints the warning, if there is one.
     pub(super) fn check(&self, console: &Console, version: u32) -> Result<(), Failure> {
         self.warning.iter().for_each(|it| console.warn(it));
         let Some(own) = self.version.filter(|it| *it != version) else {
@@ -41,12 +42,12 @@ impl EncodedOptions {
     }
 }
 
-/// Encodes the options that the user has typed. With `NAME=VALUE` pairs, the options that are not named keep their
-/// values from the encoded options in `base`, or else get their defaults.
+/// Encodes the `--options` arguments in `typed`. With `NAME=VALUE` pairs, an option that is not named keeps its value
+/// from `base`, which holds the previous encoded options. If `base` is empty, the option gets its default.
 ///
 /// # Errors
-/// Fails if a value is invalid, if the file cannot be read, or if an option does not exist. In the last case, the
-/// failure lists the valid options.
+/// Fails if the arguments are malformed or not valid for the machine, or if the file cannot be read. For an unknown
+/// option, the failure lists the valid options.
 pub(super) fn read(
     catalog: &Catalog,
     machine: &str,
@@ -75,6 +76,8 @@ pub(super) fn read(
     }
 }
 
+/// Reads the options from `file`. TOML or JSON is encoded if the machine is described. Other content is taken as
+/// encoded bytes.
 fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<EncodedOptions, Failure> {
     let bytes = fs::read(file).map_err(|error| {
         let failure = Failure::new(Code::FileUnreadable).with("file", file.to_string_lossy());
@@ -117,6 +120,7 @@ fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<EncodedOpti
     })
 }
 
+/// Encodes `NAME=VALUE` pairs. A custom machine takes precedence over a built-in machine of the same name.
 fn of_pairs(
     catalog: &Catalog,
     machine: &str,
@@ -156,8 +160,8 @@ fn refused(name: &str, reason: String) -> Failure {
         .with("reason", reason)
 }
 
-/// Splits `NAME=VALUE`. A path may contain `=` too, so this returns `None` if the name has a slash, or any other
-/// character than ASCII letters, digits, `_` and `-`.
+/// Splits `NAME=VALUE`. Returns `None` unless the name consists of ASCII letters, digits, `_` and `-`. That excludes
+/// paths such as `./a=b`.
 fn name_and_value(typed: &OsStr) -> Option<(&str, &str)> {
     let (name, value) = typed.to_str()?.split_once('=')?;
     let (name, value) = match name.trim_end() {
@@ -168,8 +172,8 @@ fn name_and_value(typed: &OsStr) -> Option<(&str, &str)> {
     name.chars().all(is_name).then_some((name, value))
 }
 
-/// Encodes the options of a built-in machine. These options have known units, so sizes such as `64MiB` are accepted for
-/// the options that count bytes.
+/// Encodes the options of a built-in machine. `options` holds the values to start from. An option that counts bytes
+/// accepts a size such as `64MiB`.
 fn encode_built_in(
     machine: &str,
     mut options: Vec<NamedOption>,
@@ -191,6 +195,7 @@ fn encode_built_in(
     Ok(options_bytes(machine, &options))
 }
 
+/// Returns advice for an error message that lists the options of a built-in machine.
 fn listed(machine: &str, options: &[NamedOption]) -> String {
     let lines: Vec<String> = options
         .iter()
@@ -216,8 +221,8 @@ pub(super) fn shown(option: &NamedOption) -> String {
     }
 }
 
-/// Returns the limit that the encoded options in `bytes` set for the state of one group. Returns `None` if `machine` is
-/// not a built-in machine with such a limit.
+/// Returns the size limit of one group's state, as set by the encoded options in `bytes`. Returns `None` unless
+/// `machine` is a built-in machine with such a limit.
 pub(super) fn limit_bytes(machine: &str, bytes: &[u8]) -> Option<u64> {
     let is_limit =
         |it: &NamedOption| matches!(it.name, "state_bytes_max" | "bytes_max" | "queue_bytes_max");

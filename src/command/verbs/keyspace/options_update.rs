@@ -1,7 +1,7 @@
-//! Changes the state machine options of a keyspace, in each of its groups.
+//! Changes the options of a keyspace's state machine, in each Raft group of the keyspace.
 //!
-//! The groups change independently, so an interruption can leave them with different options. The update first reads
-//! each group's current options and skips the groups that need no change, so it can be repeated.
+//! The groups change independently, so an interruption can leave them with different options. The update can then be
+//! repeated: it first reads each group's current options, and skips the groups that need no change.
 
 use super::options;
 use crate::cluster::keyspaces::named;
@@ -19,8 +19,9 @@ use margay_wire::admin::{
 use std::ffi::OsString;
 use std::time::Duration;
 
+/// The maximum number of groups that are contacted in parallel.
 const GROUPS_AT_ONCE: usize = 32;
-/// The pause between two polls of whether a group has applied its new options.
+/// The pause between two checks of whether a group has applied its new options.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 
 /// An operator's request to change the options of a keyspace.
@@ -35,8 +36,10 @@ pub(super) struct OptionsUpdate<'a> {
 }
 
 impl OptionsUpdate<'_> {
-    /// Changes the options, and returns the number of groups that needed a change. These groups first check the change
-    /// in a dry run, and no group is changed if that fails. With `is_plan`, only the dry run takes place.
+    /// Changes the options, and returns the number of groups that needed a change.
+    ///
+    /// Each of those groups first validates the change in a dry run. If any dry run fails, no group is changed. If
+    /// `is_plan` is true, the function stops after the dry runs.
     ///
     /// # Errors
     /// Fails if the options are not valid for the machine, if the machine refuses the change, or if a group does not
@@ -71,6 +74,7 @@ impl OptionsUpdate<'_> {
         Ok(changes.len())
     }
 
+    /// Applies the operator's arguments to a group's current options `from`, and returns the encoded result.
     fn encode(&self, from: &GroupOptions) -> Result<Vec<u8>, Failure> {
         let encoded = options::read(
             self.catalog,
@@ -83,7 +87,8 @@ impl OptionsUpdate<'_> {
     }
 }
 
-/// Checks, before a keyspace is created from `request`, that its options could later be changed to `typed`.
+/// Checks that a keyspace created from `request` could afterwards have its options changed by the `--options` arguments
+/// in `typed`. A restore calls this before it creates the keyspace.
 ///
 /// # Errors
 /// Fails if the options are not valid for the machine, or if the machine would refuse the change.
@@ -126,11 +131,11 @@ pub(crate) fn alter_options(
     .run(false)
 }
 
-/// Changes the options of a keyspace that was just restored. This is a separate step, because the restored states
-/// contain the options from the time of the backup.
+/// Changes the options of a keyspace that was just restored from a backup. This is a separate step, because the restore
+/// brings back the options from the time of the backup.
 ///
 /// # Errors
-/// Fails like `alter_options`. The failure adds that the restore itself has succeeded.
+/// Fails like `alter_options`. The failure also says that the restore itself has succeeded.
 pub(crate) fn alter_restored(
     console: &Console,
     globals: &Globals,
@@ -146,8 +151,8 @@ pub(crate) fn alter_restored(
     })
 }
 
-/// Prints a note if a node would run out of memory or disk space before the keyspace reaches its size limit. This is
-/// not an error, because a limit does not reserve any space.
+/// Prints a note if a node would run out of memory or disk space before the keyspace reaches the size limit in
+/// `options`. This is not an error, because a limit does not reserve any space.
 pub(super) fn note_capacity_shortage(
     console: &Console,
     map: &Map,
@@ -157,7 +162,7 @@ pub(super) fn note_capacity_shortage(
     let Some(limit_bytes) = options::limit_bytes(&keyspace.machine, options) else {
         return;
     };
-    // Consider only the first group, because all keys may be in that group.
+    // Assume that only the first group grows to the limit, because the other groups may have no keys.
     let (usage, first) = (
         Usage::of_map(map),
         &keyspace.groups[..keyspace.groups.len().min(1)],
@@ -172,8 +177,8 @@ pub(super) fn note_capacity_shortage(
     }
 }
 
-/// Sends `change`, if there is one, to the leader of a group, and returns the options that are in force there. Fails if
-/// the leader refuses the change.
+/// Returns the options that are in force at the leader of `group`. If `change` is given, the leader is also asked to
+/// make that change, or to validate it if it is a dry run. Fails if the leader refuses the change.
 pub(super) fn ask(
     globals: &Globals,
     map: &Map,
@@ -196,7 +201,8 @@ pub(super) fn ask(
     }
 }
 
-/// Sends the change to a group, again and again, until the new options are in force there.
+/// Sends the change to a group repeatedly, until the new options are in force there. `plan` is the dry run of that
+/// change. Fails if the timeout passes, or if the group's options or machine version change in another way.
 fn carry_out(
     globals: &Globals,
     map: &Map,
@@ -219,6 +225,7 @@ fn carry_out(
         .with("reason", "the new options are not in force yet"))
 }
 
+/// Calls `work` for each item, `GROUPS_AT_ONCE` items in parallel. Returns the results in order, or the first failure.
 fn try_map_parallel<N: Sync, T: Send>(
     all: &[N],
     work: impl Fn(&N) -> Result<T, Failure> + Sync,

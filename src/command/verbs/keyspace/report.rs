@@ -1,4 +1,4 @@
-//! Defines the description of a keyspace that the JSON outputs of `keyspace create`, `list` and `delete` share.
+//! Defines how a keyspace appears in the JSON output of `keyspace create`, `keyspace list` and `keyspace delete`.
 
 use margay_wire::admin::Keyspace;
 use serde::Serialize;

@@ -1,10 +1,11 @@
-//! `margay keyspace show`: shows one keyspace with its options, its groups, and the share of the keys that each group
-//! has.
+//! `margay keyspace show`: shows one keyspace: the options of its state machine, its Raft groups, and how its keys are
+//! divided among those groups.
 //!
 //! The command shows the options that are in force in the first group. If that group does not answer, it shows the
-//! options with which the keyspace was created. Options are shown by name if the state machine is built in or
-//! *described* (has a JSON schema). The options of other machines are shown in hexadecimal, because only the machine's
-//! own codec can decode them.
+//! options with which the keyspace was created.
+//!
+//! Options are shown by name if the state machine is built in, or if this binary has a JSON schema for it. Otherwise
+//! they are shown in hexadecimal, because only the machine's own codec can decode them.
 
 use super::described_options;
 use super::options::shown;
@@ -42,7 +43,7 @@ struct Report {
     machine_version: u32,
     /// The options by name. Null if this binary cannot decode them, or if the nodes did not report them.
     options: Option<Value>,
-    /// The encoded options, in hexadecimal. Null if the nodes' version does not report them.
+    /// The encoded options, in hexadecimal. Null if the nodes run a version that is too old to report them.
     options_hex: Option<String>,
     /// Whether the keyspace's keys are spread over several groups.
     spread: bool,
@@ -55,7 +56,8 @@ struct Report {
 #[derive(Serialize)]
 struct ReportGroup {
     group: u32,
-    /// The number of slots that the group has. Keys are hashed into 16,384 slots, and each slot belongs to one group.
+    /// The number of slots that belong to the group. Keys are hashed into 16,384 slots, and each slot belongs to one
+    /// group.
     slot_count: u32,
     slot_ranges: Vec<SlotRange>,
     state: &'static str,
@@ -65,7 +67,8 @@ struct ReportGroup {
     replicas: Vec<u16>,
     /// The size of the group's state. Null if no node reports it.
     state_bytes: Option<u64>,
-    /// The size of the group's state, as a percentage of its limit.
+    /// How full the group's state machine is, as a percentage of its nearest limit. Null if it has no limit, or if no
+    /// node reports it.
     full_percent: Option<u16>,
     /// Whether the group's options differ from those of the first group, for example after an interrupted
     /// `keyspace alter`.
@@ -123,15 +126,17 @@ impl Show {
         Ok(Exit::Done)
     }
 
-    /// Fetches the names by which the keyspace's state machine is identified. They come from a group of the keyspace,
-    /// so this function connects as a client.
+    /// Fetches the two names of the keyspace's state machine: the name under which the nodes have registered it, and
+    /// the name that its type declares (`own`). This needs a client connection, because a group of the keyspace
+    /// supplies the names.
     fn machine_names(&self, endpoints: &[String], deadline: Deadline) -> Option<MachineNames> {
         let left = || deadline.left().unwrap_or_default();
         let client = Client::connect_with(&endpoints.join(","), Options::default(), left()).ok()?;
         Some(client.within(left()).any_keyspace(&self.name).ok()?.1)
     }
 
-    /// Fetches the details of the keyspace. Returns `None` if the nodes' version does not report them.
+    /// Fetches the details of the keyspace, which include the options with which it was created. Returns `None` if the
+    /// nodes run a version that is too old to report them.
     fn details(
         &self,
         endpoints: &[String],
@@ -169,7 +174,7 @@ fn fetch_options(
 }
 
 /// Decodes the options, and returns them both as JSON and as lines of text. Returns `None` if this binary cannot decode
-/// them.
+/// them. `names` fetches the machine's names from the cluster, and is called only if they are needed.
 fn decode_options(
     catalog: &Catalog,
     keyspace: &Keyspace,
@@ -177,7 +182,8 @@ fn decode_options(
     names: impl Fn() -> Option<MachineNames>,
 ) -> Option<(Value, Vec<String>)> {
     let machine = keyspace.machine.as_str();
-    // A custom server may have its own machine called `queue` or `kv`, whose options mean something else.
+    // A custom server may have registered another machine as `queue` or `kv`, with different options. For these two
+    // names, check that the machine's type declares the same name.
     let is_ready = || names().is_some_and(|it| it.own.as_deref() == Some(machine));
     let ready = named_options(machine, bytes).filter(|_| !catalog.is_own(machine));
     if let Some(options) = ready.filter(|_| !matches!(machine, "queue" | "kv") || is_ready()) {
@@ -239,6 +245,7 @@ fn report_groups(
     groups.iter().map(of).collect()
 }
 
+/// Formats the report as text. `options` has a line for each option, or is `None` if they could not be decoded.
 fn text(report: &Report, options: Option<Vec<String>>) -> String {
     let mut lines = vec![format!(
         "keyspace {}   machine {} version {}   {}",

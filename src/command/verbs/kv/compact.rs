@@ -21,7 +21,7 @@ pub(super) struct Compact {
 #[derive(Serialize)]
 struct Report<'a> {
     keyspace: &'a str,
-    /// The oldest revision that can be read.
+    /// The oldest revision that can still be read after the compaction.
     compacted: u64,
 }
 

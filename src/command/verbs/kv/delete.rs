@@ -1,8 +1,10 @@
 //! `margay kv delete`: deletes one key, or all keys with a prefix.
 //!
-//! With the state machine `map`, the keys of a prefix are listed in pages, and each key is deleted by a separate
-//! command. No single log entry then blocks a shard for long, and each deletion has its own version, from which a watch
-//! can resume. The machine `kv` deletes many keys in one revision instead.
+//! How a prefix is deleted depends on the keyspace's state machine:
+//!
+//! * `map`: the keys are listed in pages, and each key is deleted by a separate command. This way, no single log entry
+//!   blocks a server thread for long. Each deletion also gets its own version, from which a watch can resume.
+//! * `kv`: many keys are deleted by one command.
 
 use super::key::Key;
 use super::store::{Handle, PrintToken, Store, text_or_token};
@@ -16,8 +18,9 @@ use margay_resources::map::{self, CompareAndDelete, ComparedDelete, List, Map};
 use serde::Serialize;
 use std::time::Duration;
 
-/// The number of keys in a page. Their deletions are in flight at once, and may each cause an event for a watcher. The
-/// number is a quarter of `PENDING_EVENTS_MAX`, beyond which a session's events are dropped.
+/// The number of keys in a page. The deletions of a page are in flight together, and each may cause an event for a
+/// watching client. A server drops a client's events beyond `PENDING_EVENTS_MAX`, so this is only a quarter of that
+/// limit.
 const PAGE_KEYS: u32 = 256;
 
 /// Delete a key, if it is there
@@ -51,14 +54,15 @@ pub(super) struct Delete {
 #[derive(Serialize)]
 struct Report {
     keyspace: String,
+    /// The key as text. Null if it is not valid UTF-8, or with `--hex`. `key_hex` is set instead then.
     key: Option<String>,
     key_hex: Option<String>,
-    /// Whether any key was deleted. False if the key did not exist, or did not have the version of `--if-version`.
+    /// Whether any key was deleted. False if the key did not exist, or if its version differed from `--if-version`.
     deleted: bool,
-    /// The version that the key had, or still has; null if the key did not exist, and with `--prefix`.
+    /// The version of the key before the command. Null if the key did not exist, or if `--prefix` was given.
     version: Option<u64>,
     deleted_count: u64,
-    /// A token with which a later read can demand to see this deletion; null without `--print-token`.
+    /// A read-your-writes token: a later read that presents it sees this deletion. Null without `--print-token`.
     token: Option<String>,
 }
 
@@ -69,7 +73,7 @@ type DeleteResult = ((u64, Option<u64>), Option<String>);
 #[derive(Default)]
 struct Progress {
     deleted_count: u64,
-    /// Whether a deletion was sent, so that some keys may be gone even after a failure.
+    /// Whether any deletion was sent. If so, some keys may be gone even if the command fails.
     has_sent: bool,
 }
 
@@ -112,6 +116,7 @@ impl Delete {
         })
     }
 
+    /// Deletes a single key, subject to `--if-version`.
     fn delete(&self, store: &mut Store, key: &[u8]) -> Result<DeleteResult, Failure> {
         let group = match store.handle() {
             Handle::Map(map) => map.of(key),
@@ -157,7 +162,7 @@ impl Delete {
                         "repeat the command when there is room: it deletes the keys that are left",
                     ))
             }
-            // Replace the failure, because its text may claim that nothing was changed.
+            // Some keys may be gone, but the original failure may say that nothing was changed. So replace it.
             Err(failure) if progress.has_sent => Err(Failure::new(Code::OutcomeUnknown)
                 .with("reason", failure.summary())
                 .with("deleted", format!("at least {}", progress.deleted_count))
@@ -166,6 +171,7 @@ impl Delete {
         }
     }
 
+    /// Deletes the keys with the prefix from one Raft group of a `map` keyspace, page by page.
     fn delete_in(
         &self,
         store: &mut Store,
@@ -187,8 +193,9 @@ impl Delete {
                         page.entries.iter().map(|it| it.key.to_vec()).collect();
                     (keys, page.has_more)
                 })?;
-            // For a token, open a session even if the group has no matching keys. Another client may have deleted them,
-            // and the token must cover those deletions too.
+            // With `--print-token`, open a session even if the group has no matching keys, so that the token covers
+            // this group. Another client may have deleted the keys, and a read with the token must see those deletions
+            // too.
             if session.is_none() && (!keys.is_empty() || self.token.print_token) {
                 session = Some(store.open_session(group, self.token)?);
             }
@@ -220,6 +227,7 @@ impl Delete {
 }
 
 impl Progress {
+    /// Submits a deletion for each key, then waits for all of them, and counts the keys that existed.
     fn delete(&mut self, session: &OwnSession<Map>, keys: &[Vec<u8>]) -> Result<(), ClientError> {
         let mut calls = Vec::new();
         for key in keys {

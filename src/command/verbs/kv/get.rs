@@ -1,4 +1,5 @@
-//! `margay kv get`: prints the value of a key unchanged, so that it can be piped or stored in a file.
+//! `margay kv get`: prints the value of a key. By default the bytes are printed unchanged, so that they can be piped or
+//! stored in a file.
 
 use super::key::Key;
 use super::read_options::ReadOptions;
@@ -20,7 +21,10 @@ pub(super) struct Get {
     read_options: ReadOptions,
 }
 
-/// The JSON output of `margay kv get`. If the key does not exist, `version`, `value` and `value_hex` are null.
+/// The JSON output of `margay kv get`.
+///
+/// The key is in `key` if it is valid UTF-8. Otherwise, or with `--hex`, it is in `key_hex`. The same rule applies to
+/// the value. If the key does not exist, `version`, `value` and `value_hex` are null.
 #[derive(Serialize)]
 struct Report {
     keyspace: String,

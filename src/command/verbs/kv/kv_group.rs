@@ -1,7 +1,8 @@
-//! Implements the `margay kv` subcommands for a keyspace that runs the state machine `kv`.
+//! Implements the reads and writes of the `margay kv` subcommands, for a keyspace that runs the state machine `kv`.
 //!
-//! That machine numbers its changes with *revisions*, as etcd does. What the subcommands call the version of a key is
-//! the revision of its last put.
+//! That machine numbers its transactions with *revisions*, as etcd does. The *version* of a key is the revision of its
+//! last put. A `Position` identifies one change: it consists of a revision, and the number of the change within that
+//! revision.
 
 use crate::cluster::keyspaces;
 use crate::terminal::refused;
@@ -24,9 +25,10 @@ pub(super) struct KvGroup {
     pub(super) client: Client,
     pub(super) session: Session<Kv>,
     pub(super) endpoints: Vec<String>,
+    /// The name of the keyspace.
     pub(super) name: String,
-    /// Whether the group runs at least version 3 of the machine, which has users and permissions. Requests are then
-    /// wrapped in `As(Caller::Owner, ..)`, so that no permissions restrict them.
+    /// Caches whether the group runs at least version 3 of the machine, which has users and permissions. If so,
+    /// requests are wrapped in `As(Caller::Owner, ..)`, so that no permissions restrict them.
     pub(super) supports_callers: OnceCell<bool>,
 }
 
@@ -43,9 +45,9 @@ pub(super) struct KeyEntry {
 /// The keys of a range, all read from the same state of the store.
 pub(super) struct Listing {
     pub(super) entries: Vec<KeyEntry>,
-    /// Whether the limit on the number of keys has left any out.
+    /// Whether more keys match than the request's limit allowed.
     pub(super) has_more: bool,
-    /// The position of the first change that the listing does not include.
+    /// The state that was read: it includes all changes before this position, and no others.
     pub(super) before: Position,
 }
 
@@ -60,9 +62,9 @@ pub(super) struct ChangeResult {
 impl KvGroup {
     /// Runs a query, and passes its decoded answer to `read`.
     ///
-    /// The query is sent in a session, for the case that an operator has forced the group to continue without its
-    /// quorum. The machine learns of such a recovery when the session is opened, so the query does not read the state
-    /// from before it.
+    /// The query is sent within a client session because of *forced recoveries*, in which an operator makes a group
+    /// continue without its quorum. The machine learns of a recovery when a session is opened. A query in a session
+    /// therefore does not read the state from before the recovery.
     pub(super) fn ask<Q: Query<Kv> + Copy, T>(
         &self,
         query: &Q,
@@ -72,7 +74,7 @@ impl KvGroup {
     where
         As<'static, Q>: Query<Kv>,
     {
-        // The query has the same type of answer with and without the wrapper `As`.
+        // The answer has the same type with and without the wrapper `As`, so both replies are decoded as `Q::Output`.
         let reply = match self.supports_callers()? {
             true => self
                 .session
@@ -87,6 +89,7 @@ impl KvGroup {
         )
     }
 
+    /// Returns the status of the store, which includes its newest revision.
     pub(super) fn status(&self, level: QueryLevel) -> Result<Standing, Failure> {
         let answer = self.session.ask(&Status, level);
         answer
@@ -109,8 +112,8 @@ impl KvGroup {
         Ok(*self.supports_callers.get_or_init(|| takes))
     }
 
-    /// Reads all pages of a range, from the same state of the store as the first page. Truncates values to
-    /// `value_bytes_max`.
+    /// Reads the keys of a range page by page, up to `range.pairs_max` keys. All pages are read from the same state of
+    /// the store. Truncates values to `value_bytes_max`.
     pub(super) fn list(
         &self,
         range: Range<'_>,
@@ -167,8 +170,8 @@ impl KvGroup {
         })
     }
 
-    /// Sets a key, if its version is `expected` or `expected` is `None`. The version 0 means that the key must not
-    /// exist. With a `ttl`, the key gets a new lease, which deletes it after that time.
+    /// Sets a key. If `expected` is given, the key must have that version, where 0 means that the key must not exist.
+    /// With a `ttl`, the key is attached to a new lease, and is deleted when the lease expires.
     pub(super) fn put(
         &self,
         mut put: Put<'_>,
@@ -186,7 +189,7 @@ impl KvGroup {
         }
         let changed = self.change(put.key, Step::Put(put).into(), expected)?;
         if let Some(id) = lease.filter(|_| changed.revision.is_none()) {
-            // If the revocation fails, the unused lease expires by its TTL.
+            // The put did not happen, so the lease is unused. If revoking it fails, it expires anyway.
             let _ = self.call_as_owner(Revoke(id));
         }
         Ok(changed)
@@ -210,8 +213,8 @@ impl KvGroup {
             (Some(_), Some(version)) => Some(version).filter(|it| *it > 0),
             (None, None) => None,
             (None, Some(_)) => self.version(key, Position::after(committed.revision))?,
-            // The change was applied. Replace a failure of this read, because its text may claim that nothing was
-            // changed.
+            // The change was applied, but a failure of this read may say that nothing was changed. So replace that
+            // failure.
             (Some(revision), None) => {
                 let found = self.version(key, Position::new(revision, 0));
                 found.map_err(|failure| {
@@ -225,6 +228,7 @@ impl KvGroup {
         Ok(ChangeResult { revision, found })
     }
 
+    /// Returns the version that `key` had just before the position `before`, or `None` if the key did not exist then.
     fn version(&self, key: &[u8], before: Position) -> Result<Option<u64>, Failure> {
         let mut range = Range::new(Keys::One(key));
         (range.at, range.has_values) = (At::Before(before), false);
@@ -232,9 +236,9 @@ impl KvGroup {
         Ok(listing.entries.first().map(|it| it.version))
     }
 
-    /// Deletes all keys with a prefix in one revision, and adds their number to `count`. An older version of the
-    /// machine refuses that for too many keys. In that case, the keys are deleted page by page, until the rest fits
-    /// into one revision.
+    /// Deletes all keys with a prefix, and adds their number to `count`. This normally takes one revision. An older
+    /// version of the machine refuses to delete too many keys at once. The keys are then deleted page by page, until
+    /// the rest can be deleted in one revision.
     pub(super) fn delete_prefix(&self, prefix: &[u8], count: &mut u64) -> Result<(), Failure> {
         let mut range = Range::new(Keys::Prefix(prefix));
         range.pairs_max = 0;
@@ -270,16 +274,17 @@ impl KvGroup {
         }
     }
 
-    /// Subscribes to the events that signal new changes. A watch works without them, only more slowly, so a failure is
-    /// simply returned as `None`.
+    /// Subscribes to the events that signal new changes. Returns `None` if that fails. The failure is not reported,
+    /// because a watch also works without the events, only more slowly.
     pub(super) fn listen(&self) -> Option<Events<Moved>> {
         let events = self.session.events().ok()?;
         self.call(&Listen(true)).ok().map(|_| events)
     }
 
-    /// Commits a transaction, and splits it over several commands if it is too large for one. That can happen with a
-    /// single put: `margay kv put` accepts values up to the limit of the machine `map`, whose commands have less
-    /// overhead than a transaction.
+    /// Commits a transaction. If it is too large for one command, it is split over several.
+    ///
+    /// Even a single put can be too large. `margay kv put` applies the size limit of the other key-value machine,
+    /// `map`, whose commands have less overhead than a transaction.
     fn commit(&self, txn: &Txn<'_>) -> Result<Result<Committed, Refused>, Failure> {
         if self.supports_callers()? {
             return self.commit_as_owner(txn.clone().into());
@@ -296,6 +301,8 @@ impl KvGroup {
         }
     }
 
+    /// Implements `commit` for a machine that has permissions. A large transaction is first uploaded in pieces. The
+    /// ticket identifies the upload, and the ticket 0 starts a new one.
     fn commit_as_owner(
         &self,
         transaction: Transaction<'_>,
@@ -333,6 +340,7 @@ impl KvGroup {
         keyspaces::machine_call_failure(&self.client, &self.endpoints, &self.name, error)
     }
 
+    /// Converts a refusal by the machine into the failure for the user.
     pub(super) fn refused(&self, why: Refused) -> Failure {
         let failure = refused::keyspace(&self.name).because(why);
         if let Refused::Compacted(oldest) = why {

@@ -1,7 +1,7 @@
-//! `margay kv list`: lists the keys of all groups of a keyspace, in byte order.
+//! `margay kv list`: lists the keys of a keyspace in byte order, merged from all its Raft groups.
 //!
-//! Each group returns its keys in pages. With the state machine `map`, the list is not a consistent snapshot: a key
-//! that is written during the listing may be missing. With the machine `kv`, the list is a consistent snapshot.
+//! Each group returns its keys in pages. If the keyspace runs the state machine `kv`, the list is a consistent
+//! snapshot. If it runs `map`, the list is not: a key that is written during the listing may be missing.
 
 use super::kv_group::{KeyEntry, KvGroup};
 use super::read_options::ReadOptions;
@@ -16,7 +16,7 @@ use margay_resources::map::{List as Ask, Listed, Map};
 use serde::Serialize;
 use std::ffi::OsString;
 
-/// Number of keys in a page.
+/// The maximum number of keys to request in one page from a `map` group.
 const PAGE_KEYS: u32 = 1_000;
 
 /// The maximum number of characters of a value that the table shows.
@@ -69,7 +69,10 @@ struct Report {
     has_more: bool,
 }
 
-/// One key of the JSON output. Its value is null with `--keys-only`.
+/// One key of the JSON output.
+///
+/// The key is in `key` if it is valid UTF-8. Otherwise, or with `--hex`, it is in `key_hex`. The same rule applies to
+/// the value. With `--keys-only`, both value fields are null.
 #[derive(Serialize)]
 struct ReportKey {
     key: Option<String>,
@@ -166,8 +169,8 @@ impl List {
         table(&header[..shown], rows)
     }
 
-    /// Formats as much of a value as fits into the table. A truncated value ends with `\..`. That is unambiguous,
-    /// because `\.` is not one of the escapes.
+    /// Formats as much of a value as fits into the table. A truncated value ends with the marker `\..`. No complete
+    /// value looks like that, because `\.` is not an escape sequence that the table uses.
     fn value_cell(&self, entry: &KeyEntry) -> String {
         let mut shown = entry.value.as_slice();
         loop {
@@ -176,7 +179,7 @@ impl List {
             match excess {
                 0 if shown.len() as u64 == entry.value_bytes => return cell,
                 0 => return format!("{cell}\\.."),
-                // A byte is printed as four characters at most.
+                // A byte is printed as at most four characters, so at least this many bytes must be dropped.
                 _ => shown = &shown[..shown.len() - excess.div_ceil(4)],
             }
         }
@@ -184,13 +187,15 @@ impl List {
 }
 
 impl ListRequest {
-    /// Lists the keys of a `kv` keyspace in the state `at`. Also returns whether the limit has left any out.
+    /// Lists the keys of a `kv` keyspace. `at` selects the current or an older state. Also returns whether the limit
+    /// has left any keys out.
     fn list_kv(
         &self,
         kv: &KvGroup,
         at: At,
         level: QueryLevel,
     ) -> Result<(Vec<KeyEntry>, bool), Failure> {
+        // The smallest key that is greater than `after` is `after` followed by a zero byte.
         let from = self.after.as_ref().map(|after| [after, &[0][..]].concat());
         let mut range = Range::new(Keys::Prefix(&self.prefix));
         (range.at, range.pairs_max) = (at, self.limit as u64);
@@ -199,7 +204,7 @@ impl ListRequest {
         Ok((listing.entries, listing.has_more))
     }
 
-    /// Lists the keys of all groups of a `map` keyspace. Also returns whether the limit has left any out.
+    /// Lists the keys of all groups of a `map` keyspace. Also returns whether the limit has left any keys out.
     fn list_map(
         &self,
         store: &mut Store,
@@ -218,6 +223,7 @@ impl ListRequest {
         Ok((all, has_more))
     }
 
+    /// Lists the keys of one group of a `map` keyspace. Also returns whether the limit has left any keys out.
     fn list_group(
         &self,
         store: &mut Store,

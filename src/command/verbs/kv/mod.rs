@@ -1,14 +1,16 @@
 //! `margay kv`: reads and writes keys and values from a shell.
 //!
-//! The subcommands work with two built-in state machines. A `map` may be spread over several Raft groups, and keeps
-//! only the current values. A `kv` has one group, and also keeps old revisions, as etcd does.
+//! The subcommands work on a *keyspace* (a named set of Raft groups) that runs one of two built-in state machines:
 //!
-//! ```text
-//!   get, put, delete, list, watch, compact
-//!     ├──> store          connects to the keyspace, and finds the group of a key
-//!     ├──> read_options   chooses the replica to read from, and how fresh the answer must be
-//!     └──> kv_group       implements the operations for the machine `kv`
-//! ```
+//! * `map` keeps only the current values. Its keys may be spread over several groups.
+//! * `kv` also keeps old revisions, as etcd does. It has one group.
+//!
+//! Each subcommand has its own module. They share these modules:
+//!
+//! * `store` connects to the keyspace, and finds the group of a key.
+//! * `key` defines the arguments that name a keyspace and a key.
+//! * `read_options` chooses the replica to read from, and how fresh the answer must be.
+//! * `kv_group` implements the operations for the machine `kv`.
 
 mod compact;
 mod delete;

@@ -56,6 +56,7 @@ pub(super) struct Put {
 #[derive(Serialize)]
 struct Report {
     keyspace: String,
+    /// The key as text. Null if it is not valid UTF-8, or with `--hex`. `key_hex` is set instead then.
     key: Option<String>,
     key_hex: Option<String>,
     written: bool,
@@ -63,7 +64,7 @@ struct Report {
     version: Option<u64>,
     /// The version of the value that was overwritten; null if none was.
     replaced: Option<u64>,
-    /// A token with which a later read can demand to see this write; null without `--print-token`.
+    /// A read-your-writes token: a later read that presents it sees this write. Null without `--print-token`.
     token: Option<String>,
 }
 
@@ -130,6 +131,8 @@ impl Put {
         })
     }
 
+    /// Writes the value to a group that runs the state machine `map`. Returns the outcome, and the token if one was
+    /// requested.
     fn set(
         &self,
         store: &Store,
@@ -161,7 +164,8 @@ impl Put {
         Ok((effect, token))
     }
 
-    /// Returns the maximum combined size of key and value that fits into one command.
+    /// Returns the maximum combined size of key and value that fits into one command of the state machine `map`. The
+    /// same limit is used for the machine `kv`.
     fn bytes_max(&self, key: &[u8]) -> usize {
         let (mut empty, value) = (Vec::new(), &[][..]);
         match self.if_version {
@@ -176,7 +180,8 @@ impl Put {
                 .encode(&mut empty);
             }
         }
-        // A value is encoded with its length, which takes two more bytes for a large value than for the empty one.
+        // The overhead is the encoded size without the key. Add 2, because the length prefix of a large value is two
+        // bytes longer than that of the empty value.
         COMMAND_BYTES_MAX - COMMAND_HEADER_BYTES - (empty.len() - key.len() + 2)
     }
 

@@ -1,7 +1,7 @@
 //! The options of the `margay kv` subcommands that read. They choose the replica to read from, and how fresh the answer
 //! must be.
 //!
-//! A *token*, which a write prints with `--print-token`, makes a later read see that write.
+//! A write with `--print-token` prints a *token*. A later read that passes the token to `--at-least` sees that write.
 
 use super::store::Store;
 use crate::cluster::{NamedNode, node_name, node_names};
@@ -51,6 +51,7 @@ enum Level {
     Linearizable,
 }
 
+/// The value of `--from`: a role such as the leader, or a specific node.
 #[derive(Clone, Debug)]
 enum Replica {
     Chosen(ReadAt),
@@ -84,10 +85,11 @@ impl ReadSource {
         })
     }
 
-    /// Makes the store read these groups at the replica that `--from` names.
+    /// Directs the reads of `store` to the replica that `--from` selects. `groups` are the Raft groups that will be
+    /// read.
     ///
     /// # Errors
-    /// Fails if the cluster has no such node, or if the node lacks a replica of one of the groups.
+    /// Fails if `--from` names a node that the cluster does not have, or that lacks a replica of one of `groups`.
     pub(super) fn apply_to(&self, store: &mut Store, groups: &[GroupId]) -> Result<(), Failure> {
         let map = store.map();
         let read_at = match &self.from {
@@ -111,12 +113,12 @@ impl ReadSource {
 }
 
 impl ReadOptions {
-    /// Returns the revision at which to read a `kv` keyspace, which by default is the current one.
+    /// Returns the revision to read in a `kv` keyspace: that of `--revision`, or else the current one.
     pub(super) fn at(&self) -> At {
         self.revision.map_or(At::Now, At::Revision)
     }
 
-    /// Parses the tokens of `--at-least`. Called before the keyspace is opened.
+    /// Parses the tokens of `--at-least`.
     ///
     /// # Errors
     /// Fails if a token is malformed, for example because it is incomplete.
@@ -127,10 +129,15 @@ impl ReadOptions {
         })
     }
 
-    /// Makes the store read these groups as the options specify. Returns the consistency level for its queries.
+    /// Configures `store` to read the Raft groups `groups` according to these options. Returns the consistency level to
+    /// use for the queries.
     ///
     /// # Errors
-    /// Fails like [`ReadSource::apply_to`], if the cluster refuses a token, or if `--revision` is given for a `map`.
+    /// Fails in these cases:
+    ///
+    /// * [`ReadSource::apply_to`] fails.
+    /// * A token is refused, or cannot be checked.
+    /// * `--revision` is given for a keyspace that runs the state machine `map`, which has no revisions.
     pub(super) fn apply_to(
         &self,
         store: &mut Store,

@@ -1,7 +1,8 @@
-//! Connects the `margay kv` subcommands to a keyspace that runs the state machine `map` or `kv`, and finds the Raft
-//! group of each key.
+//! Connects the `margay kv` subcommands to a keyspace (a named data set), and finds the Raft group of each key. The
+//! keyspace must run one of two state machines, named `map` and `kv`.
 //!
-//! On request, a write returns a *token*. A later read that presents the token is guaranteed to see the write.
+//! With `--print-token`, a write returns a *token*. A later read that presents the token is guaranteed to see the
+//! write.
 
 use super::kv_group::KvGroup;
 use crate::cluster::keyspaces;
@@ -23,14 +24,15 @@ const MACHINES: &[&str] = &["map", "kv"];
 /// How long to wait for the sessions to close. A session that is still open then expires by its own timeout.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A client handle for the keyspace, typed by its machine. Each call through it gets the full timeout.
+/// A client handle for the keyspace, typed by its state machine. Calls through the handle are not limited by
+/// `Store::deadline`: each has its own timeout.
 #[derive(Clone)]
 pub(super) enum Handle {
     Map(Keyspace<Map>),
     Kv(KvGroup),
 }
 
-/// A keyspace with keys and values, and a client for it.
+/// A connection to a key-value keyspace. Dropping it closes the client's sessions.
 pub(super) struct Store {
     client: Client,
     handle: Handle,
@@ -39,7 +41,7 @@ pub(super) struct Store {
     /// The mapping from keys to groups.
     slots: Slots,
     timeout: Duration,
-    /// The deadline for the next requests. `renew_deadline` sets it to `timeout` from now.
+    /// The deadline that the requests of `Store` share. `renew_deadline` sets it to `timeout` from now.
     deadline: Deadline,
 }
 
@@ -115,7 +117,7 @@ impl Store {
         Err(self.needs_kv_failure(option))
     }
 
-    /// Returns the failure for using an option or subcommand with a `map` although it needs the machine `kv`.
+    /// Returns the failure for an option or subcommand that needs the state machine `kv`, but was used with a `map`.
     pub(super) fn needs_kv_failure(&self, option: &str) -> Failure {
         refused::keyspace(&self.name)
             .because(format!(
@@ -134,7 +136,7 @@ impl Store {
         self.slots.group_of(key)
     }
 
-    /// Returns the client, with its timeout limited to the time that is left for the subcommand.
+    /// Returns a clone of the client whose timeout is the time left until `deadline`.
     pub(super) fn client(&self) -> Client {
         self.client.within(self.left())
     }
@@ -148,8 +150,8 @@ impl Store {
         self.deadline = Deadline::after(self.timeout);
     }
 
-    /// Opens a session for writing. If the user wants a token, this also checks that the group can issue one, before
-    /// anything is written.
+    /// Opens a new session for writing, in the Raft group of the client's shared session `group`. If the user wants a
+    /// token, also checks that a token can be issued, so that the subcommand fails before it writes anything.
     ///
     /// # Errors
     /// Fails if the session cannot be opened, or if the wanted token is not available.
@@ -164,10 +166,12 @@ impl Store {
         Ok(session.within(self.timeout))
     }
 
-    /// Runs a command in a group, exactly once. Returns its output, and a token if the user wants one.
+    /// Runs a command exactly once, in a new session from `open_session`. Returns the command's output, and a token if
+    /// the user wants one.
     ///
     /// # Errors
-    /// Returns why there is no output. The failure also says whether the command may have been applied.
+    /// Fails if the session, the command or the token request fails. If the command fails, the failure says whether it
+    /// may have been applied.
     pub(super) fn run<C: Command<Map>>(
         &self,
         group: &Session<Map>,
@@ -196,10 +200,11 @@ impl Store {
             .map(|it| it.to_string()))
     }
 
-    /// Runs a query in a group without opening a session, and passes the decoded answer to `read`.
+    /// Runs a query in the Raft group that `group` addresses, and passes the decoded answer to `read`. Does not open
+    /// the session.
     ///
     /// # Errors
-    /// Returns why there is no answer.
+    /// Fails if the query gets no answer, or if the answer cannot be decoded.
     pub(super) fn ask<Q: Query<Map>, T>(
         &self,
         group: &Session<Map>,
@@ -212,6 +217,7 @@ impl Store {
         value.map_err(|error| self.failure(error))
     }
 
+    /// Converts the error of a call to this keyspace into a failure for the user.
     pub(super) fn failure(&self, error: ClientError) -> Failure {
         keyspaces::machine_call_failure(&self.client, &self.endpoints, &self.name, error)
     }
@@ -232,8 +238,8 @@ pub(super) struct PrintToken {
     pub(super) print_token: bool,
 }
 
-/// Returns the text output of a write. If there is a token, the output is only the token, so that a shell can capture
-/// it in a variable, and `text` is printed as a note.
+/// Returns the text to print on standard output after a write. Without a token, that is `text`. With a token, it is
+/// only the token, so that a shell can capture it in a variable; `text` is then printed as a note.
 pub(super) fn text_or_token(console: &Console, text: String, token: Option<&str>) -> String {
     match token {
         Some(token) => {

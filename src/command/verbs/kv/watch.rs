@@ -1,7 +1,8 @@
 //! `margay kv watch`: prints the changes of a key or a prefix as they happen, one per line.
 //!
-//! For the state machine `map`, the client's `Watcher` delivers the changes. For the machine `kv`, this file queries
-//! the history of changes itself.
+//! The keyspace runs one of two state machines. For `map`, the client's `Watcher` delivers the changes. For `kv`, this
+//! file queries the history of changes itself. The output calls the position of a change its *version*; `kv` calls it a
+//! *revision*.
 
 use super::key::Key;
 use super::kv_group::KvGroup;
@@ -17,11 +18,11 @@ use margay_resources::kv::{Changes, Keys, Moved, Position, Range, Refused};
 use serde::Serialize;
 use std::time::Duration;
 
-/// The interval between two checks whether the standard output still has a reader.
+/// How often the watch checks that its standard output still has a reader.
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
-/// With the machine `kv`, the watch queries for changes even if no event arrives, after this many `POLL_PAUSE`
-/// intervals (one second in total).
+/// The number of `POLL_PAUSE` intervals that the watch of a `kv` keyspace waits for an event. After that time (one
+/// second), it queries for changes anyway.
 const POLLS_MAX: usize = 5;
 
 /// Print the changes of a key as they happen
@@ -109,6 +110,7 @@ impl Watch {
         Ok(Exit::Done)
     }
 
+    /// Prints the changes of a `map` keyspace, until `--count` is reached or the standard output has no reader.
     fn print_all(
         &self,
         console: &Console,
@@ -139,7 +141,8 @@ impl Watch {
         Ok(())
     }
 
-    /// Prints a message about an update that has no line in the results, such as an interruption or an omitted change.
+    /// Prints a message about an update that is not printed as a change, such as an interruption. `is_interrupted`
+    /// tracks whether an interruption was reported, so that "caught up" is printed only after one.
     fn print_notice(&self, console: &Console, notice: &Update, is_interrupted: &mut bool) {
         let byte_format = self.key.byte_format;
         if let Update::Interrupted(why) = notice {
@@ -160,6 +163,7 @@ impl Watch {
         }
     }
 
+    /// Prints one change. `value` is `None` for a deletion.
     fn print(&self, console: &Console, version: u64, key: &[u8], value: Option<&[u8]>) {
         let byte_format = self.key.byte_format;
         let change = if value.is_some() { "put" } else { "delete" };
@@ -184,8 +188,8 @@ impl Watch {
     }
 }
 
-/// The watch for the machine `kv`. Changes are fetched by queries, and events only signal when to query. So no change
-/// is missed if an event or the session is lost.
+/// The watch for the state machine `kv`. It fetches the changes with queries, and uses the server's events only as a
+/// hint to query again. So it misses no change if an event or the session is lost.
 impl Watch {
     fn watch_kv(&self, console: &Console, kv: &KvGroup, key: &[u8]) -> Result<(), Failure> {
         let keys = if self.prefix {
@@ -220,7 +224,8 @@ impl Watch {
         self.source.level().unwrap_or(QueryLevel::Linearizable)
     }
 
-    /// Returns the position of the first change to print. With `--after 0`, first prints all current values.
+    /// Returns the position in the history at which the watch starts. With `--after 0`, first prints the current
+    /// values. `left` is the number of lines that `--count` still allows, and is decremented for each printed line.
     fn begin(
         &self,
         console: &Console,
@@ -256,8 +261,8 @@ impl Watch {
         Ok(Position::after(after))
     }
 
-    /// Fetches and prints one page of changes, and advances `changes` past each printed change. Returns whether the
-    /// watch has caught up.
+    /// Fetches and prints one page of changes. Advances the query `changes` past the printed changes, and decrements
+    /// `left` for each. Returns whether the watch has caught up.
     fn print_page(
         &self,
         console: &Console,
@@ -280,6 +285,7 @@ impl Watch {
             {
                 let (pair, position) = (&change.pair, change.pair.position);
                 let entry = kv.fetch_entry(pair, self.level(), u32::MAX)?;
+                // A deleted key has `pair.version` 0.
                 let value = (pair.version > 0).then_some(entry.value.as_slice());
                 self.print(console, entry.version, &entry.key, value);
                 console.require_printed()?;
@@ -296,8 +302,8 @@ fn is_outage(failure: &Failure) -> bool {
     matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown)
 }
 
-/// Waits for an event that signals a change of the store, for at most one second. Clears `wakeups` if its session has
-/// ended.
+/// Waits up to one second for an event that signals a change of the store. Sets `wakeups` to `None` if the session that
+/// delivers the events has ended.
 fn wait(wakeups: &mut Option<Events<Moved>>) {
     for _ in (0..POLLS_MAX).take_while(|_| has_reader()) {
         let Some(events) = wakeups else {
@@ -319,8 +325,8 @@ fn wait(wakeups: &mut Option<Events<Moved>>) {
     }
 }
 
-/// Returns the failure for a watch that was reset. The watch cannot continue, because the consumer of the output would
-/// have to discard earlier lines, and the output cannot express that.
+/// Returns the failure for a watch that was reset. A reset invalidates the changes that were delivered so far. Printed
+/// lines cannot be taken back, so the watch ends.
 fn reset_failure(why: ResetReason) -> Failure {
     refused::because(why).remedy("begin again with all present values: --after 0")
 }

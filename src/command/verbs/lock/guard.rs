@@ -1,20 +1,20 @@
-//! The guard: a helper process that starts the user's command for `margay lock`, and kills it when its deadline passes.
+//! The guard: a helper process that starts the user's command for `margay lock`, and kills the command at a deadline.
 //!
 //! The command must not outlive its lock, even if `margay lock` itself is killed or stopped. So `margay lock` keeps
-//! sending the guard later deadlines over a channel. The guard kills the command and all its descendants when the
-//! latest deadline passes, or when the channel closes. It keeps retrying for any process that this user may not signal.
-//! As a subreaper, the guard adopts orphaned descendants, so it finds them too. It exits when they have all ended.
-//! `margay queue work` uses the guard in the same way, for the lease of an item.
+//! extending the deadline over a channel. If the deadline passes or the channel closes, the guard kills the command and
+//! all its descendants. If it lacks the permission to signal one of them, it keeps retrying.
 //!
-//! ```text
-//!   margay lock                        guard
-//!               <── READY ──────────
-//!               ─── ALLOW, stdin ───>  starts the command, and leaves the session of the terminal
-//!               <── STARTED, FAILED ─
-//!               ─── ALLOW .. ───────>  moves the deadline
-//!               <── EXPIRED ────────   the latest deadline has passed, so the guard kills the command
-//!               <── ENDED ──────────
-//! ```
+//! The guard is a subreaper, so orphaned descendants become its children. It exits when it has no children left.
+//! `margay queue work` uses the guard in the same way, for the lease of a queue item.
+//!
+//! The messages on the channel, in order:
+//!
+//! 1. The guard sends `READY`.
+//! 2. `margay lock` sends the first `ALLOW`, with a deadline.
+//! 3. The guard starts the command, and sends `STARTED` or `FAILED`.
+//! 4. Each further `ALLOW` extends the deadline.
+//! 5. If the deadline passes, the guard sends `EXPIRED`, and kills the command.
+//! 6. When the command has ended, the guard sends `ENDED`.
 
 use super::process_tree::{self, Process, ProcessTree};
 use super::signals::Signals;
@@ -39,22 +39,23 @@ pub(super) const READY: u8 = 2;
 pub(super) const STARTED: u8 = 3;
 /// Reports that the command could not be started. The message has the `errno`.
 pub(super) const FAILED: u8 = 4;
-/// Reports that the deadline has passed. If the command may have outlived its deadline, this message precedes `ENDED`.
+/// Reports that the deadline has passed. If the command may have run past the deadline, the guard sends this message
+/// before `ENDED`.
 pub(super) const EXPIRED: u8 = 5;
 /// Reports that the command has ended. The message has its wait status.
 pub(super) const ENDED: u8 = 6;
 
-/// The longest interval between two checks of the deadline. One long timeout could end too late, because the deadline's
-/// clock also advances while the host is suspended.
+/// The longest interval between two checks of the deadline. The clock of `now_ns` advances while the host is suspended,
+/// but a timeout does not. So a single long wait could overshoot the deadline.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 
-/// The pause between two attempts to kill processes that this user may not signal.
+/// The pause between two attempts to kill processes that the guard lacks the permission to signal.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs the guard process. `words` are the command and its arguments.
 pub(super) fn run(words: &[OsString]) -> io::Result<()> {
-    // Signals are meant for the command, so the guard catches them instead of dying. A caught `SIGCHLD` also ends a
-    // wait on the channel early.
+    // Signals to the process group are meant for the command, so the guard catches them instead of dying. The handler
+    // for `SIGCHLD` also interrupts a wait on the channel when a child ends.
     let signals = Signals::catch();
     set_child_subreaper(Some(getpid()))?;
     let (channel, id) = (Channel::inherited()?, Process::this()?.id);
@@ -71,8 +72,8 @@ pub(super) fn run(words: &[OsString]) -> io::Result<()> {
         channel.send(EXPIRED, 0, None);
         return Ok(());
     }
-    // These signals reached the process group before the command existed, so the command has missed them. `margay lock`
-    // does not forward a signal that went to the whole group, so the guard forwards them below.
+    // Signals that reached the process group before the command existed would be lost, because `margay lock` does not
+    // forward signals that went to the whole group. So the guard forwards them, once the command has started.
     let missed = signals.take_all();
     let command = match spawn(words, input) {
         Ok(command) => command,
@@ -118,8 +119,8 @@ struct Guard {
 }
 
 impl Guard {
-    /// Waits until the command and all its descendants have ended, and then returns `false`. Returns `true` as soon as
-    /// the deadline passes or the channel closes, which means that they must be killed.
+    /// Supervises the command and its descendants. Returns whether they must be killed: `true` as soon as the deadline
+    /// passes or the channel closes, and `false` if they have all ended before that.
     fn wait_until_expired(&self, mut until_ns: u64) -> bool {
         loop {
             let left = Duration::from_nanos(until_ns.saturating_sub(now_ns()));
@@ -135,6 +136,7 @@ impl Guard {
         }
     }
 
+    /// Sends SIGKILL to the processes of `tree` repeatedly, until the guard has no children left.
     fn kill(&self, tree: &ProcessTree) {
         let mut has_warned = false;
         while self.reap() {

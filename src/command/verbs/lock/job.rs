@@ -1,12 +1,13 @@
-//! Controls a *job*: the user's command that runs under a lock or a queue item's lease, with all processes that it
-//! starts.
+//! Controls a *job*: the user's command, together with all processes that it starts. A job runs under a lock
+//! (`margay lock`) or under the lease of a queue item (`margay queue work`).
 //!
-//! The command stays in the process group of `margay lock`, so that the terminal, the shell and the other programs of a
-//! pipeline treat it as if it had been started directly. The job therefore has no process group of its own, and its
-//! processes are found by their ancestry instead.
+//! The command stays in the process group of `margay lock`. So the terminal, the shell and the other programs of a
+//! pipeline treat the command as if it had been started directly. Because the job has no process group of its own, its
+//! processes are found by their ancestry.
 //!
-//! Two helper processes are involved. The *guard* starts the command, and kills the job when its deadline passes. The
-//! *witness* reports which signals were sent to the whole process group, and so have already reached the command.
+//! Two helper processes are involved. The *guard* starts the command, and kills the job when the deadline of the lock
+//! or lease passes. The *witness* reports which signals were sent to the whole process group, and so have already
+//! reached the command.
 //!
 //! ```text
 //!   margay lock ──┬── guard ──── command ──── the command's descendants
@@ -43,17 +44,17 @@ const NOT_FOUND: i32 = 127;
 /// The exit code of a shell for a command that cannot be executed.
 const NOT_RUNNABLE: i32 = 126;
 
-/// A command with its guard and witness. Dropping the job kills these two helpers, but not the command.
+/// A handle to a job and its two helpers. Dropping it kills the guard and the witness, but not the command.
 pub(crate) struct Job {
     guard: Subprocess,
     guard_state: GuardState,
     witness: Witness,
-    /// The process that controls the job, which is the current process.
+    /// The current process.
     this: Process,
     /// The descendants of the guard; `None` until the guard is ready.
     guarded: Option<ProcessTree>,
-    /// The descendants of this process, except those that existed before the job. If the guard is killed, this process
-    /// adopts the job's processes, and finds them here.
+    /// The descendants of this process, except those that existed before the job. This process is a subreaper, so it
+    /// adopts the job's processes if the guard is killed. They are then found in this tree.
     adopted: ProcessTree,
     /// The command's standard input; `None` to pass on the standard input of this process.
     input: Option<OwnedFd>,
@@ -88,7 +89,8 @@ pub(crate) struct GuardState {
 }
 
 impl Job {
-    /// Starts the guard, which starts the command after the first [`Self::allow`].
+    /// Starts the guard and the witness. The guard starts the command only after the first [`Self::allow`]. `words` are
+    /// the command and its arguments, and `variables` are added to its environment.
     pub(crate) fn prepare(words: &[OsString], variables: &[(&str, &str)]) -> io::Result<Self> {
         set_child_subreaper(Some(getpid()))?;
         let (this, witness) = (Process::this()?, Witness::start()?);
@@ -125,8 +127,8 @@ impl Job {
         self.until_ns > 0
     }
 
-    /// Allows the command to run until `until_ns`, on the clock of `now_ns`. Does nothing before the guard is ready, or
-    /// if that time has passed or is no later than the current deadline.
+    /// Sends the guard a new deadline, which allows the command to run until `until_ns` on the clock of `now_ns`. Does
+    /// nothing if the guard is not ready, if `until_ns` has passed, or if it would not extend the current deadline.
     pub(crate) fn allow(&mut self, until_ns: u64) {
         if self.guarded.is_some() && until_ns > self.until_ns.max(now_ns()) {
             let own = io::stdin();
@@ -155,12 +157,16 @@ impl Job {
         }
     }
 
-    /// Forwards signals that this process has received to the processes that `attached` returns. Skips a process that
-    /// already got the signal as a member of the process group. Returns the ids of the processes to which this user may
-    /// not send the last of the signals.
+    /// Forwards `signals`, which this process has received, to the job's processes except daemons (see `attached`).
+    /// Skips a process that already got the signal as a member of the process group. `caught` holds the signals that
+    /// are still pending in this process.
+    ///
+    /// Returns the ids of the processes for which sending failed for lack of permission. With several signals, only the
+    /// failures of the last signal are returned.
     pub(crate) fn pass_on(&mut self, signals: &[Signal], caught: &Signals) -> Vec<u64> {
         let (seen, mut attached) = (self.witness.take_seen(caught), self.attached());
-        // Signal witnesses first, because a nested `margay lock` queries its witness as soon as it receives a signal.
+        // The job may contain a nested `margay lock`, which queries its own witness as soon as it receives a signal. So
+        // signal such witnesses first.
         attached.sort_by_cached_key(|it| !is_witness(it));
         let mut refusing = Vec::new();
         for &signal in signals {
@@ -171,8 +177,8 @@ impl Job {
         refusing
     }
 
-    /// Forwards signals to the command only, unless they were sent to the whole process group. The command's
-    /// descendants get only signals that go to the whole group, such as those from a terminal.
+    /// Forwards `signals` to the command, but not to its descendants. Skips a signal that was sent to the whole process
+    /// group. `caught` holds the signals that are still pending in this process.
     pub(crate) fn pass_on_to_command(&mut self, signals: &[Signal], caught: &Signals) {
         let (seen, mut command) = (self.witness.take_seen(caught), self.members());
         command.retain(|it| Some(it.id) == self.guard_state.command);
@@ -181,13 +187,13 @@ impl Job {
         }
     }
 
-    /// Sends SIGTERM to all processes of the job. Returns the ids of those that may not be signalled.
+    /// Sends SIGTERM to all processes of the job. Returns the ids of those that this user may not signal.
     pub(crate) fn terminate(&self) -> Vec<u64> {
         signal_and_wake(Signal::TERM, &self.members())
     }
 
-    /// Returns the processes of the job, except for daemons. A *daemon* is a descendant that is neither in the session
-    /// of this process, nor in a session that the command itself leads.
+    /// Returns the processes of the job, except for daemons. A process counts as a *daemon* if it is in neither of
+    /// these Unix sessions: the session of this process, and a session that the command leads.
     pub(crate) fn attached(&self) -> Vec<Process> {
         let sessions = [Some(self.this.session), self.guard_state.command];
         let mut members = self.members();
@@ -227,6 +233,7 @@ impl Job {
         }
     }
 
+    /// Handles a message from the guard. The meaning of `number` depends on `kind`.
     fn on_report(&mut self, kind: u8, number: u64) {
         let small = i32::try_from(number).unwrap_or_default();
         match kind {
@@ -267,8 +274,8 @@ pub(crate) fn report_not_started(console: &Console, words: &[OsString], error: &
     }
 }
 
-/// Sends a signal, followed by SIGCONT to wake stopped processes. Returns the ids of the processes that may not be
-/// signalled.
+/// Sends a signal, followed by SIGCONT to wake stopped processes. Returns the ids of the processes that this user may
+/// not signal.
 fn signal_and_wake(signal: Signal, processes: &[Process]) -> Vec<u64> {
     let refusing = process_tree::send(signal, processes);
     process_tree::send(Signal::CONT, processes);

@@ -19,7 +19,7 @@ struct Row {
     session: String,
     /// The fencing token of the grant.
     fence: u64,
-    /// The time since the lock was granted; null if that happened before version 2 of the state machine `lock`.
+    /// The time since the lock was granted. Null if it was granted by version 1 of the state machine `lock`.
     age_ms: Option<u64>,
     waiters: u64,
 }
@@ -36,8 +36,8 @@ pub(super) fn print(
         loop {
             let mut query = ListLocks::default();
             query.after = after.as_deref();
-            // Opening this session appends a log entry, which brings the group's clock up to date. So the ages are
-            // current.
+            // The ages are measured with the Raft group's clock, which advances with log entries. The first `ask` opens
+            // the session, and so appends an entry that brings the clock up to date.
             let page = session.ask(&query, QueryLevel::Linearizable)?.value()?;
             let Some(last) = page.last() else { break };
             after = Some(last.name.clone());

@@ -1,12 +1,10 @@
 //! Supervises a job (the user's command and its descendants) so that it runs only while its lock is held.
 //!
 //! The lock is *in doubt* when the cluster has not confirmed it for most of its TTL. The job then gets SIGTERM, so that
-//! it can stop before the lock is lost.
+//! it can stop in time. When the lock is lost, the job gets SIGKILL.
 //!
-//! ```text
-//!   lock held: the job runs ── the command ends ──> its exit status
-//!     └── lock in doubt: SIGTERM ── lock lost: SIGKILL
-//! ```
+//! A helper process, the *guard*, starts the command and kills the job if the lock expires. `Job::allow` sends the
+//! guard the lock's expiry time, and the first such call lets the command start.
 
 use super::job::{Job, POLL_PAUSE, Stage};
 use super::process_tree::{self, unsignalled_text};
@@ -21,12 +19,14 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-/// After a command has ended on request, its descendants get this much time to end too, before they are killed.
+/// How long the descendants of a command may outlive it before they are killed. This applies only if a signal has asked
+/// the command to end, either from the user or because the lock is in doubt.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// The reason that is shown when the lock counts as lost because the cluster has not confirmed it in time.
 const UNCONFIRMED: &str = "the cluster has not confirmed it within --ttl";
 
+/// The text that describes a command that was never started.
 pub(super) const NOT_STARTED: &str = "was not started";
 
 /// How a job has ended.
@@ -37,7 +37,7 @@ pub(super) enum JobOutcome {
     /// This signal arrived before the command was started.
     Interrupted(Signal),
     NotRunnable(io::Error),
-    /// The job has lost its lock or its guard, which is the helper process that enforces the lock's deadline.
+    /// The lock was lost, or the guard has died.
     Lost {
         /// The reason for the loss.
         why: String,
@@ -58,7 +58,7 @@ pub(super) struct LockedJob<'a> {
     job: Job,
     /// The most recent signal that asked for the command to end.
     interruption: Option<Signal>,
-    /// Whether the job was sent SIGTERM because the lock is in doubt.
+    /// Whether the job was sent SIGTERM because the lock was in doubt.
     is_terminated: bool,
     /// The end of the `GRACE` period, which begins when the command ends.
     grace: Option<Deadline>,
@@ -93,14 +93,15 @@ impl<'a> LockedJob<'a> {
         }
     }
 
+    /// Forwards the pending signals to the job. Returns an outcome if a signal has cancelled the job before its start.
     fn on_signals(&mut self, signals: &Signals) -> Option<JobOutcome> {
         // While the command is being started, signals stay pending, so that they can be forwarded to it.
         if self.job.was_allowed() && self.job.stage() == Stage::NotStarted {
             return None;
         }
         let first = signals.take()?;
-        // `timeout(1)` signals its child first, and then the whole process group. Wait briefly, so that the two count
-        // as one signal.
+        // `timeout(1)` sends the same signal twice: to its child, and then to the whole process group. Wait briefly, so
+        // that both deliveries are handled as one.
         std::thread::sleep(POLL_PAUSE);
         let mut received = signals.take_all();
         received.retain(|it| *it != first);
@@ -114,6 +115,7 @@ impl<'a> LockedJob<'a> {
             .map(JobOutcome::Interrupted)
     }
 
+    /// Checks the state of the command and the guard. Returns the outcome if the job is over.
     fn check_job(&mut self) -> Option<JobOutcome> {
         let guard_state = self.job.guard_state();
         if matches!(self.job.stage(), Stage::Ended { .. }) {
@@ -147,6 +149,8 @@ impl<'a> LockedJob<'a> {
         })
     }
 
+    /// Passes the lock's expiry time to the guard, and sends the job SIGTERM if the lock is in doubt. If the lock is
+    /// lost, kills the job and returns the outcome.
     fn check_lock(&mut self) -> Option<JobOutcome> {
         let state = self.lock.state();
         if let LockState::Lost(loss) = state {
@@ -166,11 +170,11 @@ impl<'a> LockedJob<'a> {
         None
     }
 
-    /// Returns whether the descendants of an interrupted command, except for daemons, have all ended. Kills them once
-    /// the grace period is over.
+    /// Polls the processes that an interrupted command has left behind, ignoring daemons. Sends them SIGKILL if the
+    /// grace period is over. Returns whether they have all ended.
     ///
-    /// A shell dies of a signal at once, while the processes that it started are still cleaning up. The lock stays held
-    /// until they are gone, however long that takes.
+    /// For example, a shell dies of a signal at once, while its children are still cleaning up. The lock is not
+    /// released until they are gone, even if they cannot be killed.
     fn clear_leftovers(&mut self) -> bool {
         let left = self.job.attached();
         if self.is_grace_over() {
@@ -214,8 +218,8 @@ impl<'a> LockedJob<'a> {
         JobOutcome::Lost { why, command }
     }
 
-    /// Prints a warning if some processes could not be signalled. The write has a timeout, because a stuck reader of
-    /// the output must not hold up the next signal.
+    /// Prints a warning if `refusing`, the ids of the processes that could not be signalled, is not empty. The write
+    /// has a timeout, so that a blocked terminal does not delay the forwarding of the next signal.
     fn warn(&self, what: &str, refusing: &[u64]) {
         if !refusing.is_empty() {
             let text = format!("{what}: {}", unsignalled_text(refusing));
@@ -224,7 +228,7 @@ impl<'a> LockedJob<'a> {
     }
 }
 
-/// Describes why a lock was lost, in terms of the command-line options.
+/// Returns the message that tells the user why a lock was lost.
 pub(super) fn reason(loss: LockLoss) -> String {
     match loss == LockLoss::Unconfirmed {
         true => UNCONFIRMED.to_owned(),

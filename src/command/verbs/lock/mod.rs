@@ -1,8 +1,10 @@
 //! `margay lock`: acquires a distributed lock, and runs a command while holding it.
 //!
-//! The lock belongs to a client session, so closing the session releases it. `locked_job` supervises the command. Two
-//! helper processes run this same subcommand with the hidden option `--helper`. The `guard` starts the command, and
-//! kills it when the lock's deadline passes. The `witness` reports which signals were sent to the whole process group.
+//! The lock belongs to a client session, so closing the session releases it. `locked_job` supervises the *job*, which
+//! is the command together with its descendants.
+//!
+//! Two helper processes run this same subcommand with the hidden option `--helper`. The `guard` starts the command, and
+//! kills it when the lock expires. The `witness` reports which signals were sent to the whole process group.
 //!
 //! ```text
 //!   request the lock ──> wait for it ──> run the command ──> wait out --hold ──> close the session
@@ -40,8 +42,8 @@ use subprocess::Role;
 /// How long to wait for the release of the lock. A lock that has not been released by then expires with its session.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long to wait for the session to close when the lock is not held: after `--list`, a failed wait or a loss of the
-/// lock. The timeout is short, because it adds to the time of `--wait`.
+/// How long to wait for the session to close if the lock is not held. That is the case after `--list`, after a failed
+/// wait, and after a loss of the lock. The timeout is short, so that the subcommand does not overrun `--wait` by much.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Shells report a death by a signal as an exit code of this number plus the signal's number.
@@ -113,8 +115,8 @@ struct LockRun<'a> {
 }
 
 impl Lock {
-    /// Returns whether the subcommand contacts the cluster. A helper process does not, and must start regardless of
-    /// what the environment variables say about the cluster.
+    /// Returns whether the subcommand contacts the cluster. A helper process does not, so invalid cluster settings in
+    /// the environment must not keep it from starting.
     pub(crate) const fn asks_cluster(&self) -> bool {
         self.helper.is_none()
     }
@@ -166,6 +168,7 @@ impl Lock {
         self.name.as_deref().unwrap_or_default()
     }
 
+    /// Runs this process as a helper of another `margay` process.
     fn run_subprocess(&self, role: Role) -> Outcome {
         let done = match role {
             Role::Guard => guard::run(&self.command),
@@ -198,8 +201,8 @@ impl Lock {
         Ok((client, locks))
     }
 
-    /// Exits this process with the status of the command. Returns a failure instead if the lock was lost, or if the
-    /// helper process `guard` died.
+    /// Exits this process with the exit code for the job's outcome. For `Lost` and `Escaped`, returns a failure
+    /// instead. `interruption` is the signal that asked for the job to end, if any.
     fn exit(&self, console: &Console, end: JobOutcome, interruption: Option<Signal>) -> Outcome {
         let (code, signal) = match end {
             JobOutcome::Ran(status) => (status.code(), status.signal()),
@@ -215,8 +218,8 @@ impl Lock {
         let code = code.unwrap_or(SIGNAL_EXIT_BASE + signal.unwrap_or_default());
         let interrupt = Signal::INT.as_raw();
         let was_interrupted = signal == Some(interrupt) || interruption == Some(Signal::INT);
-        // A shell aborts its script or loop only if its child has died of SIGINT, so die of that signal too. Process 1
-        // cannot do that.
+        // On Ctrl-C, a shell aborts its script or loop only if its child has died of SIGINT. So this process kills
+        // itself with SIGINT, unless it has PID 1, for which the kernel would ignore the signal.
         if code == SIGNAL_EXIT_BASE + interrupt && was_interrupted && !getpid().is_init() {
             let _ = signal_hook::low_level::emulate_default_handler(interrupt);
         }
@@ -239,8 +242,8 @@ impl LockRun<'_> {
     /// * `Break(Some(signal))` if a signal has ended the wait.
     /// * `Break(None)` if the lock was not granted because another client holds it.
     ///
-    /// `deadline` limits the requests to the cluster, not the time in the lock's queue. The time that has elapsed since
-    /// `deadline` was set is subtracted from `--wait`.
+    /// `deadline` limits only the requests to the cluster. The time in the lock's queue is limited by `--wait`, which
+    /// counts from the moment when `deadline` was created.
     fn acquire(
         &self,
         locks: Keyspace<Locks>,
@@ -253,7 +256,8 @@ impl LockRun<'_> {
             .or(self.lock.wait);
         let wait = wait.map(|wait| wait.saturating_sub(deadline.elapsed()));
         let (name, (sender, receiver)) = (self.lock.name().to_owned(), channel());
-        // A signal does not interrupt a blocking call of the client, so the call runs on another thread.
+        // A signal does not interrupt a blocking call of the client, so the call runs on another thread. The thread
+        // sends `None` if the request was queued, and finally `Some` with the result.
         std::thread::spawn(move || {
             let locks = locks.within(deadline.left().unwrap_or_default());
             let granted = locks.request_lock(&name, wait).and_then(|request| {
@@ -321,14 +325,15 @@ impl LockRun<'_> {
                 self.close(RELEASE_TIMEOUT)
             }
             JobOutcome::Lost { .. } => self.close(WITHDRAWAL_TIMEOUT),
-            // The command is still running, so do not release the lock. Until it expires, it keeps the next command
-            // from starting.
+            // The job is still running, so do not release the lock. No other client can then take the lock until it
+            // expires.
             JobOutcome::Escaped { .. } => std::mem::forget(lock),
         }
         (end, interruption)
     }
 
-    /// Keeps holding the lock until `held`, until a signal arrives, or until the lock is lost.
+    /// Implements `--hold`: keeps the lock until the deadline `held`. Returns early if a signal arrives or the lock is
+    /// lost.
     fn linger(&self, lock: &LockGuard, held: Deadline) {
         while let Some(left) = held.left().filter(|_| self.signals.take().is_none()) {
             if let Some(loss) = lock.lost(left.min(POLL_PAUSE)) {

@@ -1,8 +1,10 @@
 //! Finds and signals the descendants of a process, regardless of their process group or session.
 //!
-//! The root process must be a subreaper, so that orphans remain its descendants. Process ids are those of `/proc`,
-//! which may belong to an outer PID namespace. Signals are sent through a file descriptor of `/proc/PID`, so they never
-//! reach an unrelated process that has reused an id.
+//! The root process must be a subreaper, so that orphans remain its descendants.
+//!
+//! Process ids are read from `/proc`. They can differ from those of `getpid`, because `/proc` may belong to an outer
+//! PID namespace. Signals are sent through a file descriptor of `/proc/PID`, so they never reach an unrelated process
+//! that has reused an id.
 
 use rustix::io::Errno;
 use rustix::process::{Signal, pidfd_send_signal};
@@ -36,8 +38,8 @@ impl ProcessTree {
         Self { root, excluded }
     }
 
-    /// Excludes the current members from the tree. When a shell replaces itself with this program by `exec`, the
-    /// program inherits the shell's children, which are unrelated to it.
+    /// Excludes the processes that are descendants at this moment. They are unrelated to the user's command. For
+    /// example, if a shell has started this program with `exec`, the program has inherited the shell's children.
     pub(super) fn without_current(self) -> Self {
         let excluded = self.members();
         Self { excluded, ..self }
@@ -79,6 +81,7 @@ impl Process {
         }
     }
 
+    /// Returns whether both values describe the same process.
     fn is(&self, other: &Self) -> bool {
         (self.id, self.start_ticks) == (other.id, other.start_ticks)
     }
@@ -100,13 +103,14 @@ impl Process {
             group: number(5)?,
             session: number(6)?,
             start_ticks: number(22)?,
-            // A process whose main thread has ended looks like a zombie, so also check its number of threads.
+            // If only the main thread has ended, the state is also that of a zombie. So check the number of threads
+            // (field 20) too.
             has_ended: rest.starts_with(['Z', 'X']) && number(20)? <= 1,
         })
     }
 }
 
-/// Sends a signal to these processes. Returns the ids of those that may not be signalled.
+/// Sends a signal to these processes. Returns the ids of those that this user may not signal.
 pub(super) fn send(signal: Signal, processes: &[Process]) -> Vec<u64> {
     let refusing = processes.iter().filter(|it| it.send(signal).is_err());
     refusing.map(|it| it.id).collect()

@@ -12,10 +12,10 @@ pub(crate) const ENDING: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, 
 pub(crate) struct Signals(Vec<(Signal, Arc<AtomicBool>)>);
 
 impl Signals {
-    /// Installs the signal handlers. A signal that is already ignored stays ignored, in this process and in the
-    /// command. `nohup` relies on that.
+    /// Installs handlers for the signals in `ENDING`, and for SIGUSR1 and SIGUSR2. If one of these is already ignored,
+    /// it stays ignored, in this process and in the command. `nohup` relies on that.
     pub(crate) fn catch() -> Self {
-        // SIGCHLD is always caught. If it were ignored, the kernel would discard the exit status of the command.
+        // Catch SIGCHLD even if it was ignored. Otherwise the kernel would discard the exit status of the command.
         signal_hook::flag::register(Signal::CHILD.as_raw(), Arc::default())
             .expect("it can be caught");
         let all = ENDING.into_iter().chain([Signal::USR1, Signal::USR2]);

@@ -1,8 +1,10 @@
-//! Starts the helper processes of `margay lock`, and provides the channel over which it talks to each of them.
+//! Starts the helper processes of `margay lock`, and provides a channel to each helper.
 //!
-//! A helper runs the same binary with the hidden option `--helper`. The *guard* enforces the deadline of the user's
-//! command, and the *witness* detects signals to the whole process group. The channel is a Unix socket that the helper
-//! gets as its standard input. A message has one byte for its kind, a 64-bit number, and optionally a file descriptor.
+//! A helper runs the same binary with the hidden option `--helper`. The *guard* kills the user's command when the lock
+//! expires. The *witness* detects signals that were sent to the whole process group.
+//!
+//! The channel is a Unix socket that the helper gets as its standard input. A message has one byte for its kind, a
+//! 64-bit number, and optionally a file descriptor.
 
 use clap::ValueEnum;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -42,12 +44,14 @@ pub(super) enum ReceiveResult {
         number: u64,
         file: Option<OwnedFd>,
     },
+    /// No message arrived before the timeout, or before a signal ended the wait.
     Nothing,
     /// The process at the other end is gone.
     Closed,
 }
 
 impl Subprocess {
+    /// Starts a helper. `words` are the user's command and its arguments, and `variables` are added to the environment.
     pub(super) fn start(
         role: Role,
         words: &[OsString],
@@ -59,7 +63,8 @@ impl Subprocess {
             Role::Guard => "guard",
             Role::Witness => "witness",
         };
-        // Give the helper another process name, so that it survives when all processes named `margay` are killed.
+        // Give the helper a process name other than `margay`, so that `killall margay` does not kill it. The argument
+        // `-` is a placeholder for the name of the lock.
         let process = Command::new("/proc/self/exe")
             .arg0(name)
             .args(["lock", "-", "--helper", name, "--"])
@@ -117,8 +122,8 @@ impl Channel {
                 }),
             },
             Err(Errno::AGAIN | Errno::INTR) => ReceiveResult::Nothing,
-            // The other process closed its end without reading all its messages. The messages that it sent can still be
-            // received.
+            // `ECONNRESET` means that the other process has closed its end with messages unread. Its own messages may
+            // still be queued here, so receive again.
             Err(Errno::CONNRESET) => self.receive(Duration::ZERO),
             Ok(_) | Err(_) => ReceiveResult::Closed,
         }

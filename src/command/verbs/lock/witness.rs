@@ -2,9 +2,10 @@
 //!
 //! The user's command is in that process group, so it receives Ctrl-C or the signal of `kill %1` directly.
 //! `margay lock` must not forward such a signal, because many programs treat a second signal as an order to stop
-//! without cleaning up. But the kernel does not reveal whether a signal was sent to one process or to its group. So the
-//! witness runs in the same group. No signal is meant for the witness alone, so a signal that it has received is
-//! assumed to have reached the command too.
+//! without cleaning up. But the kernel does not reveal whether a signal was sent to one process or to its group.
+//!
+//! So the witness runs in the same group. Users have no reason to signal the witness individually. If it has received a
+//! signal, that signal is assumed to have gone to the whole group.
 
 use super::process_tree::Process;
 use super::signals::Signals;
@@ -22,12 +23,15 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The handle through which `margay lock` queries its witness.
 pub(super) struct Witness {
     subprocess: Subprocess,
+    /// The number of the latest query. It is sent in a message's `kind` byte and echoed, so that late answers are
+    /// ignored.
     query_number: u8,
-    /// The signals that the witness reported in its last answer, although this process had not handled them yet.
+    /// The signals from the witness's last answer that were still pending in this process. `take_seen` returns them
+    /// again.
     carried_over: SignalSet,
 }
 
-/// A set of signals.
+/// A set of signals, with bit `n` for signal number `n`.
 #[derive(Clone, Copy, Default)]
 pub(super) struct SignalSet(u64);
 
@@ -50,8 +54,10 @@ impl Witness {
         })
     }
 
-    /// Returns the signals that the witness has received since the last call. A signal that is still pending in
-    /// `caught` is returned by the next call too, because only then does the caller decide whether to forward it.
+    /// Returns the signals that the witness has received since the last call.
+    ///
+    /// `caught` holds the signals that this process has received but not handled yet. The caller will handle those in a
+    /// later round. So if the witness reports such a signal, the next call returns it again.
     pub(super) fn take_seen(&mut self, caught: &Signals) -> SignalSet {
         let reported = self.ask();
         let waiting = caught.pending().fold(0, |all, it| all | 1 << it.as_raw());
@@ -59,6 +65,7 @@ impl Witness {
         SignalSet(reported.0 | before.0)
     }
 
+    /// Queries the witness for the signals that it has received. Returns an empty set if it does not answer in time.
     fn ask(&mut self) -> SignalSet {
         self.query_number = self.query_number.wrapping_add(1);
         self.subprocess.channel.send(self.query_number, 0, None);

@@ -1,9 +1,11 @@
 //! `margay machine check`: checks before a rollout whether the state machines of this binary can read the existing
 //! data.
 //!
-//! A change to a machine's types could make the new binary misread stored bytes. So the *shape* of the types, which
-//! describes how they are serialised, is compared with the shape that a cluster runs or that was saved to a file. An
-//! incompatible difference is called a *break*.
+//! A change to a machine's types could make the new binary misread stored bytes. The *shape* of the types describes how
+//! they are serialised. The check compares the shapes in this binary with older shapes, from a cluster's nodes or from
+//! a file. An incompatible difference is called a *break*.
+//!
+//! The check also fails on a *flaw*, which is a type that the encoding cannot represent correctly.
 
 use crate::cluster::{NodeTypes, endpoint_failure, flaws_failure, incompatible_replicas};
 use crate::terminal::{Console, Globals, Outcome, refused};
@@ -48,11 +50,13 @@ struct Report {
     machines: Vec<Verdict>,
 }
 
+/// The result for one state machine.
 #[derive(Serialize)]
 struct Verdict {
     name: &'static str,
     /// Whether older types of this machine were available for the comparison.
     is_compared: bool,
+    /// Descriptions of the compatible additions to the types, such as new operations.
     additions: BTreeSet<String>,
 }
 
@@ -129,8 +133,8 @@ impl SavedTypes {
     }
 }
 
-/// Decodes hexadecimal digits. Returns no bytes if the digits are invalid. For a shape that is safe, because no
-/// comparison accepts an empty shape.
+/// Decodes hexadecimal digits. Returns an empty vector if the digits are invalid. A damaged shape is still detected,
+/// because an empty shape fails the comparison.
 fn bytes_of(digits: &str) -> Vec<u8> {
     let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
     (0..digits.len())
@@ -140,6 +144,7 @@ fn bytes_of(digits: &str) -> Vec<u8> {
         .unwrap_or_default()
 }
 
+/// Compares the machine `name` of this binary with its entries in `older`, and adds the incompatibilities to `breaks`.
 fn compare_types(
     registry: &Registry,
     name: &'static str,
@@ -183,10 +188,11 @@ fn read(path: &Path) -> Result<BTreeSet<SavedTypes>, Failure> {
         .map_err(|it| refusal(format!("`machine check --save` has not written it: {it}")))
 }
 
-/// Returns the types that the cluster's nodes have for the machines of its keyspaces.
+/// Fetches the types of the state machines that the cluster's keyspaces use, from the cluster's nodes.
 ///
-/// Also adds to `breaks` if a node already has the types of this binary, and reports that it cannot run a group with
-/// them. A comparison with that node's types would find no difference, and so would miss the problem.
+/// A node may already run the types of this binary. Comparing with that node finds no difference, even if the types do
+/// not match the stored data. So if such a node reports that it cannot run a replica, this function adds the report to
+/// `breaks`.
 fn fetch_cluster_types(
     globals: &Globals,
     registry: &Registry,

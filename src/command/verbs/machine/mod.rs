@@ -42,7 +42,8 @@ struct Row {
     version: u32,
     /// Whether the machine has a description of its types, which `call`, `query`, `listen` and the JSON gateway need.
     described: bool,
-    /// Whether the machine comes with Margay, as opposed to being the application's own.
+    /// Whether the machine is ready-made, which means that it comes with Margay. If false, the application has defined
+    /// it.
     ready: bool,
 }
 
@@ -93,6 +94,7 @@ fn list(console: &Console, catalog: &Catalog, machines: &Registry) {
     });
 }
 
+/// Returns the failure for a machine that is unknown, or that has no description of its types.
 fn missing(catalog: &Catalog, name: &str) -> Failure {
     let failure = Failure::new(Code::ValueRefused).with("machine", name);
     match catalog.names().any(|known| known == name) {
@@ -103,6 +105,7 @@ fn missing(catalog: &Catalog, name: &str) -> Failure {
     }
 }
 
+/// Builds the JSON output of `margay machine show`.
 fn report(name: &str, description: &Description) -> Value {
     let of = |kind| {
         let operations = description.operations().iter();
@@ -130,6 +133,7 @@ fn report(name: &str, description: &Description) -> Value {
     })
 }
 
+/// Formats the text output of `margay machine show`.
 fn text(name: &str, description: &Description) -> String {
     let mut lines = vec![format!("machine {name} version {}", description.version())];
     let mut add = |kind: &str, head: String, schema: &Value| {
@@ -163,8 +167,8 @@ fn text(name: &str, description: &Description) -> String {
             .cloned(),
     );
     for (name, schema) in description.definitions() {
-        // Skip a type that is mentioned only directly as an input, as the event or as the options, because the lines
-        // above already show it.
+        // The lines above already expand the input types, the event type and the options type. So list a type only if
+        // it is also referenced elsewhere.
         if mentions(&all, name) > mentions(&shown, name) {
             add("type", format!("{name} = {}", outline(schema)), schema);
         }

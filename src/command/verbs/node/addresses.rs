@@ -1,16 +1,15 @@
 //! `margay node move`: notifies the cluster that nodes run at new addresses, with their existing data.
 //!
-//! The addresses are stored in the *node table*, which has one row per node. Group 0 (the cluster's metadata group)
-//! maintains the table, and every node has a copy. If all addresses have changed, group 0 has no quorum, so `--all`
-//! first sends the new addresses directly to each node.
+//! The addresses are stored in the *node table*, which has one row per node. Group 0 (the cluster's metadata Raft
+//! group) maintains the table, and every node has a copy. A row identifies its node by the *incarnation*, which is the
+//! id of the node's data directory.
 //!
-//! ```text
-//!   one node   check that it answers at the new address ──> commit the address in group 0
-//!   --all      identify each node ──> send each node all addresses ──> they reconnect ──> commit in group 0
-//! ```
+//! To move one node, the command checks that the node answers at the new address, and commits that address in group 0.
+//! If all addresses have changed, group 0 has no quorum. So `--all` first sends the new addresses directly to each
+//! listed node. The nodes then reconnect, and group 0 can commit.
 //!
-//! A node may have been moved by copying its data directory. So as the last step, `move_counts::confirm` makes the
-//! cluster reject the original directories.
+//! A node may have been moved by copying its data directory, and the old directory must not be used again. So as the
+//! last step, `move_counts::confirm` makes the cluster reject the old directories.
 
 use super::change::{self, find, info_of, require_original};
 use super::move_counts::{confirm, require_intact_copies};
@@ -100,6 +99,7 @@ impl Move {
         Ok(Exit::Done)
     }
 
+    /// Returns the policy that says whether a loss of acknowledged writes is accepted (`--lose-writes`).
     const fn policy<'a>(&self, console: &'a Console) -> LossPolicy<'a> {
         LossPolicy {
             console,
@@ -107,8 +107,9 @@ impl Move {
         }
     }
 
-    /// Checks, before anything is changed, that rejecting the original data directories loses no writes. Some losses
-    /// become visible only after the nodes have reconnected, so `confirm` repeats the check then.
+    /// Checks that the moved nodes lack no acknowledged writes that only their old data directories have. Runs before
+    /// anything is changed. Some losses become visible only after the nodes have reconnected, so `confirm` repeats the
+    /// check.
     fn check_losses(
         &self,
         console: &Console,
@@ -148,7 +149,7 @@ impl Move {
         let table = change::table(&endpoints, globals)?;
         let there = table.row_of(known.incarnation);
         let row = match (find(&table, named), there, named) {
-            // If the command is repeated, it names an old address that is no longer in the table.
+            // The command is being repeated: the old address is no longer in the table, and the row has the new one.
             (Err(_), Some(row), NamedNode::Address(_)) if row.address == address => row.clone(),
             (found, ..) => found?,
         };
@@ -200,8 +201,8 @@ impl Move {
             };
             console.note(&format!("{} is not listed, and {outcome}", row_name(row)));
         }
-        // Include the unlisted nodes that have ever moved. An earlier run may have assigned an unused address to such a
-        // node, and notified only some of the nodes.
+        // Send addresses for an unlisted node only if its address changes now, or has changed before. An interrupted
+        // earlier run may have given the node a new address, and notified only some of the other nodes.
         unlisted.retain(|(row, address)| row.address != *address || row.move_count > 0);
         self.check_losses(console, globals, &all, &found)?;
         if self.dry_run {
@@ -226,14 +227,14 @@ impl Move {
     }
 }
 
-/// Fetches the identity of the node at `address`, together with that node's copy of the node table.
+/// Fetches the incarnation and cluster id of the node at `address`, together with that node's copy of the node table.
 fn identify(globals: &Globals, address: &str) -> Result<KnownNodes, Failure> {
     let known = fetch_table(address, globals.deadline())?;
     known.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
 }
 
-/// Returns whether the node that sent `known` is in the same cluster as the endpoints. The first endpoint that answers
-/// and belongs to a cluster is used for the comparison.
+/// Returns whether the node that sent `known` is in the cluster of `--endpoints`. That cluster's id is taken from the
+/// first endpoint that answers with one.
 fn is_same_cluster(globals: &Globals, known: &KnownNodes) -> bool {
     let endpoints = globals.addresses();
     let mut answers = endpoints.iter().filter_map(|it| identify(globals, it).ok());
@@ -241,8 +242,8 @@ fn is_same_cluster(globals: &Globals, known: &KnownNodes) -> bool {
     first.is_some_and(|it| it.cluster == known.cluster)
 }
 
-/// Pairs each address in `all` with the row of the node that answered there, and sorts the pairs by node number. Fails
-/// unless the nodes are distinct members of one cluster.
+/// Pairs each address in `all` with the row of the node that answered there. `known` holds the answers, in the order of
+/// `all`. Returns the pairs sorted by node number. Fails unless the nodes are distinct members of one cluster.
 fn match_rows(
     table: &NodeTable,
     all: &[String],
@@ -281,9 +282,9 @@ fn match_rows(
 
 /// Returns the members that `--all` does not list, each with the address that it has after the move.
 ///
-/// No two members may share an address. So if a listed node has taken the address of an unlisted member, that member
-/// gets an address that a listed node has vacated. There are enough vacated addresses, because the listed nodes vacate
-/// as many as they take.
+/// An unlisted member normally keeps its address. But a listed node may have taken that address, and no two members may
+/// share one. The unlisted member then gets an address that a listed node has vacated. There are enough of those,
+/// because the listed nodes vacate as many addresses as they take.
 fn unlisted(table: &NodeTable, found: &[LocatedNode]) -> Vec<LocatedNode> {
     let is_taken = |address: &String| found.iter().any(|(_, new)| new == address);
     let left = found.iter().map(|(row, _)| &row.address);
@@ -297,8 +298,8 @@ fn unlisted(table: &NodeTable, found: &[LocatedNode]) -> Vec<LocatedNode> {
     rows.map(with_address).collect()
 }
 
-/// Builds the address updates for `found`. An address that is already in its row is included too, because another node
-/// or group 0 may still lack it.
+/// Builds an address update for each node in `found`, even if the node's row already has the address. Other copies of
+/// the node table may still lack it.
 fn address_updates(found: &[LocatedNode]) -> Vec<NodeAddress> {
     let address = |(row, address): &LocatedNode| match row.address == *address {
         true => NodeAddress::of(row),

@@ -2,8 +2,8 @@
 //! node, requesting the change, and reporting the result.
 //!
 //! The *node table* lists the cluster's nodes, each with its address and membership state. A row identifies its node by
-//! the *incarnation*, which is the id of the node's data directory. A node that has left or was removed keeps a row in
-//! the state *gone*, until a full table drops that row.
+//! the *incarnation*, which is the id of the node's data directory. When a node leaves or is removed, its row stays in
+//! the state *gone*. Such a row may be dropped when the table is full.
 
 use crate::cluster::changes::ReportMove;
 use crate::cluster::node_tables::{
@@ -79,8 +79,8 @@ impl Target {
         find(&table(&globals.addresses(), globals)?, &self.node)
     }
 
-    /// Makes a change to the named node, or only plans it with `--dry-run`. Returns the node's row after the change,
-    /// and the cluster's answer.
+    /// Applies a change to the named node, or only plans it with `--dry-run`. The closure builds the change from the
+    /// node's incarnation. Returns the node's row after the change, and the cluster's answer.
     pub(super) fn change(
         &self,
         globals: &Globals,
@@ -103,8 +103,8 @@ pub(super) fn state_text(row: &NodeRow, dry_run: bool, what: impl Display) -> St
     format!("{} {verb} {what}", row_name(row))
 }
 
-/// Waits until a node has left the state `transient`, such as joining or leaving, and returns the node's new row. Fails
-/// if the node is still in that state at the timeout.
+/// Waits until a node is no longer in the state `transient`, for example `Joining`, and returns the node's new row.
+/// Fails if the node is still in that state at the timeout.
 pub(super) fn wait_for_row(
     globals: &Globals,
     row: &NodeRow,
@@ -131,8 +131,8 @@ pub(super) fn wait_for_row(
         .remedy("margay health   shows what it waits for"))
 }
 
-/// Fetches the node table from the leader of the cluster's metadata group. Fails if the cluster version (the *rules*)
-/// is below 6, which introduced the table.
+/// Fetches the node table from the leader of the cluster's metadata group. Fails with `RulesNeeded` if the cluster's
+/// version is below 6, the version that introduced the table.
 pub(super) fn table(endpoints: &[String], globals: &Globals) -> Result<NodeTable, Failure> {
     let table = leader_table(endpoints, globals.deadline())?;
     table.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
@@ -157,8 +157,9 @@ pub(super) fn row_of(table: &NodeTable, node: Incarnation) -> Result<NodeRow, Fa
     row.ok_or_else(|| node_refused(&NodeRefusal::NoSuchNode))
 }
 
-/// Finds the row of the node that the operator has named. Nodes that are gone are found too, so that a subcommand can
-/// be repeated.
+/// Finds the row of the node that the operator has named. If no row has the named address, asks the node at that
+/// address for its incarnation. Also finds nodes that are gone, so that a subcommand such as `node leave` can be
+/// repeated.
 pub(super) fn find(table: &NodeTable, named: &NamedNode) -> Result<NodeRow, Failure> {
     let found = match named {
         NamedNode::Number(node) => table.node(*node),
@@ -185,9 +186,14 @@ pub(super) fn is_running(node: &MapNode) -> bool {
     node_info(&node.address, PROBE_TIMEOUT).is_ok_and(|info| info.incarnation == node.incarnation)
 }
 
-/// Checks that the process at `address` is the node of `row`, and does not run on a stray copy of that node's data
-/// directory. `info` is the identity that the process has reported. The caller has checked that its incarnation is that
-/// of `row`.
+/// Checks that the process at `address` does not run on a stray copy of the data directory of the node in `row`. Fails
+/// in two cases:
+///
+/// * The directory is *blank* (it belongs to no cluster), although the node is neither joining nor gone.
+/// * A second process with the same incarnation runs at the address in `row`, and is not blank.
+///
+/// `info` is the identity that the process at `address` has reported. The caller must have checked that it has the
+/// incarnation of `row`.
 pub(super) fn require_original(
     row: &NodeRow,
     address: &str,
@@ -202,7 +208,8 @@ pub(super) fn require_original(
             .remedy("start the node with its own data directory")
             .remedy("to use that machine as another node, format a new directory there"));
     }
-    // Two different addresses may lead to the same process. So compare `life`, the random id of a process run.
+    // Two different addresses may lead to the same process. So compare the field `life`, which is new at each process
+    // start.
     let is_duplicate = |there: NodeInfo| {
         there.incarnation == info.incarnation
             && there.life != info.life
@@ -217,7 +224,8 @@ pub(super) fn require_original(
     Ok(())
 }
 
-/// Returns the groups that would need a forced recovery if `node` never returned.
+/// Checks that the cluster loses no acknowledged writes if `node` never returns. Returns the Raft groups that would
+/// then lack a quorum for good, and so need a forced recovery.
 ///
 /// # Errors
 /// Fails if no endpoint answers. Also fails if the node may have the only copy of acknowledged writes, unless `policy`

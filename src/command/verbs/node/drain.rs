@@ -1,5 +1,5 @@
-//! `margay node drain` and `margay node undrain`: move the leadership of all groups off a node, for example before a
-//! reboot, and allow the node to lead again afterwards.
+//! `margay node drain` and `margay node undrain`. `drain` moves the leadership of Raft groups off a node, for example
+//! before a reboot. `undrain` lets the node lead again.
 
 use super::change::{Report, Target};
 use crate::cluster::node_tables::{POLL_PAUSE, row_name};
@@ -49,9 +49,10 @@ impl Drain {
     }
 }
 
-/// Waits until the node has handed over every group that another node could lead. Such a successor has a voter of the
-/// group, is in the state `Active`, and answers. Returns the number of groups that the node still leads for lack of a
-/// successor.
+/// Waits until the node of `row` leads no group that has a successor. A *successor* is a node that is a voter of the
+/// group (`MemberType::Active`), is in the state `NodeState::Active`, and answers status requests.
+///
+/// Returns the number of groups that the node still leads because they have no successor. Fails at the timeout.
 fn wait(globals: &Globals, table: &NodeTable, row: &NodeRow) -> Result<usize, Failure> {
     let mut left = 0;
     for () in attempts(globals.deadline(), POLL_PAUSE) {

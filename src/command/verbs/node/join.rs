@@ -1,10 +1,12 @@
-//! `margay node join`: adds a blank node (a running node that belongs to no cluster) to a cluster.
+//! `margay node join`: adds a *blank* node (a running node that belongs to no cluster) to a cluster.
 //!
-//! ```text
-//!   check   the node is blank, and its binary can run all groups
-//!   admit   group 0, the metadata group, assigns the next node number ──> the node stores its membership
-//!   wait    the node gets a replica of group 0, and of the groups that lack a replica or can now grow
-//! ```
+//! 1. The command checks that the node is blank, and that its binary can run the cluster's state machines.
+//! 2. Group 0, the cluster's metadata Raft group, admits the node and assigns it the next node number. Its answer
+//!    contains a *welcome* message. The command forwards that message to the node, which stores its membership.
+//! 3. The command waits until the node has its first replicas: one of group 0, and one of each group that lacks a
+//!    replica or can now grow.
+//!
+//! A node is identified by its *incarnation*, which is the id of its data directory.
 
 use super::change::{self, Report, wait_for_row};
 use crate::cluster::changes::{self, ChangeOptions};
@@ -89,6 +91,7 @@ impl Join {
         Ok(Exit::Done)
     }
 
+    /// Sends a request to the joining node.
     fn ask<Q: Question>(&self, globals: &Globals, question: &Q) -> Result<Q::Answer, Failure> {
         ask_cluster(&[self.address.to_string()], question, globals.deadline())
             .map_err(|error| operator_failure(error, AddressSource::Positional))
@@ -114,6 +117,7 @@ impl Join {
             .filter(|_| *cluster == map.cluster);
         let reason = match row {
             Some(row) if row.state == NodeState::Joining => return Ok(()),
+            // `since` is the log index of the node's admission. It is zero for the cluster's initial nodes.
             Some(row) if row.since > Index::ZERO && row.address == self.address.to_string() => {
                 return Ok(());
             }
@@ -127,8 +131,9 @@ impl Join {
     }
 }
 
-/// Checks that the binary of a new node supports the cluster version in force (which the code calls the *rules*). Also
-/// checks that the binary has each keyspace's state machine, in the version that the keyspace needs.
+/// Checks that the binary of the node at `address` supports the cluster's current version, which the code calls the
+/// *rules in force*. Also checks that the binary has each keyspace's state machine, in the version that the keyspace
+/// needs.
 pub(super) fn require_compatible_binary(
     globals: &Globals,
     map: &Map,
@@ -149,6 +154,8 @@ pub(super) fn require_compatible_binary(
         .remedy("start it with the binary of the other nodes, and repeat this command"))
 }
 
+/// Describes the first state machine version that a keyspace needs, and that is missing from `offers` (the machines in
+/// the new node's binary). Returns `None` if nothing is missing.
 fn lacking_machine(map: &Map, cluster: &Upgrade, offers: &[MachineOffer]) -> Option<String> {
     map.keyspaces.iter().find_map(|keyspace| {
         let is_it = |offer: &&MachineOffer| offer.name == keyspace.machine;

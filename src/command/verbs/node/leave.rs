@@ -14,7 +14,8 @@ use margay_engine::codes::{Exit, Failure};
 use margay_wire::admin::{Cause, NodeChange, NodeRow, NodeState};
 use std::time::Duration;
 
-/// How long `leave` may spend on checking whether the node runs the cluster's last etcd proxy or JSON gateway.
+/// The timeout for the cluster status that `leave` fetches first. The status is only used to warn if the node runs the
+/// cluster's last etcd proxy or JSON gateway, which are child processes of a node.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Move all replicas off a node, and take it out of the cluster; its process then ends
@@ -49,7 +50,7 @@ pub(super) struct Remove {
 impl Leave {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let globals = &with_members(globals)?;
-        // Query the nodes before the change, because the node's process may exit as soon as it leaves.
+        // Fetch the status before the change, because the node's process may exit as soon as it has left.
         let snapshot = ClusterSnapshot::of(
             &globals.addresses(),
             globals.deadline().at_most(SNAPSHOT_TIMEOUT),
@@ -101,6 +102,7 @@ impl Remove {
             }
         }
         let remove = NodeChange::Remove(row.incarnation);
+        // Without `--yes`, only plan the removal, so that the cluster can still report a refusal.
         let changed = change::ask(&globals.addresses(), globals, remove, dry_run || !self.yes)?;
         if !dry_run && !self.yes && row.has_number() {
             let then = "it can never return with its data";
@@ -116,8 +118,8 @@ impl Remove {
         Ok(Exit::Done)
     }
 
-    /// Checks that a node is dead, and that no group needs it for a quorum or for acknowledged writes. `--lose-writes`
-    /// overrides the check of the groups.
+    /// Checks that a node is dead, and that no Raft group needs it for a quorum or for acknowledged writes. With
+    /// `--lose-writes`, a group that needs the node is not an error.
     fn require_removable(
         &self,
         console: &Console,
@@ -125,8 +127,8 @@ impl Remove {
         row: &NodeRow,
     ) -> Result<(), Failure> {
         let failure = refused::node(row_name(row));
-        // Skip this check for a joining node, because a node that cannot finish its join cannot use `leave` either. The
-        // cluster still refuses the removal while it hears from the node.
+        // A joining node may be removed although it runs, because a node that is stuck in its join cannot use `leave`.
+        // The cluster still refuses the removal as long as it hears from the node.
         if row.state != NodeState::Joining && is_running(&row.into()) {
             return Err(failure
                 .because("it runs, and has its data")

@@ -52,7 +52,8 @@ struct List {}
 struct Report {
     cluster: String,
     nodes: Vec<ReportNode>,
-    /// The nodes that a forced recovery has declared lost, and that have not been replaced or removed yet.
+    /// The nodes that a forced recovery (`margay recover`) has declared lost. A node is listed until it is replaced or
+    /// removed.
     given_up: Vec<u16>,
 }
 
@@ -63,8 +64,9 @@ struct ReportNode {
     node: NodeOverview,
     /// The node's failure zone, such as a rack. Empty if the node has no zone.
     zone: String,
-    /// The node's membership state: `joining`, `active`, `draining` or `leaving`.
+    /// The node's lifecycle state: `joining`, `active`, `draining` or `leaving`.
     life: String,
+    /// The node's health problems.
     reasons: Vec<Reason>,
 }
 
@@ -176,8 +178,8 @@ fn row(listed: &ReportNode) -> Vec<String> {
     ]
 }
 
-/// Formats the REASONS cell of a node. A single health problem is shown with its text. Several problems are shown only
-/// by their codes, whose texts `margay health` prints.
+/// Formats the REASONS cell of a node. A single health problem is shown with its code and text. For several problems,
+/// only the codes are shown; `margay health` prints their texts.
 fn reasons(reasons: &[Reason]) -> String {
     if let [only] = reasons {
         return format!("M{} {}", only.code, only.text);

@@ -1,9 +1,9 @@
 //! Runs the last step of `margay node move`, which makes the cluster reject the old data directory of a moved node.
 //!
-//! A node may have been moved by copying its directory. The original has the same identity, and must never act as that
-//! node again. The two are distinguished by a *move count*. The count is stored in the node's row of the cluster's node
-//! table, and increases with each move. Only the process at the new address adopts the new count, and nodes that know
-//! the count reject a directory with a lower one.
+//! A node may have been moved by copying its directory. The old directory has the same id (*incarnation*) as the copy,
+//! but must never act as that node again. A *move count* distinguishes the two. The count is stored in the node's row
+//! of the cluster's node table, and increases with each move. Only the process at the new address adopts the new count.
+//! A node that knows the new count rejects a directory with a lower one.
 //!
 //! The moved node must adopt the count before the other nodes learn it. Otherwise they would reject the moved node too.
 
@@ -21,18 +21,18 @@ use margay_wire::admin::{ConfirmedMove, MovesConfirm, NodeRow, NodeTable, Status
 use std::slice::from_ref;
 use std::time::Duration;
 
-/// How long to wait for the members to store the new counts when these are sent to all of them, or for a moved node to
-/// find a leader. The timeout is short because a node may be down.
+/// The timeout of two waits: for the members to store the new counts, and for a moved node to find a leader. It is
+/// short, because a node may be down.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The extra wait for a moved node to detect a *rollback*, which means that its directory is an outdated copy. After
-/// its replica of group 0 (the metadata group) has found a leader, its other shards (threads) may need this much longer
-/// to contact their groups.
+/// The extra wait in `await_rollback_check`, after the moved node has found the leader of group 0 (the metadata Raft
+/// group). The node's other threads may need this much longer to contact their groups.
 const ROLLBACK_CHECK_DELAY: Duration = Duration::from_millis(500);
 
-/// Confirms the moves of the nodes in `found`, which pairs each moved node's row with its new address. Sends the move
-/// counts from `table` first to each moved node, and then to all members. Only warns if a moved node or the cluster is
-/// too old for move counts.
+/// Makes the cluster reject the old directories of the moved nodes in `found`, whose pairs hold a row and a new
+/// address. Sends the move counts from `table` first to each moved node, and then to all members.
+///
+/// If the version of a moved node or of the cluster does not support move counts, prints a warning and succeeds.
 ///
 /// # Errors
 /// Fails in these cases:
@@ -85,8 +85,8 @@ pub(super) fn confirm(
     }
 }
 
-/// Checks that no group needs data that is only in the old directory of a moved node. The rows in `copies` must have
-/// the new addresses.
+/// Checks that no group needs data that is only in the old directory of a moved node. `copies` holds the rows of the
+/// moved nodes, with their new addresses.
 ///
 /// # Errors
 /// Fails with a list of the groups that need such data, unless `policy` accepts the loss.
@@ -110,8 +110,8 @@ pub(super) fn require_intact_copies(
             format!("the old directory of node {}", row.node),
         );
         policy.check(&what, lost.known.into_iter())?;
-        // `lost.possible` lists the groups for which no other node can verify that the copy is complete. That is true
-        // of every move of a group's only member, so it must be a warning and not a refusal.
+        // `lost.possible` lists the groups for which no other node can verify that the copy is complete. Only warn
+        // about these groups. Otherwise, the only member of a group could not be moved without `--lose-writes`.
         let warning = LossPolicy {
             is_accepted: true,
             ..policy
@@ -123,8 +123,8 @@ pub(super) fn require_intact_copies(
     })
 }
 
-/// Gives the moved node at `address` time to detect a rollback (that its directory is an outdated copy). The node
-/// detects that as soon as it reaches the other members of its groups.
+/// Gives the moved node at `address` time to detect a *rollback*, which means that its directory is an outdated copy.
+/// The node detects a rollback when it reaches the other members of its groups.
 fn await_rollback_check(address: &str) {
     let request = StatusRequest {
         from_group: GroupId::SYSTEM,
@@ -140,8 +140,9 @@ fn await_rollback_check(address: &str) {
     std::thread::sleep(ROLLBACK_CHECK_DELAY);
 }
 
-/// Makes the moved node itself adopt the move count of `row`. Returns `None` if the node's version or the cluster's
-/// version does not support move counts.
+/// Makes the moved node itself adopt the move count of `row`. The request names the node's current process (`life`), so
+/// that no other copy can adopt the count. Returns `None` if the node's version or the cluster's version does not
+/// support move counts.
 fn confirm_own(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>, Failure> {
     let confirmed = ConfirmedMove::new(
         row.incarnation,
@@ -166,8 +167,8 @@ fn confirm_own(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>
         .remedy("repeat this command before an old data directory can start"))
 }
 
-/// Checks that the `unnotified` nodes, which do not know the new counts, could not form a quorum of any group together
-/// with one old directory.
+/// Checks that no group has a quorum that consists of one old directory and of `unnotified` nodes. Those nodes have not
+/// received the new counts, and so would still accept the old directory.
 fn require_no_stale_quorum(
     globals: &Globals,
     moved: &[NodeRow],

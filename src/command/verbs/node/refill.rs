@@ -1,8 +1,8 @@
-//! Restores the replicas of a lost node on the new node that has replaced it. Each group of the lost node gets a new
-//! replica there.
+//! *Refills* the new node that has replaced a lost node: each Raft group that had a replica on the lost node gets a new
+//! replica on the new node. Both nodes have the same node number.
 //!
-//! Group 0 (the metadata group) is handled first, because the new node learns about the other groups from it. The other
-//! groups are handled several at a time. If one of them is lost or stuck, it does not block the rest, and is reported
+//! Group 0 (the metadata group) is refilled first, because the new node learns about the other groups from it. The
+//! other groups are refilled several at a time. A group that fails or is stuck does not block the rest, and is reported
 //! at the end. A group that is deleted in the meantime is skipped.
 
 use crate::cluster::{
@@ -23,12 +23,12 @@ use std::time::Duration;
 /// The maximum number of groups that are queried or refilled concurrently.
 const GROUPS_AT_ONCE_MAX: usize = 16;
 
-/// How long to wait for the node to create a group's new replica, before giving up and moving on to the next group.
-/// `--timeout` overrides this.
+/// How long to wait for the new node to create a group's replica. After that time, the group counts as failed.
+/// `--timeout` overrides this value.
 const CREATION_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// How long to wait for the node to create its replica of group 0, which is not queued behind other replicas.
-/// `--timeout` overrides this.
+/// How long to wait for the new node to create its replica of group 0. This is shorter than `CREATION_TIMEOUT`, because
+/// that replica is not queued behind others. `--timeout` overrides this value.
 const SYSTEM_CREATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The maximum number of failed groups that are listed with their reason. Further failed groups are only counted.
@@ -43,7 +43,8 @@ pub(super) struct Refill<'a> {
     address: &'a str,
     /// The groups that need a new replica and can get one, each with the number of the lost replica.
     pending: Vec<(GroupId, ReplicaNumber)>,
-    /// The groups that could not get a new replica at the last check, each with the reason.
+    /// The groups whose replacement could not begin at the last check, each with the reason. `find_lost` checks them
+    /// again.
     unfit: BTreeMap<GroupId, Failure>,
     /// The groups in which the replacement has failed. They are not tried again.
     failed: BTreeMap<GroupId, Failure>,
@@ -89,8 +90,8 @@ impl<'a> Refill<'a> {
         self.pending.len()
     }
 
-    /// Replaces all replicas that can be replaced. The failures of groups other than group 0 are recorded for
-    /// `require_no_failures`.
+    /// Replaces all replicas that can be replaced. If a group other than group 0 fails, only records the failure, which
+    /// `require_no_failures` reports later.
     ///
     /// # Errors
     /// Fails if group 0 gets no new replica, or if the cluster map cannot be read.
@@ -99,7 +100,8 @@ impl<'a> Refill<'a> {
             overall: Deadline::after(self.globals.timeout.unwrap_or(Duration::MAX)),
             creation: self.globals.timeout.unwrap_or(CREATION_TIMEOUT),
         };
-        // Check again after each round: groups may have been created or deleted, and the new node may have lost power.
+        // Check the groups again after each round. Groups may have been created or deleted, and the new node may have
+        // lost replicas in a power failure.
         while !self.pending.is_empty() {
             self.map = read_map(self.globals)?;
             self.failed.extend(self.fill(console, timeouts)?);
@@ -109,11 +111,10 @@ impl<'a> Refill<'a> {
         Ok(())
     }
 
-    /// Checks that no group is left without its new replica, either because the replacement has failed or because it
-    /// cannot begin.
+    /// Checks that `unfit` and `failed` are empty. `is_dry_run` only changes the wording of the failure.
     ///
     /// # Errors
-    /// Fails with the number of such groups, and with the reasons of the first few.
+    /// Fails with the number of groups in those maps, and with the reasons of the first few.
     pub(super) fn require_no_failures(&self, is_dry_run: bool) -> Result<(), Failure> {
         let failures: BTreeMap<_, _> = self.unfit.iter().chain(&self.failed).collect();
         if failures.is_empty() {
@@ -145,6 +146,7 @@ impl<'a> Refill<'a> {
             .remedy("then repeat this command: it does only what is left"))
     }
 
+    /// Returns the groups that have the node as a member.
     fn groups(&self) -> impl Iterator<Item = GroupId> {
         let groups = self.map.groups.iter();
         let groups = groups.filter(|group| group.members.contains(&self.node));
@@ -160,7 +162,8 @@ impl<'a> Refill<'a> {
         }
     }
 
-    /// Recomputes `pending` and `unfit` by asking each group that has not failed.
+    /// Recomputes `pending` and `unfit` by querying each of the node's groups that is not in `failed`. Fails if the
+    /// replacement cannot begin in group 0.
     fn find_lost(&mut self) -> Result<(), Failure> {
         self.failed.retain(|it, _| self.map.group(*it).is_some());
         let groups = self.groups().filter(|it| !self.failed.contains_key(it));
@@ -180,12 +183,12 @@ impl<'a> Refill<'a> {
         Ok(())
     }
 
-    /// Returns the replica of `group` that has to be replaced, because the group expects it on the new node but the
-    /// node does not have it. Returns `None` if nothing is to be replaced.
+    /// Returns the number of the replica that `group` expects on the new node, if the node lacks that replica or its
+    /// replacement is still in progress. Returns `None` if there is nothing to replace.
     fn lost_replica(&self, group: GroupId) -> Result<Option<ReplicaNumber>, LeaderError> {
         let target = self.target(group);
-        // The argument names the lost replica. No replica has the number 0, so this request only finds out which
-        // replica the group expects on the node.
+        // `plan` is a dry run that takes the number of the replica to replace. No replica has the number 0, so this
+        // first call only finds out which replica the group expects on the node.
         let mut seen = target.plan(Some(ReplicaNumber::default()))?;
         if let Replacement::Done { replica } = seen
             && !self
@@ -261,7 +264,8 @@ impl<'a> Refill<'a> {
     }
 }
 
-/// Runs `work` for each group, on up to `GROUPS_AT_ONCE_MAX` threads. `on_event` runs on the calling thread.
+/// Runs `work` for each group, on up to `GROUPS_AT_ONCE_MAX` threads. `work` gets the group, the value paired with it,
+/// and a callback for progress messages. `on_event` runs on the calling thread.
 fn each_group<W: Sync, T: Send>(
     groups: &[(GroupId, W)],
     work: impl Fn(GroupId, &W, &dyn Fn(&str)) -> Result<T, LeaderError> + Sync,

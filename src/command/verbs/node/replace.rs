@@ -1,13 +1,12 @@
-//! `margay node replace`: replaces a node whose data is lost with a blank node (a running node that belongs to no
-//! cluster). The blank node gets the lost node's number, and new replicas of its groups.
+//! `margay node replace`: replaces a node whose data is lost (the *old* node) with a *blank* node, which is a running
+//! node that belongs to no cluster. This *new* node gets the old node's number, and new replicas of its Raft groups. A
+//! node's *incarnation* is the id of its data directory, and so tells the two nodes apart.
 //!
-//! ```text
-//!   check    the lost node is not running, the new node is blank, and group 0 (the metadata group) can work
-//!            without the lost node
-//!   change   group 0 assigns the node number to the new data directory ──> the new node stores its membership
-//!   fill     each group, beginning with group 0, gets a new replica on the new node. From cluster version
-//!            (rules) 6 on, the cluster drives this step itself. In older clusters, `refill` drives it.
-//! ```
+//! 1. Check that the old node is not running, and that the new node is blank. Group 0 (the metadata group) must be able
+//!    to work without the old node.
+//! 2. Group 0 assigns the node number to the new incarnation, and the new node stores its membership.
+//! 3. Refill: each group, beginning with group 0, gets a new replica on the new node. From cluster version 6 on, the
+//!    cluster drives this step itself. In older clusters, this command drives it through the module `refill`.
 //!
 //! Each step can be repeated, so a repeated command continues where the previous run stopped.
 
@@ -82,12 +81,13 @@ impl Replace {
         self.require_replaceable(&map, old, &new)?;
         self.reject_moved_node(table.as_ref(), old, &new)?;
         let mut refill = Refill::plan(globals, &map, old.node, &address)?;
-        // Whether the cluster is new enough to drive the step `fill` itself.
+        // A cluster that can list its changes is new enough to drive the refill itself.
         let is_driven = changes::list(globals).is_ok();
         if is_driven {
             require_compatible_binary(globals, &map, &address)?;
         }
-        // The old node may be only temporarily unreachable, and may have data or votes that its groups need.
+        // If the old node is still a member, it may only be unreachable for a while. Check that its groups do not need
+        // its data or its votes.
         let is_member = map.node(old.node).is_some() && old.incarnation != new.incarnation;
         if is_member && self.change_options.dry_run {
             self.require_disconnected(globals, old)?;
@@ -113,8 +113,8 @@ impl Replace {
         }
         let is_waited_for =
             !(self.change_options.dry_run || is_driven && self.change_options.no_wait);
-        // The replacement that the cluster drives never finishes if one of the groups is lost. So wait for it only if
-        // no group has a known failure. Otherwise, `refill.run` below handles the groups one by one.
+        // If the cluster drives the refill, it never finishes when one of the groups is lost. So wait for the cluster
+        // only if no group has a known failure. Otherwise, `refill.run` below refills the groups that can be refilled.
         if is_waited_for && is_driven && refill.require_no_failures(false).is_ok() {
             changes::wait(console, globals, &[Cause::Replace(old.node), Cause::Refill])?;
             refill = Refill::plan(globals, &read_map(globals)?, old.node, &address)?;
@@ -136,8 +136,8 @@ impl Replace {
         Ok(Exit::Done)
     }
 
-    /// Finds the lost node in `map`. If the command is repeated with the old address, the map may no longer have that
-    /// address. In that case, returns the new node, which has already replaced the lost node.
+    /// Finds the old node in `map`. If the command is repeated with the old node's address, the map may no longer have
+    /// that address. The new node has then taken over the node number, and its entry is returned.
     fn lost_node<'a>(&self, map: &'a Map, new: &NodeInfo) -> Result<&'a MapNode, Failure> {
         let is_address = matches!(self.old, NamedNode::Address(_));
         let is_new = |node: &&MapNode| is_address && node.incarnation == new.incarnation;
@@ -145,7 +145,8 @@ impl Replace {
         named.or_else(|unknown| map.nodes.iter().find(is_new).ok_or(unknown))
     }
 
-    /// Checks that the lost node is not running, and that the new node is blank or has already replaced the lost node.
+    /// Checks that the old node is not running, and that the new node is blank. Also succeeds if the new node has
+    /// already replaced the old node.
     fn require_replaceable(&self, map: &Map, old: &MapNode, new: &NodeInfo) -> Result<(), Failure> {
         let is_placed = old.incarnation == new.incarnation;
         match &new.formation {
@@ -174,10 +175,10 @@ impl Replace {
     }
 
     /// Checks that the new node is not simply the old node at another address, which needs `node move` instead. Also
-    /// refuses a new node that is already gone from this cluster.
+    /// refuses a new node that has left this cluster or was removed from it.
     ///
-    /// A node that was admitted after the cluster was formed, for example by an earlier run of this command, may have
-    /// another address. This command then corrects the address.
+    /// The first check skips a node that was admitted after the cluster was formed (`since` is not zero). An earlier
+    /// run of this command may have admitted that node with another address, which this run then corrects.
     fn reject_moved_node(
         &self,
         table: Option<&NodeTable>,
@@ -200,8 +201,8 @@ impl Replace {
             .remedy(format!("margay node move {} {}", old.node, self.new)))
     }
 
-    /// Checks that no other node still hears from the old node. The old node may be running, and unreachable only from
-    /// this host. Only a dry run calls this, because in a real run the cluster makes the check.
+    /// Checks that no other node still hears from the old node, which may be running but unreachable from this host.
+    /// Only a dry run calls this function. In a real run, the cluster makes the check.
     fn require_disconnected(&self, globals: &Globals, old: &MapNode) -> Result<(), Failure> {
         let poll = || ClusterSnapshot::ask(globals).map(|it| it.is_heard(old.node));
         match retry(globals.deadline(), POLL_PAUSE, poll, |it| {
@@ -214,7 +215,7 @@ impl Replace {
 
     /// Assigns the old node's number to the new node in group 0, and then makes the new node join the cluster.
     fn change(&self, globals: &Globals, old: &MapNode, new: &NodeInfo) -> Result<(), Failure> {
-        // If the stored address already leads to the new node, keep it, even if the operator has spelled the address
+        // If the stored address already leads to the new node, keep that address, even if the operator has spelled it
         // differently.
         let is_there = old.incarnation == new.incarnation && is_running(old);
         let address = match is_there {
@@ -232,13 +233,14 @@ impl Replace {
             },
         };
         let attempt = || Cluster::of(globals).ask(&replace);
-        // Retry, because the cluster's connections to a host that has just failed take some seconds to close.
+        // Retry while the cluster is still connected to the old node. Connections to a host that has just failed take
+        // some seconds to close.
         let replaced = retry(globals.deadline(), POLL_PAUSE, attempt, |it| {
             matches!(it, Ok(NodeReplaced::Connected))
         })?;
         if is_there && matches!(replaced, NodeReplaced::OtherCluster { .. }) {
-            // This is one of the cluster's initial nodes, and it has lost its logs. It is still a member, and lacks
-            // only its replicas.
+            // The "new" node is one of the cluster's initial nodes, which has lost its logs but kept its incarnation.
+            // It is still a member, so it needs only the refill.
             return Ok(());
         }
         let NodeReplaced::InForce(welcome) = replaced else {
@@ -259,6 +261,7 @@ impl Replace {
             .remedy("repeat this command, with this node or another blank one"))
     }
 
+    /// Converts the answer to a `NodeReplace` request that did not succeed into a failure for the user.
     fn refused(&self, old: &MapNode, answer: &NodeReplaced) -> Failure {
         let failure = refused::node(&self.new);
         let old = node_at(old.node, &old.address);
@@ -302,8 +305,8 @@ fn fetch_any_table(globals: &Globals, map: &Map) -> Option<NodeTable> {
     Some(known.find(|known| known.cluster == map.cluster)?.table)
 }
 
-/// Adds to `map` the nodes that a forced recovery has declared lost, because their numbers can still be given to a
-/// replacement.
+/// Adds to `map` the nodes that a forced recovery (`margay recover`) has declared lost. The map omits these nodes, but
+/// they can still be replaced.
 fn with_given_up(mut map: Map, table: Option<&NodeTable>) -> Map {
     let rows = table.iter().flat_map(|table| &table.rows);
     for row in rows.filter(|row| row.has_number()) {

@@ -1,17 +1,20 @@
-//! `margay node stop-check`: checks whether every group stays available if the given nodes stop now. It is meant for
-//! scripts that reboot hosts.
+//! `margay node stop-check`: checks whether every Raft group stays available if the given nodes stop now. It is meant
+//! for scripts that reboot hosts.
 //!
-//! ```text
-//!   exit 0    each group with a voter on these nodes keeps a quorum of up-to-date voters that can store entries
-//!   exit 10   some group does not, or one of the nodes has data only in its memory; each cause is printed
-//! ```
+//! The exit code is 0 if stopping is safe. Otherwise it is 10, and the causes are printed:
+//!
+//! * A group with a voter on these nodes would lack a quorum of *ready* voters. A ready voter is up to date, and can
+//!   store more entries.
+//! * One of the nodes has data that exists only in its memory (see `Report::unrebuildable` and `Report::rewriting`).
 //!
 //! Under load, a voter nearly always lacks the newest entries. So the command takes up to two samples of the cluster's
-//! state. A voter counts as up to date if, in the last sample, it has the entries that were committed in the first.
-//! Other draining nodes count as stopped, because their operators may already have passed this check.
+//! state. A voter is up to date if, in the last sample, it has the entries that were committed in the first.
 //!
-//! Stopping the last working etcd proxy (*door*) or JSON gateway loses no data, but cuts off its clients. That only
-//! causes a warning.
+//! Other nodes that are draining count as stopped, because they may have passed this check already and be about to
+//! stop.
+//!
+//! Stopping the last working etcd proxy or JSON gateway loses no data, but cuts off its clients. The command only warns
+//! about that.
 
 use crate::cluster::services::{last_child_warning, last_serving_children};
 use crate::cluster::{
@@ -29,7 +32,8 @@ use std::time::Duration;
 /// The time between the two samples.
 const SAMPLE_PAUSE: Duration = Duration::from_millis(500);
 
-/// A voter is not counted if its leader has not heard from it for this long, even if its node answers this command.
+/// A voter is not ready if its leader has not heard from it for this many milliseconds, even if the voter's node
+/// answers this command.
 const SILENCE_MS_MAX: u64 = 1_000;
 
 /// Say whether nodes can be stopped now (exit 0), or which groups would stop (exit 10)
@@ -50,11 +54,12 @@ struct Report {
     /// The groups that would lose their quorum.
     groups: Vec<StoppingGroup>,
     /// The groups whose state machine is running on one of the given nodes, but could not be rebuilt after a restart.
-    /// The cause is a loss of *kept entries*: log entries that are part of the machine's state.
+    /// Such a group has lost *kept entries*, which are log entries that are part of the machine's state.
     unrebuildable: Vec<u32>,
     /// The given nodes that are rewriting damaged or deleted log segments.
     rewriting: Vec<u16>,
-    /// The services that no other node would still provide: `etcd` for the door, and `gateway` for the gateway.
+    /// The services that no other node would still provide: `etcd` for the etcd proxy, and `gateway` for the JSON
+    /// gateway.
     last_serving: Vec<String>,
 }
 
@@ -65,10 +70,10 @@ struct StoppingGroup {
     keyspace: String,
     /// The size of the group's quorum.
     needed: usize,
-    /// The remaining nodes whose voters are up to date and can store entries.
+    /// The remaining nodes whose voters are ready, and so count towards the quorum.
     left: Vec<u16>,
-    /// The remaining nodes whose voters do not count, for example because they are behind, draining, unable to store
-    /// entries, or cut off from the nodes in `left`.
+    /// The remaining nodes whose voters do not count towards the quorum. For example, they are behind, draining, unable
+    /// to store entries, or cut off from the nodes in `left`.
     lacking: Vec<u16>,
 }
 
@@ -87,8 +92,8 @@ impl StopCheck {
             .map(|(node, _)| (node.node, first.contact_address(node)));
         let logs = logs_of(up, globals.deadline());
         let mut groups = stopping([&first, &first], &logs, &nodes, &commits);
-        // Take a second sample if a voter was not ready, or if a node sent no report about its logs. Without that
-        // report, which older versions lack, one sample cannot show that a log was full a moment ago.
+        // Take a second sample if a voter was not ready, or if a node sent no `LogsReport`. That report says whether a
+        // log was full recently. Older nodes do not send it, so a second sample must make up for it.
         if logs.len() < first.up().count() || groups.iter().any(|it| !it.lacking.is_empty()) {
             std::thread::sleep(SAMPLE_PAUSE);
             groups = stopping([&first, &sample()?], &logs, &nodes, &commits);
@@ -124,6 +129,7 @@ fn numbers(nodes: &[NodeId]) -> Vec<u16> {
     nodes.iter().map(|it| it.number()).collect()
 }
 
+/// Returns the draining nodes that are not among `nodes`.
 fn draining(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<NodeId> {
     let rows = snapshot
         .member_rows()
@@ -133,7 +139,8 @@ fn draining(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<NodeId> {
         .collect()
 }
 
-/// Returns the groups that would lack a quorum without `nodes`. `commits` has the commit indexes of the first sample.
+/// Returns the groups that would lack a quorum without `nodes`. `first` and `snapshot` are the first and the last
+/// sample, and may be the same. `commits` has the commit indexes of the first sample.
 fn stopping(
     [first, snapshot]: [&ClusterSnapshot; 2],
     logs: &BTreeMap<NodeId, LogsReport>,
@@ -164,8 +171,8 @@ fn stopping(
 
 /// Returns the groups that have lost kept entries, and whose state machine is still running on one of `nodes`.
 ///
-/// A loss that any member reports counts, because a running member may not have noticed yet that its own copy of the
-/// entry is damaged too.
+/// It is enough that any member of the group reports the loss. The member on `nodes` may have a damaged copy of the
+/// entry too, without having noticed yet.
 fn unrebuildable(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<u32> {
     let runs_there = |it: &MemberOverview<'_>| {
         nodes.contains(&it.node) && it.status.is_some_and(|own| own.stopped.is_none())
@@ -177,6 +184,7 @@ fn unrebuildable(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<u32> {
     groups.map(|it| it.group.number()).collect()
 }
 
+/// Returns the nodes among `nodes` that are rewriting damaged or deleted log segments.
 fn rewriting(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<u16> {
     let rewrites = |node: &&NodeId| {
         let mut reasons = snapshot
@@ -215,10 +223,10 @@ fn is_up_to_date(voter: &MemberOverview<'_>, commit: Index) -> bool {
     })
 }
 
-/// Returns whether a voter cannot be relied on to store more entries: its log is nearly full, its disk hangs or is
-/// damaged, or its node is stopping. Being up to date does not rule that out, because an idle group has no new entries.
+/// Returns whether a voter cannot be relied on to store more entries. That is the case if its log is nearly full, if
+/// its disk hangs or is damaged, or if its node is stopping. Such a voter can still be up to date if its group is idle.
 ///
-/// A log counts as full once it reaches its soft limit, because the leader then stops counting on the voter for
+/// A log is nearly full once it reaches its soft limit. From then on, the leader does not rely on the voter for
 /// commands.
 ///
 /// A log on a full disk briefly has free space whenever it reuses a segment, so the caller checks both samples.
@@ -302,7 +310,7 @@ mod tests {
 
     static NO_LOGS: BTreeMap<NodeId, LogsReport> = BTreeMap::new();
 
-    /// Node 1 leads, and the replica of node 2 is like this.
+    /// Builds a snapshot in which node 1 leads, and node 2 has this role and durable index.
     fn with(role: ReplicaRole, durable: u64) -> ClusterSnapshot {
         let mut leader = group(1, ReplicaRole::Leader, 9, 9);
         leader.members.push(MemberStatus {

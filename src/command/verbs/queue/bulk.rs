@@ -1,5 +1,5 @@
 //! `margay queue retry`, `purge` and `delete`: the subcommands that act on many items of a queue at once. An item is
-//! *dead* when it has used up its tries.
+//! *dead* when it has used up all its delivery attempts (*tries*).
 
 use super::context::{Connection, Context, queue_name};
 use crate::terminal::{Outcome, counted};
@@ -52,7 +52,7 @@ struct Report<'a> {
     queue: &'a str,
     /// Whether the queue existed before the command.
     existed: bool,
-    /// The number of items that were returned or removed.
+    /// The number of items that were removed or, for `retry`, returned to the queue.
     item_count: u64,
 }
 
@@ -100,8 +100,8 @@ impl Delete {
     }
 }
 
-/// Handles a removal without `--yes`, by failing with the number of items that would be lost. Returns `Ok(None)` if the
-/// queue does not exist.
+/// Refuses a removal that lacks `--yes`. The failure states how many items would be removed, as computed by `lost`.
+/// Succeeds only if the queue does not exist, and then returns `None`.
 fn require_confirmation(
     connection: &Connection<'_>,
     queue: &Queue,
@@ -120,6 +120,8 @@ fn count_text(count: u64) -> String {
     counted(usize::try_from(count).unwrap_or(usize::MAX), "item")
 }
 
+/// Prints the result. `done` is the verb of the message, such as "removed". `count` is `None` if the queue did not
+/// exist.
 fn report(context: Context<'_>, queue: &str, done: &str, count: Option<u64>) {
     let report = Report {
         keyspace: context.keyspace,

@@ -1,5 +1,5 @@
-//! Connects the `margay queue` subcommands to their keyspace, and converts the errors of queues into messages for the
-//! command line.
+//! Connects the `margay queue` subcommands to the keyspace (the named data set) that holds the queues. Also converts
+//! queue errors into messages for the command line.
 
 use crate::cluster::keyspaces;
 use crate::terminal::{Console, Globals, refused};
@@ -55,6 +55,7 @@ impl<'a> Context<'a> {
 }
 
 impl Connection<'_> {
+    /// Converts the error of a queue operation into a failure for the user, with a remedy where there is one.
     pub(super) fn failure(&self, error: impl Into<QueueError>) -> Failure {
         let (keyspace, endpoints) = (self.context.keyspace, self.context.globals.addresses());
         let refused = |why| {

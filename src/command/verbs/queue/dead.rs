@@ -1,5 +1,5 @@
-//! `margay queue dead`: shows the dead items of a queue, which are those that have used up their tries. It does not
-//! change them.
+//! `margay queue dead`: shows the dead items of a queue, without changing them. An item is *dead* when it has used up
+//! all its delivery attempts (*tries*).
 
 use super::context::{Context, queue_name};
 use crate::terminal::{ByteFormat, Outcome, table};

@@ -1,8 +1,9 @@
 //! Extends a worker's lease on a queue item, and computes how long the lease is guaranteed to last.
 //!
 //! When a lease expires, its item returns to the queue, and another worker can take it. A worker that is cut off from
-//! the cluster is not notified of that. So the worker relies on its own clock, and counts from the time at which it
-//! sent the last request that the queue's Raft group has confirmed.
+//! the cluster is not notified of the expiry, so it must rely on its own clock. It measures the lease from the moment
+//! when it sent its last confirmed request. The queue's Raft group cannot have started or extended the lease before
+//! that moment.
 
 use margay_client::clock::{now_ns, reliable_until_ns};
 use margay_client::operator::{Deadline, PAUSE};
@@ -11,8 +12,7 @@ use margay_client::{ClientError, Conclusion, Refusal};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// How long before the earliest end of the lease the worker's command is killed. The margin exists because killing
-/// takes time.
+/// The worker's command is killed this long before the lease can end, because killing takes time.
 const KILL_MARGIN_NS: u64 = 100_000_000;
 
 /// The lease on the item that `taker` has taken most recently.
@@ -23,12 +23,12 @@ pub(super) struct Lease<'a> {
     fence: u64,
     /// The duration of the lease, and of each extension.
     time: Duration,
-    /// The send time of the last request that the group has confirmed: an extension, or at first the request that took
-    /// the item.
+    /// The time at which the last confirmed request was sent. That request is an extension or, before the first
+    /// extension, the request that took the item.
     confirmed_ns: u64,
     /// The extension that is in flight: the time at which it was sent, and the channel for its answer.
     extension: Option<(u64, Receiver<Result<bool, ClientError>>)>,
-    /// The end of the pause after a failed extension, before which no new extension is sent.
+    /// The earliest time for the next extension. It is used to pause after a failed extension.
     pause: Deadline,
 }
 
@@ -45,7 +45,8 @@ impl<'a> Lease<'a> {
         }
     }
 
-    /// Returns the time until which the command may run, because no other worker can get the item before then.
+    /// Returns the time until which the worker's command may run. This is `KILL_MARGIN_NS` before the lease can end,
+    /// either by its own expiry or with the session of `taker`.
     pub(super) fn safe_until_ns(&self) -> u64 {
         let end_ns = reliable_until_ns(self.confirmed_ns, self.time);
         end_ns
@@ -53,9 +54,11 @@ impl<'a> Lease<'a> {
             .saturating_sub(KILL_MARGIN_NS)
     }
 
-    /// Sends an extension in the background once a third of the lease has passed, and handles its answer. Never blocks.
-    /// Returns `false` if the group has reported the end of the lease, or has refused the extension with an error that
-    /// is not transient.
+    /// Handles the answer to the pending extension, if any. Sends a new extension on another thread once a third of the
+    /// lease has passed. Never blocks.
+    ///
+    /// Returns `false` if the lease must be considered lost: the group has reported its end, or an extension has failed
+    /// with an error that is not transient.
     pub(super) fn extend_if_due(&mut self) -> bool {
         if let Some((sent_ns, answer)) = &self.extension {
             match answer.try_recv() {
@@ -75,6 +78,7 @@ impl<'a> Lease<'a> {
         true
     }
 
+    /// Returns `confirmed_ns` plus `time`.
     fn after_confirmation_ns(&self, time: Duration) -> u64 {
         let time_ns = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         self.confirmed_ns.saturating_add(time_ns)

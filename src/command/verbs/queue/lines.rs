@@ -1,5 +1,6 @@
-//! Reads the lines of a file or a pipe for `margay queue push --lines`, in batches. Each batch is sent as one push
-//! command. A very long line can make its batch too large for a command, and the push then fails.
+//! Reads the lines of a file or a pipe for `margay queue push --lines`, in batches. Each line becomes a queue item, and
+//! each batch is sent to the cluster as one command. A very long line can make its batch exceed the size limit of a
+//! command, and the push then fails.
 
 use crate::terminal::{ByteFormat, refused};
 use margay_engine::codes::{Code, Failure};
@@ -11,7 +12,8 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// The limit for the length of an input line. An escape sequence needs four bytes to express one byte of an item.
+/// The limit for the length of an input line. It is four times the limit of a command, because an escape sequence takes
+/// up to four bytes of input for one byte of the item.
 const LINE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
 
 /// The size of the read buffer. After its first line, a batch takes only lines that are already buffered, so this also
@@ -41,8 +43,9 @@ impl Lines {
         })
     }
 
-    /// Returns the next line, and the following lines that are already in the buffer. It does not wait for more, so
-    /// that a slow pipe does not delay lines that have arrived. Returns an empty batch at the end of the input.
+    /// Reads the next line, and adds the complete lines that are already buffered, up to `BATCH_ITEMS_MAX` in all. Does
+    /// not wait for more input, so that a slow pipe does not delay the lines that have arrived. Returns an empty batch
+    /// at the end of the input.
     pub(super) fn next_batch(&mut self) -> Result<Vec<Vec<u8>>, Failure> {
         let mut batch = Vec::from_iter(self.next()?);
         while batch.len() < BATCH_ITEMS_MAX && self.input.buffer().contains(&b'\n') {

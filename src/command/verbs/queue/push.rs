@@ -91,6 +91,7 @@ impl Push {
         Ok(Exit::Done)
     }
 
+    /// Returns the items when `--lines` is not given: the arguments, or the contents of `--file` as one item.
     fn items(&self) -> Result<Vec<Vec<u8>>, Failure> {
         let Some(file) = &self.file else {
             let items = self.items.iter();
@@ -104,8 +105,8 @@ impl Push {
     }
 }
 
-/// Adds to a failure how many lines the earlier batches have pushed. The original failure covers only its own batch,
-/// and may claim that nothing has changed.
+/// Rewrites the fact `changed` of a failure, to say how many lines the earlier batches have pushed. `pushed` holds the
+/// ids of those items. The original failure describes only the failed batch, and so may claim that nothing has changed.
 fn with_pushed_lines(pushed: &[u64], failure: Failure) -> Failure {
     if pushed.is_empty() {
         return failure;

@@ -1,5 +1,5 @@
-//! `margay queue take`: takes items from a queue, prints them, and then acknowledges them, which removes them from the
-//! queue.
+//! `margay queue take`: takes items from a queue, and prints them. It then acknowledges the printed items, which
+//! removes them from the queue.
 
 use super::context::{Context, queue_name};
 use crate::terminal::{ByteFormat, Envelope, Outcome, Output, argument_value};
@@ -49,6 +49,7 @@ struct Report<'a> {
     id: u64,
     /// The fencing token of the lease under which the item was taken.
     fence: u64,
+    /// The number of tries that the item has used, including this one.
     tries: u32,
     item: Option<String>,
     item_hex: Option<String>,

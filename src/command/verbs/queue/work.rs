@@ -1,20 +1,18 @@
 //! `margay queue work`: runs a command for each item of a queue.
 //!
-//! The worker holds a lease on the item while the *job* (the command and its descendants) runs. If the lease ends, the
-//! item returns to the queue for another try, so the job must be killed before then.
+//! The worker takes an item under a lease, and keeps extending the lease while the *job* (the command and its
+//! descendants) runs. If the lease ends, the item returns to the queue, so the job must be killed before then.
 //!
-//! ```text
-//!   take ──> the job runs, and its lease is extended ──┬── exit code 0 ────────────> acknowledge the item
-//!    ^                                                 ├── any other exit ─────────> give the item back
-//!    └─────────────────────────────────────────────────┴── the lease may be lost ──> kill the job
-//! ```
+//! An item has a limited number of tries. After the job, the worker does one of three things with the item:
 //!
-//! An item has a limited number of tries. To *give back* an item uses up a try, and to *put back* an item does not. If
-//! a command fails while the worker is stopping, its item is only put back.
+//! * It *acknowledges* the item, which removes it, if the command has exited with 0.
+//! * It *gives back* the item, which uses up a try, if the command has failed or was killed.
+//! * It *puts back* the item, which uses up no try, if the command was not started, or has failed while the worker was
+//!   stopping.
 //!
-//! An item is *suspect* if it may have crashed its previous worker. With `--parallel`, such an item runs alone from try
-//! `ISOLATED_TRY` on, so that another crash does not use up the tries of other items. If the other workers stay busy
-//! for `ISOLATION_TIMEOUT`, the item runs beside them after all.
+//! An item is *suspect* if it may have crashed its previous worker. With `--parallel`, a suspect item that has reached
+//! `ISOLATED_TRY` tries runs alone, so that another crash does not use up the tries of other items. If the other
+//! workers stay busy for `ISOLATION_TIMEOUT`, the item runs beside them after all.
 
 use super::super::lock::job::{Job, POLL_PAUSE, Stage, report_not_started};
 use super::super::lock::signals::{ENDING, Signals};
@@ -39,10 +37,12 @@ use std::process::ExitStatus;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// When the worker is stopping, how long the descendants of a command may outlive the command before they are killed.
+/// How long the descendants of a command may outlive it before they are killed. This applies only while the worker is
+/// stopping.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// How long a stopping worker waits for the answer to a take that is in flight, so that it can put the item back.
+/// How long a stopping worker waits for the answer to a pending `take` request. If the answer has an item, the worker
+/// puts the item back.
 const TAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a worker waits before it tries again to run an item alone.
@@ -51,7 +51,8 @@ const POSTPONE_PAUSE: Duration = Duration::from_millis(200);
 /// How long a suspect item may block the queue while it waits to run alone. After that, it runs beside other items.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The first try at which a suspect item runs alone. A single crash is weak evidence against an item.
+/// The number of the first try in which a suspect item runs alone. Earlier tries are not isolated, because a single
+/// crash is weak evidence against an item.
 const ISOLATED_TRY: u32 = 3;
 
 /// Run a command for each item, which it gets on standard input
@@ -105,11 +106,11 @@ pub(super) struct Work {
     #[arg(value_parser = value_parser!(u64).range(1..=1_024))]
     parallel: u64,
 
-    /// This is one of the workers of --parallel, with so many runs
+    /// Be one of the workers of --parallel, and stop after this many runs of the command
     #[arg(long, hide = true)]
     share: Option<u64>,
 
-    /// The file by which those workers take turns
+    /// The file that the workers of --parallel lock, so that a suspect item can run alone
     #[arg(long, hide = true)]
     floor: Option<PathBuf>,
 
@@ -142,8 +143,8 @@ struct Worker<'a> {
     queue: Queue,
     signals: Signals,
     isolation: Option<IsolationLock>,
-    /// The time until which suspect items are postponed. Several suspect items can take turns at the head of the queue,
-    /// so one deadline covers all of them.
+    /// The time at which the worker stops postponing suspect items, and runs them beside other items. The deadline is
+    /// not per item, because several suspect items can alternate at the head of the queue.
     postponed: Option<Deadline>,
     /// Whether a signal has asked the worker to stop.
     is_ending: bool,
@@ -195,8 +196,8 @@ impl Work {
 }
 
 impl Worker<'_> {
-    /// Processes items until the worker must stop. If it stops because the command cannot be started, returns the error
-    /// from that attempt.
+    /// Processes items until the worker must stop. Returns `Some(error)` if it stops because the command cannot be
+    /// started.
     fn run(&mut self) -> Result<Option<io::Error>, Failure> {
         let mut taker = self.queue.taker();
         for _ in 0..self.work.share.or(self.work.count).unwrap_or(u64::MAX) {
@@ -234,6 +235,8 @@ impl Worker<'_> {
 
     /// Waits for an item and takes it, retrying through outages. Returns `None` if the worker must stop, because of a
     /// signal or because `--wait` has passed.
+    ///
+    /// While the queue is empty (`is_idle`), the worker waits in `ready`, and does not hold the isolation lock.
     fn next(&mut self, mut taker: Taker) -> Result<Option<(Taker, Taken)>, Failure> {
         let until = Deadline::after(self.work.wait.unwrap_or(Duration::MAX));
         let (mut has_warned, mut is_idle) = (false, false);
@@ -247,8 +250,8 @@ impl Worker<'_> {
             }
             let (lease, (sender, answer)) = (self.work.lease, channel());
             // A signal does not interrupt a blocking call of the client, so the call runs on another thread. After a
-            // signal, a call of `ready`, which only waits for an item, is abandoned at once. A call of `take` may lease
-            // an item, so it gets up to `TAKE_TIMEOUT` to finish.
+            // signal, the worker abandons `ready` at once, because that call only waits. It gives `take` up to
+            // `TAKE_TIMEOUT` to finish, because that call may lease an item.
             std::thread::spawn(move || {
                 let taken = match is_idle {
                     true => taker.ready(until.left().unwrap_or_default()).map(|_| None),
@@ -274,8 +277,8 @@ impl Worker<'_> {
             };
             match taken {
                 Ok(Some(taken)) if self.try_admit(&taken) => return Ok(Some((taker, taken))),
-                // The item may not run yet, so put it back. It is then also the next item for the other workers, which
-                // keeps them from starting new items.
+                // The item may not run yet, so put it back. The other workers then get the same item next, and so start
+                // no new items.
                 Ok(Some(taken)) => {
                     self.settle(&taken, &JobOutcome::Postponed)?;
                     self.isolation.iter_mut().for_each(IsolationLock::leave);
@@ -300,8 +303,8 @@ impl Worker<'_> {
         Ok(None)
     }
 
-    /// Returns whether the item may run now, given the other workers of `--parallel`. A suspect item is refused until
-    /// it can run alone, for at most `ISOLATION_TIMEOUT`.
+    /// Returns whether the item may run now, given the other workers of `--parallel`. Refuses a suspect item that
+    /// cannot run alone, until `ISOLATION_TIMEOUT` has passed.
     fn try_admit(&mut self, taken: &Taken) -> bool {
         let (Some(isolation), item) = (&mut self.isolation, &taken.items[0]) else {
             return true;
@@ -330,9 +333,12 @@ impl Worker<'_> {
         isolation.admit(false)
     }
 
-    /// Fetches the item's unique key for `MARGAY_ITEM_KEY`. Returns `Some(None)` if the cluster refuses the request, as
-    /// it does if the state machine is too old to provide keys. Returns `None` after any other error, and the item must
-    /// then be put back.
+    /// Fetches the item's unique key for `MARGAY_ITEM_KEY`. Returns:
+    ///
+    /// * `Some(Some(key))` on success.
+    /// * `Some(None)` if the job must run without a key. The cluster has refused the request, for example because the
+    ///   state machine is too old to provide keys.
+    /// * `None` after any other error. The job must not start.
     fn fetch_key(&self, taken: &Taken) -> Option<Option<ItemKey>> {
         match self.queue.keys(taken) {
             Ok(keys) => Some(keys.first().copied()),
@@ -341,6 +347,8 @@ impl Worker<'_> {
         }
     }
 
+    /// Prepares the job for an item. The command gets the item on its standard input, and its metadata in the
+    /// environment.
     fn prepare(&self, fence: u64, item: &Item, key: Option<ItemKey>) -> io::Result<Job> {
         // Unlike a pipe, an in-memory file accepts the whole item without blocking, whether or not the command reads
         // it.
@@ -361,8 +369,8 @@ impl Worker<'_> {
         Ok(Job::prepare(&self.work.command, &variables)?.with_input(input.into()))
     }
 
-    /// Supervises a job until it ends. The job's guard, a helper process, kills the job when the lease may have ended,
-    /// even if this process is stopped.
+    /// Supervises a job until it ends. The job has a *guard*, a helper process that starts the command after the first
+    /// `Job::allow`. The guard kills the job at the deadline of the latest `allow`, even if this process is suspended.
     fn supervise(&mut self, mut job: Job, mut lease: Lease<'_>) -> JobOutcome {
         let mut grace = None;
         let until = Deadline::after(self.work.job_timeout.unwrap_or(Duration::MAX));
@@ -373,8 +381,8 @@ impl Worker<'_> {
                 return JobOutcome::NotStarted;
             }
             job.allow(lease.safe_until_ns());
-            // After the deadline, the exit status cannot be trusted: a command may exit with 0 although some of its
-            // processes were killed.
+            // The exit status cannot be trusted if the guard's deadline passed first. A command may exit with 0
+            // although the guard has killed some of its descendants.
             let has_ended_in_time = matches!(
                 job.stage(),
                 Stage::Ended {
@@ -390,8 +398,8 @@ impl Worker<'_> {
                     return JobOutcome::NotRunnable(io::Error::from_raw_os_error(number));
                 }
                 (Stage::Ended { status, .. }, _) => {
-                    // Ctrl-C reaches the command and this process at the same time. A shell dies at once, but its
-                    // children take longer, so wait for them if the worker is stopping.
+                    // Ctrl-C reaches the command and this process at the same time. If the command is a shell, it dies
+                    // at once, but its children take longer. So a stopping worker waits for the descendants.
                     if !self.note_signals() || job.attached().is_empty() {
                         return JobOutcome::Ran(status);
                     }
@@ -433,8 +441,8 @@ impl Worker<'_> {
         }
     }
 
-    /// Reports the job's outcome to the queue. The item is acknowledged after a success. Otherwise, it is given back,
-    /// which counts as a try, or put back, which does not.
+    /// Reports the job's outcome to the queue: acknowledges the item, gives it back (which counts as a try), or puts it
+    /// back (which does not).
     fn settle(&mut self, taken: &Taken, end: &JobOutcome) -> Result<(), Failure> {
         let (queue, item, first) = (self.queue.clone(), &taken.items[0], self.work.retry_delay);
         let doubled = first.saturating_mul(2_u32.saturating_pow(item.tries.saturating_sub(1)));

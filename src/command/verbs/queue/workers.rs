@@ -1,7 +1,8 @@
-//! `margay queue work --parallel`: starts and supervises the workers.
+//! `margay queue work --parallel`: starts and supervises the workers. A worker runs the user's command for items of a
+//! queue.
 //!
-//! Each worker is a separate process and not a thread, because a worker adopts the orphans of its commands as a
-//! subreaper.
+//! Each worker is a process and not a thread, because it must adopt the orphaned descendants of its own commands. Linux
+//! offers that (`PR_SET_CHILD_SUBREAPER`) only per process.
 
 use super::super::lock::job::POLL_PAUSE;
 use super::super::lock::signals::Signals;
@@ -14,11 +15,11 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::process::Child;
 
-/// Runs the current command line in up to `workers` child processes. `runs` is the total number of times that the
-/// user's command may run, and is divided among the workers.
+/// Starts up to `workers` copies of this `margay` process, forwards signals to them, and waits for them. `runs` is the
+/// total number of times that the user's command may run, and is divided among the workers.
 ///
-/// Returns 0 if all workers succeed. When a worker fails, the others get SIGTERM, and the result is the failed worker's
-/// exit code, or 1 if a signal has killed it.
+/// Returns 0 if all workers succeed. When a worker fails, the others get SIGTERM. The result is then the failed
+/// worker's exit code, or 1 if a signal has killed it.
 pub(super) fn run(workers: u64, runs: u64) -> Result<i32, Failure> {
     let signals = Signals::catch();
     let shares = (0..workers).map(|number| runs / workers + u64::from(number < runs % workers));
@@ -60,6 +61,8 @@ pub(super) fn not_started(error: io::Error) -> Failure {
         .with("reason", error)
 }
 
+/// Starts one worker with this process's arguments and two hidden options. `--share` is the worker's number of runs.
+/// `--floor` is the path of a file that all workers share, and that a worker locks exclusively to run a command alone.
 fn start(runs: u64, lock_file: &str) -> io::Result<Child> {
     let mut words: Vec<OsString> = std::env::args_os().skip(1).collect();
     let command = words.split_off(

@@ -1,14 +1,16 @@
-//! `margay recover apply`: forces groups that have lost their quorum to continue, each with the log of one surviving
-//! replica. It also recovers groups whose state machines have stopped because *kept entries* (log entries that are part
-//! of the state) are lost.
+//! `margay recover apply`: forces Raft groups that have lost their quorum to continue. For each group, it keeps the log
+//! of one surviving replica.
+//!
+//! It also recovers groups that have lost *kept entries*. These are log entries that a state machine retains as part of
+//! its state, so their loss stops the machine.
 //!
 //! A recovery can lose acknowledged writes, so the command proceeds in steps:
 //!
 //! 1. It chooses a replica for each group, and checks the consequences. Without `--yes`, it stops here.
-//! 2. It makes the reachable nodes promise a new *ballot*, a unique number that excludes concurrent runs. It then
-//!    checks that the choices still hold.
+//! 2. It picks a unique number (a *ballot*), and makes the reachable nodes promise to reject runs with lower ballots.
+//!    It then checks that the choices still hold.
 //! 3. It recovers group 0, which holds the cluster's metadata, if that group is among the chosen ones.
-//! 4. It records in group 0 which nodes are *given up*, that is, barred from returning with their data.
+//! 4. It *gives up* the nodes named by `--lost`: it records in group 0 that they must not return with their data.
 //! 5. It recovers the other groups.
 
 use super::lost_nodes::{announce_losses, require_no_other_loss, require_silent};
@@ -100,6 +102,7 @@ struct GroupReport {
 }
 
 impl GroupReport {
+    /// Returns the result that `choice` leads to, or `None` if an earlier run has already recovered the group.
     fn of(survivors: &GroupSurvivors, choice: Choice) -> Option<Self> {
         let (node, last) = match choice {
             Choice::Keep(node, last) => (node.number(), last.index.number()),
@@ -160,8 +163,8 @@ impl Apply {
             return require_none_left_out(&left_out, |it| nodes.gone.contains(it));
         };
         if self.all && recovered.groups.first().is_some_and(|it| it.group == 0) {
-            // Group 0 has applied the rest of its log only during the recovery, and may have created more groups. Look
-            // for groups to recover once more.
+            // The recovery has let group 0 apply the rest of its log, which may have created more groups. These may
+            // need a recovery too, so search again.
             let nodes = nodes::find_after_creations(globals)?;
             let runner = Runner::without_ballot(&nodes, globals.timeout());
             let (mut late, lacking) = self.all_survivors(&runner)?;
@@ -204,7 +207,8 @@ impl Apply {
                 nodes.name(node)
             ));
         }
-        // An earlier run may have recovered the groups, but ended before it gave up the lost nodes.
+        // An earlier run may have recovered the groups, but ended before it gave up the lost nodes. This run must then
+        // give them up, even if no group needs a recovery.
         let is_repeated = lost.iter().any(|it| !nodes.gone.contains(it)) && nodes.has_recovered();
         if kept.is_empty() && !is_repeated {
             return Ok(None);
@@ -279,11 +283,11 @@ impl Apply {
         })
     }
 
-    /// Returns two lists of groups with their surviving replicas: the groups to recover, and the groups that `--all`
-    /// leaves out. A group is left out in two cases:
+    /// Selects the groups that the command line asks for, and collects their surviving replicas. Returns the groups to
+    /// recover, and the groups that `--all` leaves out. `--all` leaves out a group in two cases:
     ///
-    /// * It has no replica, and `--empty` is not given.
-    /// * It has only new replicas that never caught up.
+    /// * No reachable node has a replica of it, and `--empty` is not given.
+    /// * The reachable nodes have only new replicas of it, which never caught up.
     fn all_survivors(
         &self,
         runner: &Runner<'_>,
@@ -299,6 +303,7 @@ impl Apply {
     }
 }
 
+/// Fails if `--all` has left out any group. `is_gone` returns whether a node has left the cluster for good.
 fn require_none_left_out(
     left_out: &[GroupSurvivors],
     is_gone: impl Fn(&NodeId) -> bool,
@@ -314,6 +319,8 @@ fn require_none_left_out(
     ))
 }
 
+/// Builds the error for a run without `--yes`, which lists what the recovery would do. `kept` has the planned result
+/// for each group.
 fn unconfirmed(
     all_survivors: &[GroupSurvivors],
     kept: &[GroupReport],
@@ -405,7 +412,8 @@ fn carry_out(
     }
 }
 
-/// Makes the other replicas stop taking part in the group, and makes the replica on `node` the leader.
+/// Makes the other replicas stop taking part in the group, and makes the replica on `node` the leader. `last` is the
+/// end of that replica's log.
 fn force_leader(
     runner: &Runner<'_>,
     survivors: &GroupSurvivors,
@@ -425,6 +433,7 @@ fn force_leader(
     Ok(())
 }
 
+/// Restarts `group` on `node` without any data, and waits until the group has a leader.
 fn start_empty(runner: &Runner<'_>, group: GroupId, node: NodeId) -> Result<(), Failure> {
     let (name, deadline) = (runner.nodes.name(node), runner.deadline());
     let request = RecoveryRestart(runner.run, group);

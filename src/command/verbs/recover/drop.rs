@@ -1,5 +1,5 @@
-//! `margay recover drop`: deletes a replica that is *set aside*, which means that it is retained on disk but takes no
-//! part in its group.
+//! `margay recover drop`: deletes a replica that is *set aside*. Such a replica is still on disk, but takes no part in
+//! its Raft group.
 
 use super::nodes;
 use super::steps::Runner;

@@ -1,8 +1,9 @@
-//! Safety checks before a forced recovery gives up nodes.
+//! Safety checks before a forced recovery *gives up* lost nodes, which bars them from ever returning with their data.
 //!
-//! A node that is given up can never return with its data. That affects every group with a replica on the node, not
-//! only the groups that are being recovered. These checks therefore verify that the node is really down, and that no
-//! other group depends on it.
+//! Giving up a node affects every group with a replica on it, not only the groups that are being recovered. These
+//! checks therefore verify that the node is really down, and that no other group depends on it.
+//!
+//! A node is *silent* if it does not answer this command.
 
 use super::steps::{PAUSE, Runner};
 use super::survivors;
@@ -20,8 +21,8 @@ use std::time::Duration;
 /// still counts as connected for a few seconds.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Checks that no surviving node is connected to any of the `lost` nodes. Such a node would still be running, and only
-/// unreachable from this command's host.
+/// Checks that no surviving node is connected to any of the `lost` nodes. A connection would show that the supposedly
+/// lost node is still running, although this command cannot reach it.
 ///
 /// # Errors
 /// Fails with the name of a node that is still running.
@@ -40,7 +41,8 @@ pub(super) fn require_silent(lost: &[NodeId], runner: &Runner<'_>) -> Result<(),
         .remedy("run this command on a host that reaches it, or stop it for good"))
 }
 
-/// Warns if a plan treats a node as down although a surviving node is still connected to it.
+/// Warns if a surviving node is still connected to a silent node of these groups. The output of `recover plan` wrongly
+/// treats such a node as down.
 pub(super) fn warn_if_connected(
     all_survivors: &[GroupSurvivors],
     runner: &Runner<'_>,
@@ -60,7 +62,8 @@ pub(super) fn warn_if_connected(
     }
 }
 
-/// Returns a surviving node together with one of the `silent` nodes to which it is connected, if such a pair exists.
+/// Looks for a surviving node that is connected to one of the `silent` nodes. Returns the surviving node and the silent
+/// node, in that order.
 fn find_connected(silent: &[NodeId], runner: &Runner<'_>) -> Option<(NodeId, NodeId)> {
     runner.nodes.up.iter().find_map(|(survivor, address)| {
         let heard = ask_pooled(address, &QuorumsRequest, runner.deadline())
@@ -70,9 +73,11 @@ fn find_connected(silent: &[NodeId], runner: &Runner<'_>) -> Option<(NodeId, Nod
     })
 }
 
-/// Checks that giving up the `lost` nodes harms no group outside this run. A group is harmed if it has a member on a
-/// lost node, and cannot continue without a forced recovery. Groups that are still waiting for a restore from a backup
-/// are exempt.
+/// Checks that giving up the `lost` nodes harms no group other than those in `recovered`, which must be sorted by group
+/// id.
+///
+/// A group is harmed if it has a member on a lost node and cannot continue without a forced recovery. Groups that are
+/// still waiting for a restore from a backup are exempt.
 ///
 /// # Errors
 /// Fails with a list of the harmed groups, unless `policy` accepts their loss.
@@ -115,7 +120,8 @@ pub(super) fn require_no_other_loss(
         .map_err(|it| it.remedy(remedy))
 }
 
-/// Reports the groups that may lose acknowledged writes in this recovery, and the nodes that may have had those writes.
+/// Warns of the groups that may lose acknowledged writes in this recovery, and names the nodes that may have had those
+/// writes.
 pub(super) fn announce_losses(
     recovered: &[GroupSurvivors],
     choices: &[Choice],
@@ -144,7 +150,7 @@ pub(super) fn announce_losses(
     let groups = groups
         .iter()
         .map(|(group, keyspace)| (*group, keyspace.as_str()));
-    // The loss is only reported, because accepting it is the purpose of `recover apply`.
+    // Warn, but do not fail: an operator who runs `recover apply` accepts this loss.
     let policy = LossPolicy {
         console,
         is_accepted: true,

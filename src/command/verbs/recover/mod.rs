@@ -1,16 +1,18 @@
-//! `margay recover`: forced (unsafe) recovery of a group that cannot regain its quorum. The group continues with the
-//! log of one surviving replica, and loses the entries that this log lacks.
+//! `margay recover`: forced (unsafe) recovery of a Raft group that cannot regain its quorum. The group continues with
+//! the log of one surviving replica, and loses the entries that this log lacks.
 //!
 //! * `plan` shows what each node has of the group, and what a recovery would lose.
-//! * `apply` performs the recovery. It also handles a group whose *kept entries* (log entries that are part of the
-//!   machine's state) are lost on all members. The chosen replica then continues without those entries.
-//! * `drop` deletes a replica that is *set aside*: retained on disk but inactive, for example because it has entries
-//!   that the chosen replica lacks.
+//! * `apply` performs the recovery. It also helps if all members have lost log entries that the state machine retains
+//!   as part of its state. The chosen replica then continues without those entries.
+//! * `drop` deletes a replica that is *set aside*, which means inactive but still on disk. A recovery sets a replica
+//!   aside, for example, if it has entries that the chosen replica lacks.
 //!
-//! `apply` first makes all reachable nodes promise a *ballot*, a unique number that excludes concurrent recoveries. For
-//! each group, the other replicas then stand aside, and the chosen replica becomes the leader on its own. Afterwards,
-//! the other nodes get new replicas of the group. Group 0, which holds the cluster's metadata, is handled first,
-//! because it must record that the lost nodes are barred from returning with their data.
+//! `apply` first picks a unique number (a *ballot*), and makes the reachable nodes promise to reject recoveries with
+//! lower ballots. In each group, the chosen replica then becomes the leader without an election, after the other
+//! replicas have stopped taking part. Afterwards, the other nodes get new replicas of the group.
+//!
+//! Group 0 holds the cluster's metadata. It is recovered first, because it must record that the lost nodes may not
+//! return with their data.
 
 mod apply;
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Discovers the nodes of a cluster that still answer, and the groups that have no leader among them.
+//! Finds out which nodes of a cluster still answer, and which Raft groups have a leader on one of those nodes.
 //!
-//! During a recovery, no single node can be trusted to have a current map of the cluster. Every known address is
+//! During a recovery, any node's *cluster map* (its list of nodes and groups) may be outdated. Every known address is
 //! therefore contacted, and the answers are merged.
 
 use crate::cluster::node_tables::fetch_table;
@@ -16,11 +16,14 @@ use std::time::Duration;
 
 /// The number of groups to request per page of a node's status.
 const GROUPS_PER_PAGE: u32 = 1_024;
-/// How long a run waits for replicas that are about to be created.
+/// How long `find_after_creations` waits for new replicas to appear.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns an error if a request failed because of TLS, for example an expired certificate or a different TLS mode. The
-/// node that refused must not count as lost: it has its data, and may be part of a majority that is still working.
+/// Converts `error` into a failure of the command if TLS caused it, for example through an expired certificate. Returns
+/// `None` for other errors.
+///
+/// A node with a TLS problem must not count as lost: it has its data, and may be part of a majority that is still
+/// working.
 fn tls_failure(error: OperatorError) -> Option<Failure> {
     let failure = endpoint_failure(error);
     let remedy = "a node runs there, so it is not lost: mend its TLS, or stop it";
@@ -77,8 +80,8 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
     }
 }
 
-/// Discovers the nodes like `find`, and then waits briefly for them to create the replicas that the cluster map assigns
-/// to them.
+/// Discovers the nodes like `find`. Then waits briefly until each node has created the replicas that the cluster map
+/// assigns to it.
 ///
 /// # Errors
 /// Fails if [`find`] fails.
@@ -106,8 +109,9 @@ pub(super) fn find_after_creations(globals: &Globals) -> Result<Nodes, Failure> 
     Ok(nodes)
 }
 
-/// Returns whether the cluster version in force (the *rules*) is so old that a recovery erases the other replicas,
-/// instead of retaining them on disk. Also returns `true` if no node reports its rules.
+/// Returns whether a recovery would erase the replicas that it does not choose, instead of leaving them on disk. It
+/// does so if the cluster's feature version (its *rules*) is older than `Rules::MEMBERS`. Also returns `true` if no
+/// node reports its rules.
 pub(super) fn has_old_rules(nodes: &Nodes, deadline: Deadline) -> bool {
     let request = UpgradeRequest { raise: None };
     let mut answers = nodes
@@ -117,10 +121,10 @@ pub(super) fn has_old_rules(nodes: &Nodes, deadline: Deadline) -> bool {
     !answers.any(|it| it.rules_in_force >= Rules::MEMBERS)
 }
 
-/// Resolves the number or address that the operator gave to the id of a node.
+/// Returns the id of the node that the operator has named by number or by address.
 ///
 /// # Errors
-/// Fails if the nodes that answered do not know that node. Without a cluster map, any number is accepted.
+/// Fails if no reachable node knows the named node. Without a cluster map, any number is accepted.
 pub(super) fn resolve(nodes: &Nodes, named: &NamedNode) -> Result<NodeId, Failure> {
     let text = named.to_string();
     let mut known = nodes.addresses.iter().chain(&nodes.up);
@@ -136,8 +140,8 @@ pub(super) fn resolve(nodes: &Nodes, named: &NamedNode) -> Result<NodeId, Failur
     }
 }
 
-/// Returns all groups that are in the cluster map or have a replica on a reachable node, including damaged replicas.
-/// Each group maps to whether a reachable node is its leader.
+/// Lists the groups that are in the cluster map or have a replica (even a damaged one) on a reachable node. The value
+/// for each group is `true` if a reachable node leads it.
 ///
 /// # Errors
 /// Fails if a node has stopped answering.

@@ -4,8 +4,8 @@
 //! A group is *stuck* if it cannot continue without a forced recovery. There are two causes:
 //!
 //! * The group has no leader, and too few intact voters to elect one.
-//! * The group is *starved*: its state machines have stopped because *kept entries* are lost. Those are log entries
-//!   that a machine keeps as part of its state.
+//! * Lost *kept entries* have stopped the group's state machines. A kept entry is a log entry that a machine retains as
+//!   part of its state.
 
 use crate::terminal::{Envelope, table};
 use margay_engine::admin::recovery::{GroupSurvivors, Nodes, RESTORE_FIRST, leads, lost_flag};
@@ -21,8 +21,8 @@ pub(super) struct Summary<'a> {
     pub(super) groups: Vec<Report<'a>>,
 }
 
-/// Serialises each group in its own envelope, so that a group's JSON object is the same in the list as when the group
-/// is shown alone.
+/// Serialises each group in an `Envelope`, which adds the key `schema`. A group's JSON object is then the same in a
+/// list as when the group is shown alone.
 fn each_in_envelope<S: Serializer>(
     groups: &[Report<'_>],
     serializer: S,
@@ -47,8 +47,10 @@ pub(super) struct Report<'a> {
     /// The number of voters that an election requires.
     needed: usize,
     pub(super) advice: String,
+    /// Whether the group is stuck because lost kept entries have stopped its state machines.
     #[serde(skip)]
     is_starved: bool,
+    /// Whether the group is being restored from a backup, and no reachable replica has received its state yet.
     #[serde(skip)]
     awaits_restore: bool,
     #[serde(skip)]
@@ -61,13 +63,17 @@ struct Replica {
     node: NodeId,
     address: String,
     replica: Option<ReplicaNumber>,
+    /// The replica's condition: `whole` (intact), `forgot` (may have lost a vote or an acknowledged entry), `split`
+    /// (has diverged from its group) or `damaged` (partly unreadable).
     state: &'static str,
+    /// The index of the last log entry.
     last: u64,
     last_term: u32,
     committed: u64,
     leads: bool,
+    /// What is wrong with the replica, if anything.
     reason: Option<String>,
-    /// The unique ids (*ballots*) of the forced recoveries that the replica has gone through.
+    /// The ids of the forced recoveries that the replica has gone through.
     history: Vec<String>,
     /// Whether the replica is set aside: retained on disk, but taking no part in its group.
     is_aside: bool,
@@ -239,6 +245,7 @@ fn dash() -> String {
     "-".to_owned()
 }
 
+/// Returns the text that tells the operator what to do about the group.
 fn advice(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
     let group = survivors.group;
     if survivors.is_forked() {

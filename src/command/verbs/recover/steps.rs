@@ -1,9 +1,8 @@
 //! Sends the requests of a forced recovery to the nodes, and interprets their answers.
 //!
-//! Two concurrent recoveries could choose different logs for one group. A run that recovers groups therefore first
-//! picks a *ballot*, a number above all ballots that the nodes have promised so far, and makes the nodes promise it.
-//! Each request carries the ballot, so that a node can reject a run that has been superseded. A node whose version
-//! predates ballots gets the requests without one.
+//! Two concurrent runs of `recover apply` could choose different logs for one group. A run therefore first picks a
+//! *ballot*, a number above those of earlier runs. As in Paxos, each node then *promises* to reject requests with a
+//! lower ballot. A node whose version predates ballots gets the requests without one.
 
 use crate::cluster::{ask_pooled, endpoint_failure, in_parallel, retry};
 use crate::terminal::refused;
@@ -49,8 +48,8 @@ impl<'a> Runner<'a> {
 
     /// Picks a new ballot, makes all reachable nodes promise it, and returns a runner that uses it.
     ///
-    /// `keeper` is recorded in the ballot. It is the node whose log group 0 (the metadata group) continues with, or 0
-    /// if this run does not recover group 0.
+    /// If this run recovers group 0 (the metadata group), `keeper` is the node whose log is chosen for that group.
+    /// Otherwise `keeper` is 0. It becomes part of the ballot.
     ///
     /// # Errors
     /// Fails if a concurrent run has obtained a promise for a higher ballot, or if a node does not answer.
@@ -68,7 +67,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Asks all reachable nodes to promise this runner's ballot. Returns the highest ballot that any of them has
-    /// promised.
+    /// promised, to this run or to another. A node that is too old for ballots answers `BadRequest`, and is ignored.
     fn request_promises(&self) -> Result<Ballot, Failure> {
         let addresses: Vec<&String> = self.nodes.up.values().collect();
         let (request, deadline) = (RecoveryPromise(self.run), self.deadline());
@@ -84,9 +83,10 @@ impl<'a> Runner<'a> {
     }
 
     /// Sends `action` to the replica of `group` at `address`, and retries while the node is not ready. If the node is
-    /// too old for ballots, a `RecoveryAction::Step` is sent again in the older request, which has no ballot.
+    /// too old for ballots, a `RecoveryAction::Step` is sent again as a `ReplicaRecover` request, which has no ballot.
     ///
-    /// After a recovery of group 0, two different groups may have the same id. `stamp` says which of them is meant.
+    /// `stamp` distinguishes groups with the same id. Such groups can exist after a recovery of group 0, which assigns
+    /// the ids.
     pub(super) fn ask(
         &self,
         address: &str,
@@ -133,7 +133,8 @@ impl<'a> Runner<'a> {
             return Err(refused(group, format!("{name} does not answer")));
         };
         let attempt = || self.ask(address, group, stamp, action);
-        // A replica refuses for as long as it still believes that the last leader is alive, so retry.
+        // A replica answers `Led` while it still believes that the last leader is alive. Retry until that belief times
+        // out.
         let answer = retry(deadline, PAUSE, attempt, |it| {
             matches!(it, Ok(RecoveryAnswer::Step(ReplicaRecovered::Led)))
         });

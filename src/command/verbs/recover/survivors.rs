@@ -19,7 +19,8 @@ pub(super) const GROUPS_AT_ONCE: usize = 16;
 /// Collects the surviving replicas of a group, and checks that the group exists.
 ///
 /// # Errors
-/// Fails if [`collect`] fails, or if no replica was found and the cluster map does not have the group either.
+/// Fails if [`collect`] fails, or if the group has no surviving replica and is missing from the cluster's list of
+/// groups.
 pub(super) fn collect_known(
     group: GroupId,
     runner: &Runner<'_>,
@@ -36,8 +37,8 @@ pub(super) fn collect_known(
     Ok(survivors)
 }
 
-/// Collects the surviving replicas of the groups that no reachable node leads, and that cannot continue without a
-/// forced recovery.
+/// Finds the *stuck* groups, which cannot continue without a forced recovery, and collects their surviving replicas.
+/// Groups with a reachable leader are skipped.
 ///
 /// # Errors
 /// Fails if the groups cannot be listed, or if [`collect`] fails for a group.
@@ -67,8 +68,8 @@ pub(super) fn all_of(
 /// Asks all reachable nodes for their replica of `group`. The result may contain no replica.
 ///
 /// # Errors
-/// Fails if the cluster version in force is too old for recoveries, or if a node that was reachable a moment ago cannot
-/// report its replica.
+/// Fails if the cluster's feature version (its *rules*) is too old for recoveries. Also fails if a node that was
+/// reachable a moment ago cannot report its replica.
 fn collect(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivors, Failure> {
     let inspect = RecoveryAction::Step(RecoverStep::Look);
     let up: Vec<&String> = runner.nodes.up.values().collect();
@@ -91,9 +92,8 @@ fn collect(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivors, Failur
     Ok(survivors)
 }
 
-/// Finds the group's lost *kept entries*, which are log entries that the state machine keeps as part of its state. A
-/// first round asks each replica which entries it has lost. A second round asks which of those entries each replica
-/// still has.
+/// Finds out which *kept entries* each replica has lost, and which other replicas still have them. A kept entry is a
+/// log entry that the state machine retains as part of its state.
 ///
 /// # Errors
 /// Fails if a node that was reachable a moment ago does not answer.
@@ -103,7 +103,8 @@ fn lost_entries(
     runner: &Runner<'_>,
 ) -> Result<LostEntries, Failure> {
     let mut sought = Vec::new();
-    // More entries may be reported as lost between two rounds. Repeat until all lost entries have been asked for.
+    // A reply lists the entries that the replica has lost, and says which of the `sought` entries it has. Repeat until
+    // `sought` includes every entry that is reported as lost.
     loop {
         let request = KeptRequest::new(group, sought.clone());
         let reports = in_parallel(replicas, |it| ask_replica(it, &request, runner));
@@ -121,6 +122,8 @@ fn lost_entries(
     }
 }
 
+/// Asks one replica about its kept entries. The status is empty if the replica is damaged, or if its node refuses the
+/// request.
 fn ask_replica(
     replica: &Survivor,
     request: &KeptRequest,

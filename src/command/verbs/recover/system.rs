@@ -1,8 +1,11 @@
-//! Records the consequences of a forced recovery in group 0, which holds the cluster's metadata.
+//! Records the consequences of a forced recovery in Raft group 0, which holds the cluster's metadata.
 //!
-//! The nodes that were given up must not return with their old data. Also, if group 0 was itself recovered, it may have
-//! lost entries. It must then avoid reusing the ids of existing groups, and relearn what the surviving nodes know about
-//! the cluster's nodes.
+//! Group 0 must bar the lost nodes from returning with their old data. If group 0 was itself recovered, it may also
+//! have lost entries. Two requests make up for that:
+//!
+//! * `GroupsCountOn` makes it skip the ids of existing groups when it creates new groups.
+//! * `merge_tables` restores its table of nodes from the copies on the surviving nodes. The same request bars the lost
+//!   nodes.
 
 use super::nodes;
 use super::steps::{Runner, unknown_outcome};
@@ -15,8 +18,10 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::GroupsCountOn;
 use margay_wire::refusal::Refusal;
 
-/// Records the recovery and the `lost` nodes in group 0. If group 0 has no quorum, or the cluster version is too old,
-/// records nothing and prints a note that the lost nodes are not yet barred.
+/// Records the recovery and the `lost` nodes in group 0.
+///
+/// Records nothing if group 0 has no quorum, or if the cluster's feature version (its *rules*) is too old. If there are
+/// `lost` nodes, a note then says that they are not yet barred.
 ///
 /// # Errors
 /// Fails if a request fails. It may then be unknown whether group 0 has committed the change.

@@ -16,14 +16,13 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 const POLL_PAUSE: Duration = Duration::from_millis(100);
-/// The number of polls without a heartbeat after which a child counts as hung. That is five seconds. Polls are counted
+/// The number of polls without a heartbeat (five seconds' worth) after which a child counts as hung. Polls are counted
 /// instead of elapsed time, so that a pause of the whole host is not mistaken for a hang.
 const SILENT_POLLS_MAX: u32 = 50;
-/// The number of polls between two checks of whether the child's command line is outdated. That is one check per
-/// second.
+/// The child's command line is checked for being outdated once in this many polls, which is once per second.
 const OUTDATED_CHECK_POLLS: u64 = 10;
-/// The shortest delay before a restart. The delay doubles with each exit, up to `PAUSE_MAX`. It returns to this value
-/// once a process has run for `PAUSE_MAX`.
+/// The shortest delay before a restart. The delay doubles, up to `PAUSE_MAX`, each time the process exits early. An
+/// exit is early if the process has run for less than `PAUSE_MAX`. Any other exit resets the delay.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 /// How long a child may take to exit after SIGTERM. A door gives its in-flight calls three seconds to finish.
@@ -32,8 +31,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// out. The node's systemd unit sets -900.
 const OOM_SCORE_INCREASE: i32 = 900;
 const OOM_SCORE_MAX: i32 = 1_000;
+/// The status that is reported for a child before its first heartbeat.
 const STARTING: &str = "is starting";
 
+/// The supervisor of one child process.
 pub(super) struct Child {
     /// The subcommand that the child runs: `etcd` or `gateway`.
     verb: String,
@@ -55,11 +56,13 @@ impl Child {
         Self { verb, state }
     }
 
-    /// Starts the process, and restarts it whenever it exits. Never returns, not even after `stop_all`: the kernel
-    /// would end the process as soon as the thread that started it ends.
+    /// Starts the child process, and restarts it whenever it exits.
     ///
-    /// `arguments` returns the command line. While the process cannot start yet, it returns `None` or an error. The
-    /// process is also restarted when `is_outdated` returns true for its command line.
+    /// `arguments` returns the command line, or else `None` or an error if the child cannot start yet. The child is
+    /// also restarted when `is_outdated` returns true for its command line.
+    ///
+    /// Never returns, not even after `stop_all`. The kernel kills a child when the thread that spawned it ends, which
+    /// would cut the child's shutdown short.
     pub(super) fn supervise(
         &self,
         mut arguments: impl FnMut() -> Result<Option<Vec<String>>, Failure>,
@@ -99,7 +102,8 @@ impl Child {
         }
     }
 
-    /// Runs the process once. Returns a description of its exit status, or `None` if `stop_all` is stopping it.
+    /// Starts the process, and monitors it until it exits. Returns a description of its exit status, or `None` if
+    /// `stop_all` was called.
     fn run(
         &self,
         arguments: &[String],
@@ -198,6 +202,8 @@ impl Child {
     }
 }
 
+/// Records in the node's status that the child is not serving. `outage` says why, and follows the child's name in
+/// messages.
 fn report_outage(verb: &str, outage: &str) {
     let mut report = ChildReport::default();
     report.outage = Some(outage.to_owned());

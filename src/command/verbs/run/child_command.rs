@@ -27,7 +27,7 @@ const RESERVED: [&str; 7] = [
     "--parent-node",
 ];
 
-/// The words of a verb, as its process will read them.
+/// A child's command line, parsed as the child will parse it. `V` holds the options of the subcommand.
 #[derive(Parser)]
 struct ParsedArguments<V: Args> {
     #[command(flatten)]
@@ -50,9 +50,11 @@ pub(super) struct ChildCommand {
 }
 
 impl ChildCommand {
-    /// Builds the command line. `setting` is the name of the setting with the child's addresses: `etcd.listen` or
-    /// `gateway.listen`. The child's memory budget is derived from `share_bytes`, unless its options include
-    /// `--memory-budget`.
+    /// Builds the command line. `setting` is `etcd.listen` or `gateway.listen`, and selects the kind of child. `door`
+    /// holds the child's settings, even if the child is a gateway.
+    ///
+    /// `share_bytes` is the memory that the node offers to the child. The default of `--memory-budget` is derived from
+    /// it.
     ///
     /// # Errors
     /// Fails if the child process would refuse its options. The files that the options name are not read yet.
@@ -100,11 +102,14 @@ impl ChildCommand {
         &self.arguments[0]
     }
 
-    /// Reads the certificates, and returns a copy of this command line. `--caller-roles` is added if the child accepts
-    /// certificates from the cluster's own authorities, or if it is a gateway that uses a node's certificate. That
-    /// option limits each caller to its own roles, instead of giving it all rights of the child.
+    /// Reads the certificates, and returns a copy of this command line with `--caller-roles` added if necessary. The
+    /// files may change while the node runs, so this is done before each start of the process.
     ///
-    /// The files may change while the node runs, so this is done before each start of the process.
+    /// `--caller-roles` limits each caller to its own roles, instead of giving it all rights of the child. It is
+    /// necessary in two cases:
+    ///
+    /// * The child accepts callers with certificates from the cluster's own certificate authorities.
+    /// * The child is a gateway, and authenticates to the cluster with a node's certificate.
     ///
     /// # Errors
     /// Returns `CertificateUnfit` if a file cannot be used. Also fails if `--caller-roles` is needed, but
@@ -146,6 +151,8 @@ impl ChildCommand {
         Ok(arguments)
     }
 
+    /// Adds the node's TLS settings as defaults. The `--tls*` options secure the child's connections to the cluster.
+    /// The `--*-file` options secure the connections from its callers.
     fn add_tls(&mut self, security: &SecurityConfig) {
         let [certificate, key, authorities] = security.paths().map(|(_, it)| it.display());
         self.add(
@@ -184,8 +191,8 @@ impl ChildCommand {
         Ok((globals, verb.into_admission()))
     }
 
-    /// Checks the options that are specific to a door or to a gateway. For a door, also stores the keyspace and the URL
-    /// in `self.etcd`.
+    /// Checks the options that are specific to a door or to a gateway. For a door, also stores its keyspace and its URL
+    /// in `self.etcd`. A URL with an empty host stands for the host of the node.
     fn check_options(&mut self, door: &DoorConfig) -> Result<(), Failure> {
         if self.verb() == "gateway" {
             if door.listen.len() > 1 {

@@ -9,8 +9,8 @@ use margay_engine::codes::Code;
 use margay_node::config::Layers;
 use std::path::Path;
 
-/// Returns the value of `cluster.name`, or an empty string if it is not set. A node may have this setting without
-/// `cluster.nodes`.
+/// Returns the value of `cluster.name`, or an empty string if it is unset or `none`. A node may have this setting
+/// without `cluster.nodes`.
 pub(in crate::verbs) fn configured(layers: &Layers) -> &str {
     let name = layers
         .get("cluster.name")

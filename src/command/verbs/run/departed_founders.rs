@@ -1,13 +1,13 @@
-//! Announces the cluster to the former addresses of its *founders* (its initial nodes), so that no second cluster is
-//! founded there.
+//! Prevents a second cluster from being created at the former address of a *founder* (one of the cluster's initial
+//! nodes).
 //!
-//! A blank node (one without a cluster) can create a cluster from its configuration file, but never does so once a
-//! member has contacted it. Members keep trying to connect to their peers, but not to the former address of a founder
-//! that has left or moved. A node at such an address, with an empty directory and the original file, would found a
+//! A *blank* node (one without a cluster) can found a cluster from its configuration file, unless a member of an
+//! existing cluster has contacted it. Members connect to their current peers anyway, but not to the former address of a
+//! founder that has left or moved. A node that starts there with an empty directory and the original file would found a
 //! second cluster of the same name.
 //!
-//! So each member polls those addresses. It finds them in the cluster's initial configuration and node table, because
-//! the member's own file need not mention the founding at all.
+//! Each member therefore polls those addresses, and announces its cluster there. It takes the addresses from the
+//! cluster's stored metadata, because its own configuration file need not list the founders.
 
 use crate::cluster::in_parallel;
 use crate::local::identity::{self, Membership};
@@ -26,8 +26,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Polls the former addresses of founders for a day, and then returns. The day starts when this function first sees
 /// that the node is a member.
 ///
-/// A day is enough, because a configuration file permits founding only until its `cluster.found_until`, and a blank
-/// node refuses a time that is more than a day ahead. The poll does not protect against a file that is generated later.
+/// A day is enough for the original configuration file. That file permits founding only until the time in
+/// `cluster.found_until`, which may be at most a day in the future. The poll does not protect against a file that is
+/// generated later.
 pub(super) fn poll(data: &Path) {
     let mut deadline: Option<Deadline> = None;
     while deadline.is_none_or(|it| it.left().is_some()) {
@@ -41,8 +42,8 @@ pub(super) fn poll(data: &Path) {
     }
 }
 
-/// Announces the cluster to the node at `address`, if that node has the same `cluster.name` and has not been contacted
-/// yet. The name is checked because the host may belong to another cluster by now.
+/// Announces the cluster to the node at `address`, if that node has the same `cluster.name` and no member has contacted
+/// it yet. The name is checked because the host may belong to another cluster by now.
 fn contact(address: &str, member: &Membership) {
     let mut line = Line::to(address.to_owned());
     let state = line.ask(

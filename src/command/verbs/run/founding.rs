@@ -1,9 +1,11 @@
 //! Lets a node take part in *founding* its cluster, which means forming the cluster from the node's settings, without
 //! `margay bootstrap`.
 //!
-//! The node formats its data directory if that is empty. It then repeats the bootstrap for as long as it is *blank*
-//! (belongs to no cluster). A blank node that a member has contacted must not found a cluster, because the cluster
-//! already exists. This file records such a contact on disk.
+//! If founding is permitted, the node formats a new data directory itself. It then tries to form the cluster for as
+//! long as it is *blank* (belongs to no cluster).
+//!
+//! If a member of the cluster contacts a blank node, the cluster already exists, and the node must not found it again.
+//! The node records such a contact on disk.
 
 use super::cluster_name;
 use super::wait_logger::WaitLogger;
@@ -49,7 +51,8 @@ impl Founding {
         };
         if founding.until_seconds.is_some_and(is_far_ahead) {
             let remedy = "correct that time or the clock, or blank nodes may found a cluster on its last day";
-            // A member only warns, because it must still start after its clock has been set back.
+            // On a node that is already a member, only warn. Such a node must be able to start even after its clock has
+            // been set back.
             if !is_member(&config.data) {
                 let failure =
                     Failure::new(Code::ValueRefused).with("setting", "cluster.found_until");
@@ -65,8 +68,10 @@ impl Founding {
         }))
     }
 
-    /// Formats the data directory if it is not formatted and founding is permitted. If it is not permitted, logs a
-    /// warning, and the startup waits or fails as it does for any unformatted directory.
+    /// Formats the data directory if it is not formatted yet.
+    ///
+    /// Under systemd, or if `cluster.found_until` does not permit founding, only logs a warning. The startup then waits
+    /// or fails, as it does for any unformatted directory.
     pub(super) fn format_if_new(&self, data: &Path) -> Result<(), Failure> {
         if !require_formatted(data).is_err_and(|it| it.code() == Code::NotFormatted) {
             return Ok(());
@@ -100,8 +105,8 @@ impl Founding {
         }
     }
 
-    /// Tries to found the cluster, and returns once the node belongs to a cluster. That may also happen through
-    /// `margay bootstrap`, `node join` or `node replace`.
+    /// Tries to found the cluster, and returns once the node belongs to a cluster. The node may also become a member
+    /// through `margay bootstrap`, `node join` or `node replace`.
     pub(super) fn run(&self, data: &Path, globals: &Globals) {
         let was_blank = !is_member(data);
         self.found_cluster(data, &Console::new(globals));
@@ -120,8 +125,8 @@ impl Founding {
         waiting.begin();
         let mut attempt: Result<(), Failure> = Ok(());
         while !is_member(data) {
-            // Log the previous attempt's failure only after checking the membership again, because another node may
-            // have made this node a member during that attempt.
+            // Log the failure of the previous attempt only here, after the check of the membership. The failure is
+            // irrelevant if another node has made this node a member meanwhile.
             if let Err(failure) = &attempt {
                 waiting.log(failure);
             }
@@ -138,12 +143,13 @@ impl Founding {
         }
     }
 
-    /// Redirects this process's connections to itself, if its own name resolves to an address on which it does not
-    /// listen. That happens if `cluster.nodes` lists the host's name, and `/etc/hosts` maps the name to a loopback
-    /// address. The connections then go to the `listen` address instead.
+    /// Lets this node reach itself under its name in `cluster.nodes`.
     ///
-    /// No other unreachable name is assumed to mean this node. Otherwise, a node that is not listed could take the
-    /// place of a listed node that is down.
+    /// `/etc/hosts` may map the host's name to a loopback address on which the node does not listen. If exactly one
+    /// listed name resolves like that, this process's connections to that name are redirected to the `listen` address.
+    ///
+    /// Other unreachable names are not redirected. Otherwise, a node that is not listed could take the place of a
+    /// listed node that is down.
     fn route_own_name(&self) {
         if self.listen.ip().is_unspecified() {
             return;

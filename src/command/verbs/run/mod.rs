@@ -4,12 +4,14 @@
 //!   read settings ──> check data directory ──> lock it ──> read identity ──> wait for addresses ──> start shards
 //! ```
 //!
-//! The node's data is changed only after all checks have passed. The exception is an empty directory, which is
-//! formatted first if the settings let the node *found* a cluster (form it without `margay bootstrap`). Without such
-//! settings, a *blank* node (one that belongs to no cluster) listens and waits for a bootstrap.
-//!
-//! The shards (the node's per-core threads) are started by `margay::Server`, because it has the registered state
+//! The shards are the node's per-core threads. `margay::Server` starts them, because it knows the application's state
 //! machines.
+//!
+//! A node that belongs to no cluster is *blank*. It waits for `margay bootstrap`, unless its settings let it *found*
+//! (form) a cluster automatically.
+//!
+//! The node's data is changed only after all checks have passed. The exception is a node that may found a cluster: it
+//! formats an empty directory first.
 
 mod child;
 mod child_command;
@@ -55,8 +57,8 @@ pub(crate) struct Run {
     settings: SettingOptions,
 }
 
-/// A function that runs the shards of a node until the node stops. If a shard has made the node stop, the function
-/// returns the message code that says why.
+/// A function that runs the shards of a node until the node stops. If a shard has stopped the node, the function
+/// returns a `Code` for the reason.
 pub(crate) type ServeFn<'a> = dyn Fn(PreparedNode) -> Result<Option<Code>, RuntimeError> + 'a;
 
 /// A node that is ready to start. Its data directory has been checked, and is locked by this process.
@@ -68,13 +70,15 @@ pub struct PreparedNode {
     pub node: NodeManifest,
     /// The placement of each shard (each of the node's per-core threads) on the host's processors.
     pub shards: Vec<ShardPlacement>,
-    /// The signals that stop the node in an orderly way. They have been blocked since `margay run` started.
+    /// The receiver of the signals that stop the node in an orderly way. These signals are blocked when `margay run`
+    /// starts, so that an early signal stays pending.
     pub signals: Signals,
     /// The lock on the data directory. It keeps other processes from using the directory until it is dropped.
     pub lock: DirectoryLock,
     /// The node's certificates and security settings, or `None` if the node does not use TLS.
     pub security: Option<Arc<Security>>,
-    /// The node's settings for founding a cluster, and the URL of its etcd proxy. The node reports them to other nodes.
+    /// The information that the node reports to other nodes: its settings for founding a cluster, and the URL of its
+    /// etcd proxy.
     pub services: margay_wire::admin::Services,
 }
 
@@ -148,7 +152,8 @@ impl Run {
     }
 }
 
-/// Converts the reason why the shards have ended into the outcome of the process.
+/// Converts the shards' reason for stopping into the outcome of the process. A node that has left its cluster
+/// (`NodeLeft`) exits successfully.
 fn conclude(ended: Result<Option<Code>, RuntimeError>, data: &Path) -> Outcome {
     match ended.map_err(runtime_failure)? {
         None | Some(Code::NodeLeft) => Ok(Exit::Done),
@@ -162,8 +167,8 @@ fn conclude(ended: Result<Option<Code>, RuntimeError>, data: &Path) -> Outcome {
     }
 }
 
-/// Reads the node's certificates. Also makes them the default for this process's client connections, with which the
-/// node's status page queries the other nodes.
+/// Reads the node's certificates, and makes them the default for this process's client connections. The node's status
+/// page uses such connections to query the other nodes.
 fn load_security(config: &SecurityConfig) -> Result<Arc<Security>, FileError> {
     let security = Security::new(config)?;
     let own = Tls::of_node(Arc::clone(&security.store));
@@ -175,6 +180,8 @@ fn load_security(config: &SecurityConfig) -> Result<Arc<Security>, FileError> {
 }
 
 impl PreparedNode {
+    /// Checks and locks the data directory, reads the node's certificates and identity, and assigns the shards to
+    /// cores.
     fn prepare(
         console: &Console,
         config: Config,

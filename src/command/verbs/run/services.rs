@@ -1,8 +1,10 @@
 //! Checks and starts the services that a node runs in addition to its replicas:
 //!
 //! * *Founding* forms the cluster from the node's settings while the node is *blank* (belongs to no cluster).
-//! * The *door* is a child process that serves etcd's API. Its keyspace is called the *store*.
+//! * The *door* is a child process that serves etcd's API. The keyspace that holds its data is called the *store*.
 //! * The *gateway* is a child process that serves a JSON API.
+//!
+//! In the configuration, `doors()` returns both kinds of children.
 
 use super::child::Child;
 use super::child_command::ChildCommand;
@@ -107,8 +109,8 @@ impl Services {
 
     /// Checks the certificates of the children when the node starts.
     ///
-    /// A bad certificate must not keep a member's replicas down. So a member starts anyway, and its child waits until
-    /// the files are corrected. A blank node fails at once.
+    /// A bad certificate is an error on a blank node. A member of a cluster starts anyway, so that its replicas stay
+    /// available. Only the child then waits until the files are corrected.
     pub(super) fn check_certificates_at_start(&self) -> Result<(), Failure> {
         let is_member = identity::read(&self.data).is_ok_and(|it| !it.cluster.is_zero());
         match self.check_certificates() {
@@ -138,9 +140,11 @@ impl Services {
         report
     }
 
-    /// Starts one supervisor thread for each child, and one thread that founds the cluster and then runs
-    /// `departed_founders::poll`. Returns a guard for the children, and a replacement for `signals` that delivers a
-    /// signal only after the children have stopped.
+    /// Starts one supervisor thread for each child. Starts one more thread, which founds the cluster if configured to,
+    /// and then runs `departed_founders::poll`.
+    ///
+    /// Returns a guard for the children, and a replacement for `signals`. The replacement stops the children before it
+    /// delivers a signal.
     pub(super) fn start(
         self,
         globals: &Globals,
@@ -202,15 +206,16 @@ impl Services {
         }))
     }
 
-    /// Returns whether the node's address differs from the address in `words`, the command line of a child. Such a
-    /// child must be restarted: it routes the old address to this host, but that address may belong to another node by
-    /// now.
+    /// Returns whether the node's address has changed since a child was started with the command line `words`. Such a
+    /// child must be restarted. It treats the old address as local, although another node may have that address by now.
     fn has_moved(&self, words: &[String]) -> bool {
         matches!(self.member(), Ok(Some((_, parent))) if !words.contains(&parent.argument()))
     }
 
-    /// Returns the command line of a child if the child can start now. Returns `None` while the node is blank, and
-    /// right after this call has created the store.
+    /// Returns the command line of a child if the child can start now. For a door, first creates the store if it is
+    /// missing and may be created.
+    ///
+    /// Returns `None` if the caller should try again: while the node is blank, and after creating the store.
     fn prepare_start(
         &self,
         command: &ChildCommand,
@@ -251,8 +256,8 @@ impl Services {
     }
 }
 
-/// Starts a thread that avoids the CPU cores of the node's shards, unless every allowed core has a shard. The child
-/// processes of that thread inherit this restriction.
+/// Starts a thread that stays off the CPU cores of the shards (the node's per-core threads), unless every allowed core
+/// has a shard. Processes that the new thread spawns inherit this restriction.
 fn spawn(
     name: &str,
     shards: &[ShardPlacement],

@@ -1,13 +1,12 @@
 //! Decides whether this node may create an empty *store*, the keyspace that its etcd proxy (*door*) serves.
 //!
-//! If an empty store took the place of a store that is to be restored, it would accept writes that must later be
-//! discarded. So a node creates a store only while its cluster is being *founded* (first formed from the nodes'
-//! settings).
+//! A store may be missing because it is about to be restored. An empty store in its place would accept writes that must
+//! later be discarded. A node therefore creates a store only while its cluster is being *founded* (first formed from
+//! the nodes' settings).
 //!
-//! The setting `cluster.found_until` is a deadline for founding. But it does not prove that the cluster is new, because
-//! a newly generated configuration file sets a new deadline even in an old cluster. So the node also needs a permit
-//! file. It writes the file only while it belongs to no cluster, and removes the file once it sees that the store
-//! exists.
+//! The deadline for founding, `cluster.found_until`, is not enough to decide that: regenerating the configuration file
+//! sets a new deadline even in an old cluster. The node also needs a permit file. It writes this file only while it is
+//! *blank* (belongs to no cluster), and removes it on seeing that the store exists.
 
 use crate::local::data_directory::CREATES_STORE_FILE;
 use crate::local::identity::Membership;
@@ -24,8 +23,8 @@ pub(super) struct StorePermit {
 }
 
 impl StorePermit {
-    /// Grants the permit if the node is blank, has a door, and its settings permit founding. Revokes an existing permit
-    /// if the node has no door, or its settings do not permit founding.
+    /// Updates the permit file when the node starts. If the node has no door, or its settings do not permit founding,
+    /// the file is removed. Otherwise it is written if the node is blank.
     ///
     /// Must be called with the data directory locked, and before the node can become a member.
     pub(super) fn begin(config: &Config, is_blank: bool) -> Self {

@@ -1,5 +1,5 @@
-//! Logs the reason why a thread of the node is waiting, without flooding the log. A reason is logged when it changes,
-//! and is then repeated once a minute.
+//! Logs the reason why a thread of the node is waiting, without flooding the log. Nothing is logged in the first
+//! seconds of a wait. After that, a new reason is logged at once, and an unchanged reason once a minute.
 
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
@@ -28,8 +28,7 @@ impl WaitLogger {
         }
     }
 
-    /// Marks the start of the wait, unless it has already started. Returns whether the wait is still too short to be
-    /// logged.
+    /// Starts the initial delay, unless it has already started. Returns whether the delay is still running.
     pub(super) fn begin(&mut self) -> bool {
         let initial_delay = self
             .initial_delay
@@ -54,8 +53,8 @@ impl WaitLogger {
 
 /// Formats the cause of a wait and its remedies as one line.
 pub(super) fn in_one_line(failure: &Failure) -> String {
-    // The usual titles of `Refused` and `NodeNotBlank` address an operator who has sent a request, so they are omitted
-    // or replaced.
+    // The usual titles of `Refused` and `NodeNotBlank` are written for an operator who has typed a command. They would
+    // confuse in a node's log, so omit or replace them.
     let code = failure.code();
     let title = if code == Code::Refused {
         String::new()
@@ -74,8 +73,8 @@ pub(super) fn in_one_line(failure: &Failure) -> String {
     title + &failure.facts_line() + &String::from_iter(remedies)
 }
 
-/// Returns the remedy to log if a request that the node itself has sent fails with `code`. The usual remedies of these
-/// codes name command-line options such as `--timeout` and `--nodes`, which the operator of a node has never typed.
+/// Returns a replacement for the usual remedy of `code`, if it needs one. The usual remedies of these codes name
+/// command-line options such as `--timeout`, which do not apply to the node's own requests.
 fn remedy_for_settings(code: Code) -> Option<&'static str> {
     let remedies = [
         (

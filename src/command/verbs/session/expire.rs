@@ -10,7 +10,7 @@ use margay_types::Rules;
 use margay_wire::admin::{Map, SessionExpire, SessionListRequest, SessionRow};
 use serde::Serialize;
 
-/// The remedy to show if the cluster version (the *rules* in messages) is too old to expire sessions.
+/// The remedy to show if the cluster's feature version (its *rules*) is too old to expire sessions.
 const FINALIZE: &str =
     "margay upgrade finalize   puts them in force once all nodes run the new version";
 
@@ -74,7 +74,7 @@ impl Expire {
         let request = SessionListRequest::new(group, session, 1);
         let page = ask_leader(globals, map, group, &request, globals.deadline())?;
         let refused = refused::about("session", self.name);
-        // `RESTORING` is a cluster version. It added both restores and the expiry of sessions by an operator.
+        // The version `Rules::RESTORING` also added `session expire`, although it is named after another feature.
         if page.rules < Rules::RESTORING {
             return Err(refused
                 .because(format!(

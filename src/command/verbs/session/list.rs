@@ -39,7 +39,7 @@ pub(super) struct List {
 #[derive(Serialize)]
 struct Report {
     sessions: Vec<Row>,
-    /// The value of `--from` that continues the list after `--limit` was reached. Null otherwise.
+    /// If `--limit` has cut the list short, the value to pass as `--from` to continue it. Null otherwise.
     next: Option<String>,
     /// The group at which the list ends early, because its leader did not answer.
     unanswered_group: Option<u32>,
@@ -110,8 +110,8 @@ impl List {
         Ok(groups)
     }
 
-    /// Adds the sessions of a group to `report`, until `--limit` is reached. The timeout applies to each page
-    /// separately.
+    /// Fetches the sessions of a group page by page, and adds them to `report` until `--limit` is reached. Each page
+    /// gets the full `--timeout`.
     fn add_group(
         &self,
         globals: &Globals,

@@ -47,13 +47,14 @@ pub(super) struct Row {
     /// The address of the client. Null if the client has no connection to the leader.
     address: Option<String>,
     timeout_ms: u64,
-    /// The time since the client was last heard, or since an operator expired the session.
+    /// The time since the client was last heard from. If an operator has expired the session, the time since that
+    /// request.
     silent_ms: u64,
-    /// The number of events whose acknowledgement by the client is not in the log yet.
+    /// The number of events that still await an acknowledgement. An acknowledgement counts once it is in the Raft log.
     pending_events: u64,
     /// The number of command outputs that are retained, because the client may request them again.
     pending_outputs: u64,
-    /// The time until the session ends, if an operator has expired it. Null otherwise.
+    /// The time until the session ends, if an operator has expired it with `margay session expire`. Null otherwise.
     ends_in_ms: Option<u64>,
 }
 

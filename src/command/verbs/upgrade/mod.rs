@@ -1,14 +1,14 @@
-//! `margay upgrade`: shows which versions the nodes support and which are in force, and raises the cluster to newer
-//! versions.
+//! `margay upgrade`: shows which versions the nodes support and which are *in force* (in use by the cluster). Its
+//! subcommand `finalize` *raises* the cluster, which means that it puts newer versions in force.
 //!
 //! During a rolling upgrade, nodes run different binaries. Until `upgrade finalize`, they write nothing that the older
 //! binaries cannot read, so each node can still go back to its previous binary.
 //!
-//! `finalize` raises three things, once all nodes *offer* (support) them:
+//! A node *offers* the versions that its binary supports. `finalize` raises three things, once all nodes offer them:
 //!
-//! * the *rules*, which are the cluster version that determines what may be written and sent;
-//! * the version of each state machine;
-//! * the *types* of each state machine, which are identified by a fingerprint of their shape.
+//! * the *rules*, which are the cluster-wide version that determines what nodes may write and send;
+//! * the version of each state machine ("machine" for short);
+//! * the *types* of each machine, which are its data types, identified by a fingerprint of their structure.
 
 mod report;
 
@@ -72,10 +72,11 @@ enum UnavailableReason {
     Excluded,
 }
 
-/// The cluster map, and the versions that the nodes have reported.
+/// The cluster map (the list of nodes and keyspaces), and the versions that the nodes have reported.
 struct VersionSnapshot {
     map: Map,
     nodes: Vec<NodeVersions>,
+    /// The reports on the log entries that machines keep as part of their state.
     logs: BTreeMap<NodeId, LogsReport>,
     types: NodeTypes,
 }
@@ -148,8 +149,8 @@ impl VersionSnapshot {
         seen.map(|seen| seen.node.node).collect()
     }
 
-    /// Returns the newest rules that all nodes support, apart from excluded nodes. A node that does not answer counts
-    /// as supporting only the first rules, because it could return with any binary.
+    /// Returns the newest rules that all nodes offer, apart from excluded nodes. A node that does not answer counts as
+    /// offering only `Rules::FIRST`, because it could come back with any binary.
     fn offered(&self) -> Rules {
         let offers = self
             .included_nodes()
@@ -157,8 +158,8 @@ impl VersionSnapshot {
         offers.min().unwrap_or(Rules::FIRST)
     }
 
-    /// Returns the nodes that block the upgrade, because they do not answer or support only older rules than another
-    /// node.
+    /// Returns the nodes that block the upgrade. A node that is not excluded blocks it if it does not answer, or if
+    /// another such node offers newer rules.
     fn behind(&self) -> Vec<NodeId> {
         let newest = self.included_nodes().filter_map(NodeVersions::offers).max();
         let behind = self.included_nodes();
@@ -166,8 +167,8 @@ impl VersionSnapshot {
         behind.map(|seen| seen.node.node).collect()
     }
 
-    /// Returns whether every node that is not excluded knows that `rules` are in force, and has upgraded all its
-    /// groups.
+    /// Returns whether every node that is not excluded knows that `rules` are in force, and has upgraded all its Raft
+    /// groups. A node that is too old to report this only has to offer `rules`.
     fn all_upgraded_to(&self, rules: Rules) -> bool {
         self.included_nodes().all(|seen| match &seen.versions {
             Ok(versions) => versions.rules_in_force >= rules && versions.groups_behind == 0,
@@ -176,6 +177,7 @@ impl VersionSnapshot {
         })
     }
 
+    /// Returns the newest rules that any node reports as in force.
     fn in_force(&self) -> Rules {
         let versions = self
             .nodes
@@ -196,8 +198,8 @@ impl VersionSnapshot {
         let offers = self.included_nodes().map(|seen| seen.machine(name));
         let offers: Option<Vec<&MachineOffer>> = offers.collect();
         let offers = offers.unwrap_or_default();
-        // Compare only the nodes that report versions. The table of nodes already shows which of the others are too old
-        // or do not answer.
+        // Compare only the nodes that report versions. The other nodes are too old or do not answer, which the output
+        // already shows in its table of nodes.
         let reporting = || self.included_nodes().filter(|seen| seen.versions.is_ok());
         let newest_of = |seen: &NodeVersions| seen.machine(name).map(|offer| offer.newest);
         let newest = reporting().filter_map(newest_of).max();
@@ -337,6 +339,7 @@ impl Finalize {
                 ));
         }
         let machines = snapshot.machines().into_iter();
+        // The request lists new types among the machines, with the fingerprint as the name and 1 as the version.
         let shapes = report
             .machines
             .iter()
@@ -363,8 +366,9 @@ impl Finalize {
             let latest = VersionSnapshot::of(&endpoints, &self.without, deadline)
                 .map_err(unknown_outcome)?;
             let report = latest.report();
-            // `VersionSnapshot::of` counts the groups that are behind before it asks for the types. If the types came
-            // into force between those two requests, the count is stale, so poll the nodes once more.
+            // `VersionSnapshot::of` first counts the groups that are not upgraded yet, and then asks for the types. If
+            // new types came into force in between, the count is stale. So finish only if the previous snapshot already
+            // had no pending types.
             if report.is_current && !had_new_types {
                 console.result(&report, text);
                 return Ok(Exit::Done);
@@ -378,8 +382,8 @@ impl Finalize {
     }
 }
 
-/// Converts a missing answer into an "outcome unknown" error, because the upgrade was already requested and may have
-/// made progress. Other failures are returned unchanged.
+/// Converts a failure to get an answer into an "outcome unknown" error, because the upgrade was already requested and
+/// may have made progress. Other failures are returned unchanged.
 fn unknown_outcome(failure: Failure) -> Failure {
     if !matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown) {
         return failure;
@@ -387,6 +391,7 @@ fn unknown_outcome(failure: Failure) -> Failure {
     unfinished("reason", failure.summary())
 }
 
+/// Returns the "outcome unknown" error for an upgrade that has not finished, with the detail `fact: value`.
 fn unfinished(fact: &'static str, value: String) -> Failure {
     Failure::new(Code::OutcomeUnknown)
         .with(fact, value)
@@ -395,11 +400,10 @@ fn unfinished(fact: &'static str, value: String) -> Failure {
 }
 
 impl VersionSnapshot {
-    /// Fails if the upgrade, which cannot be undone, would make one of these problems permanent:
+    /// Checks the machines before the upgrade, which cannot be undone. Fails in these cases:
     ///
-    /// * A machine has a type that the encoding cannot represent, and a node reports that as an obstacle to the
-    ///   upgrade.
-    /// * A machine would be raised, but a node's binary cannot run one of its groups.
+    /// * A node reports that a machine cannot be upgraded, because Margay's encoding cannot represent one of its types.
+    /// * A machine would be raised, but a node's binary cannot run one of that machine's groups.
     fn require_compatible_machines(
         &self,
         report: &Report,
@@ -430,6 +434,7 @@ impl VersionSnapshot {
         }
     }
 
+    /// Returns the error that refuses the upgrade because `nodes` lack the new versions or do not answer.
     fn lacking(&self, nodes: &[NodeId]) -> Failure {
         refused::about("nodes", node_names(&self.map, nodes.iter().copied()))
             .because("they do not offer these versions, or do not answer")
@@ -440,8 +445,9 @@ impl VersionSnapshot {
 /// The advice for nodes that offer different versions.
 const NEW_BINARY: &str = "start the new binary there; to leave out a dead node: --without NODE";
 
-/// Fails if the nodes offer different versions or types of a machine. Some nodes then still run the old binary, and
-/// raising only what all nodes offer would look like a finished upgrade.
+/// Fails if the nodes offer different versions or types of a machine, which means that some still run the old binary.
+/// Without this check, `finalize` would raise only the versions that all nodes share, and the upgrade would look
+/// finished.
 fn require_same_machines(report: &Report) -> Result<(), Failure> {
     let lacks = report.machines.iter().filter_map(|machine| {
         let lack = machine.mismatch_text()?;

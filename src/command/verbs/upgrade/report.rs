@@ -1,10 +1,10 @@
 //! The report that `margay upgrade` prints about the versions of a cluster, as JSON or as text.
 //!
-//! * The *rules* are the cluster version, which determines what may be written and sent. Each state machine has its own
-//!   version too.
+//! * The *rules* are the cluster-wide version, which determines what nodes may write and send.
+//! * A *machine* is a state machine. Each has its own version.
 //! * A node *offers* the versions that its binary supports.
-//! * A version is *in force* once the cluster has been raised to it.
-//! * *Kept entries* are log entries that a machine keeps as part of its state.
+//! * A version is *in force* if the cluster uses it. `margay upgrade finalize` puts newer versions in force.
+//! * *Kept entries* are log entries that a machine keeps as part of its state. The output also calls them "live".
 
 use crate::terminal::table;
 use margay_engine::codes::program;
@@ -15,13 +15,13 @@ use std::collections::BTreeSet;
 /// The versions of the cluster's nodes and state machines.
 #[derive(Serialize)]
 pub(super) struct Report {
-    /// Whether all nodes support the same versions, and those versions are in force.
+    /// Whether all nodes offer the same versions, and those versions are in force.
     pub(super) is_current: bool,
     pub(super) rules_in_force: u16,
     pub(super) rules_offered: u16,
     pub(super) nodes: Vec<ReportNode>,
     pub(super) machines: Vec<ReportMachine>,
-    /// The machines that cannot keep entries yet, because the rules in force are too old.
+    /// The machines that want to use kept entries but cannot yet, because the rules in force are too old.
     pub(super) waiting_for_rules: BTreeSet<String>,
 }
 
@@ -44,15 +44,16 @@ pub(super) struct ReportNode {
 #[derive(Serialize)]
 pub(super) struct ReportMachine {
     pub(super) name: String,
-    /// The newest version that all nodes have, apart from those that `--without` excludes. Null if one of them lacks
-    /// the machine, or has not reported its versions.
+    /// The newest version that all nodes offer, ignoring the nodes that `--without` excludes. Null if a node that is
+    /// not excluded lacks the machine, or has not reported its versions.
     pub(super) offered: Option<u32>,
     pub(super) in_force: Option<u32>,
-    /// The newest version that any node has.
+    /// The newest version that any node offers.
     pub(super) newest: Option<u32>,
     /// The addresses of the nodes that have reported their versions, and lack the version `newest`.
     pub(super) lacked_by: Vec<String>,
-    /// The oldest version of the machine that has applied one of the kept entries, on any node that answers.
+    /// Each kept entry was applied by some version of the machine. This is the oldest such version on the nodes that
+    /// answer.
     pub(super) oldest_live: Option<u32>,
     /// A group with a kept entry that was applied by the version `oldest_live`.
     pub(super) oldest_live_group: Option<GroupId>,
@@ -63,7 +64,7 @@ pub(super) struct ReportMachine {
     pub(super) has_new_types: bool,
     /// A description of the nodes whose data types for the machine differ, if there are any.
     pub(super) types_differ: Option<String>,
-    /// Descriptions of the machine's types whose values the encoding cannot represent.
+    /// Descriptions of the machine's data types that have values which Margay's encoding cannot represent.
     pub(super) flaws: Vec<String>,
 }
 
@@ -87,6 +88,7 @@ impl ReportMachine {
     }
 }
 
+/// Describes which versions `margay upgrade finalize` would put in force.
 pub(super) fn raises_text(report: &Report) -> String {
     let rules = (report.rules_in_force < report.rules_offered).then(|| {
         format!(

@@ -1,7 +1,7 @@
 //! Collects the settings for the file that `margay generate config` prints, with notes for the operator.
 //!
-//! Some of them come from the configuration of an etcd that is being migrated. Its clients will use a *door*, which is
-//! Margay's etcd proxy.
+//! With `--from-etcd`, some settings and notes come from the configuration of an etcd that is being migrated. The
+//! clients of that etcd will connect to a *door*, which is Margay's etcd proxy.
 
 use margay_engine::codes::{Code, Failure};
 use std::collections::BTreeSet;
@@ -13,13 +13,13 @@ use std::collections::BTreeSet;
     expect(dead_code, reason = "only a move from etcd has all weights")
 )]
 pub(super) enum Severity {
-    /// Clients that etcd refused will be admitted.
+    /// Clients that etcd refused may gain access.
     Access,
-    /// Clients or nodes fail.
+    /// Clients or nodes may fail.
     Outage,
-    /// The operator must do or decide something.
+    /// A step or a decision that the operator must take is missed.
     Task,
-    /// The note is only informative.
+    /// Nothing goes wrong: the note is only informative.
     Remark,
 }
 
@@ -30,9 +30,9 @@ pub(super) struct Draft {
     pub(super) name: Option<String>,
     /// The addresses of the cluster's initial nodes.
     pub(super) nodes: Vec<String>,
-    /// The number of voting members of the etcd cluster that is being migrated; 0 if its data was not read.
+    /// The number of voting members of the etcd cluster that is being migrated; 0 without `--etcd-data`.
     pub(super) etcd_voters: usize,
-    /// The keys of the additional settings, each with its value.
+    /// The additional settings, as `(key, value)`.
     pub(super) settings: Vec<(&'static str, toml::Value)>,
     /// The notes for the operator, which become comments in the file.
     notes: Vec<(Severity, String)>,
@@ -52,18 +52,17 @@ impl Draft {
         notes.into_iter().map(|(_, text)| text).collect()
     }
 
-    /// Returns the port of the listed nodes, if all have the same one.
+    /// Returns the port that all addresses in `nodes` share, or `None` if their ports differ.
     pub(super) fn common_port(&self) -> Option<u16> {
         let port = |node: &String| node.rsplit_once(':')?.1.parse().ok();
         let ports = BTreeSet::from_iter(self.nodes.iter().filter_map(port));
         ports.first().copied().filter(|_| ports.len() == 1)
     }
 
-    /// Checks that the port of the listed nodes differs from the ports of their door and gateway.
+    /// Checks that neither the door nor the JSON gateway would listen on the port that the nodes share.
     ///
     /// # Errors
-    /// Fails if the door or the gateway would listen on the nodes' port, for example because `--nodes` lists the client
-    /// addresses of an etcd.
+    /// Fails if the ports collide. That happens, for example, if `--nodes` lists the client addresses of an etcd.
     pub(super) fn require_own_port(&self) -> Result<(), Failure> {
         let Some(suffix) = self.common_port().map(|it| format!(":{it}")) else {
             return Ok(());
@@ -88,8 +87,10 @@ impl Draft {
         Ok(())
     }
 
-    /// Adds notes or a blocker if the list of nodes is risky, for example shorter than etcd's list of members. That can
-    /// happen if the list comes from etcd's `initial-cluster`, which lacks the members that joined later.
+    /// Adds a note for each risk in the list of nodes: too few nodes, or different ports.
+    ///
+    /// Adds a blocker if there are fewer nodes than etcd has voters. That can happen if the list comes from etcd's
+    /// `initial-cluster`, which lacks the members that joined later.
     pub(super) fn review_nodes(&mut self) {
         let (count, voters) = (self.nodes.len(), self.etcd_voters);
         if count < voters {

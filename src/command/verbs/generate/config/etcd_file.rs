@@ -1,8 +1,8 @@
-//! Reads the settings of etcd from a file of `ETCD_*` variables, or from the YAML of its `--config-file`.
+//! Reads the settings of etcd from a file of `ETCD_*` variables, or from the YAML file that etcd takes with
+//! `--config-file`.
 //!
-//! etcd has a default for every setting, so a setting that this reader missed would look like a default. An etcd with
-//! TLS on a public address would then be replaced by a proxy without TLS on 127.0.0.1. So the reader refuses a file
-//! that it cannot parse completely.
+//! A file is refused unless it can be parsed completely, because a missed setting would silently get etcd's default.
+//! For example, an etcd with TLS on a public address could be replaced by a Margay proxy without TLS on 127.0.0.1.
 
 use super::draft::Severity;
 use super::etcd_variables::{self, PREFIX, Settings};
@@ -18,7 +18,8 @@ pub(super) type Flags = BTreeMap<String, String>;
 pub(super) const REMEDY: &str = "give the YAML of etcd's --config-file, or a file with all settings of the member as \
     lines like ETCD_LISTEN_CLIENT_URLS=https://10.0.0.1:2379; write a flag such as --cert-file=X as ETCD_CERT_FILE=X";
 
-/// The prefixes of the names of etcd's settings, separated by spaces. They serve to recognise a file as etcd's.
+/// The prefixes of etcd's setting names, separated by spaces. A file with a matching key is taken to be a configuration
+/// of etcd.
 const KEY_PREFIXES: &str = "advertise-client- auth-token auto-compaction- auto-tls backend-b bcrypt-cost cert-file \
     cipher-suites client-c config-file cors data-dir discovery election-timeout enable-grpc- enable-pprof enable-v2 \
     experimental- feature-gates force-new-cluster grpc-keepalive- heartbeat-interval host-whitelist initial- key-file \
@@ -26,7 +27,8 @@ const KEY_PREFIXES: &str = "advertise-client- auth-token auto-compaction- auto-t
     max-txn-ops max-wals peer- pre-vote quota-backend-bytes snapshot-c strict-reconfig-check tls-m trusted-ca-file \
     wal-dir watch-progress-";
 
-/// The sections of etcd's YAML, each with the prefix that its keys have as flags.
+/// The sections of etcd's YAML, as `(section, flag prefix)`. For example, the key `cert-file` in
+/// `peer-transport-security` stands for the flag `peer-cert-file`.
 const SECTIONS: [(&str, &str); 4] = [
     ("client-transport-security", ""),
     ("peer-transport-security", "peer-"),
@@ -48,8 +50,8 @@ const TLS_KEYS: [&str; 10] = [
     "trusted-ca-file",
 ];
 
-/// Returns the note for a variable that etcd does not read. The note has the highest severity if the name resembles a
-/// setting of etcd, because a start script may pass such a variable on to etcd.
+/// Returns the note for a variable that etcd does not read. If the name resembles a setting of etcd, the note has the
+/// highest severity: a start script may pass the value on to etcd, and the translation would then lack that setting.
 pub(super) fn ignored_variable_note(name: &str) -> (Severity, String) {
     let key = name.to_lowercase().replace('_', "-");
     let key = key.strip_prefix("etcd-").unwrap_or(&key);
@@ -94,8 +96,8 @@ pub(super) fn read(bytes: &[u8]) -> Result<Settings, String> {
     };
     let flags = &mut settings.flags;
     flags.retain(|_, value| !value.is_empty());
-    // The YAML of many other programs also has a key `name`. In YAML, that key therefore identifies etcd only if there
-    // is no other key.
+    // Many other programs have a key `name` in their YAML too. So in YAML, `name` counts as a sign of etcd only if it
+    // is the only key.
     let is_of_etcd = |key: &String| {
         (key == "name" && (has_variables || flags.len() == 1)) || has_key_prefix(key)
     };
@@ -109,8 +111,10 @@ pub(super) fn read(bytes: &[u8]) -> Result<Settings, String> {
     }
 }
 
+/// Parses etcd's YAML, and flattens its sections into flags.
 fn yaml(text: &str) -> Result<Flags, String> {
-    // YAML treats a no-break space as a letter. A key that is indented with one would silently leave its section.
+    // YAML does not treat a no-break space as indentation, so a key that is indented with one would silently leave its
+    // section. Refuse such characters, and other artefacts of copy and paste.
     for (number, line) in (1..).zip(text.lines()) {
         if let Some(mistake) = pasting_mistake(line) {
             return Err(format!("line {number}: {mistake}"));
@@ -139,8 +143,8 @@ fn yaml(text: &str) -> Result<Flags, String> {
         };
         for (inner, value) in self::entries(&format!("`{key}`"), value)? {
             let (name, value) = (inner.to_ascii_lowercase(), scalar(inner, value)?);
-            // The keys of `client-transport-security` get no prefix. A key that does not belong in that section would
-            // be mistaken for the top-level key of the same name.
+            // Only `client-transport-security` has an empty prefix. Accept only `TLS_KEYS` there, because any other key
+            // would be mistaken for the top-level key of the same name.
             if !prefix.is_empty() || TLS_KEYS.contains(&name.as_str()) {
                 flags.insert(
                     format!("{prefix}{}", name.trim_start_matches(prefix)),
@@ -156,7 +160,7 @@ fn yaml(text: &str) -> Result<Flags, String> {
     Ok(flags)
 }
 
-/// Refuses a key that is a flag of etcd, but has no effect at the top level of its YAML.
+/// Fails if `key` is the name of an etcd flag that etcd ignores at the top level of its YAML.
 fn require_top_level_key(key: &str) -> Result<(), String> {
     let (side, inner) = key
         .strip_prefix("peer-")
@@ -171,8 +175,8 @@ fn require_top_level_key(key: &str) -> Result<(), String> {
     Err(format!("etcd ignores `{key}` at the top level: {advice}"))
 }
 
-/// Returns an explanation if this top-level key identifies another kind of YAML file, which operators mistake for
-/// etcd's.
+/// Returns an error message if this top-level key shows that the file is not etcd's YAML, but for example a Kubernetes
+/// manifest or a Compose file.
 fn other_kind_of_file(key: &str) -> Option<String> {
     let reason = match key {
         "kind" | "apiVersion" => {
@@ -212,6 +216,7 @@ fn entries<'a>(subject: &str, map: &'a Yaml) -> Result<Vec<(&'a str, &'a Yaml)>,
     Ok(entries)
 }
 
+/// Converts the YAML value of `key` into the text of a flag. The items of a list are joined with commas.
 fn scalar(key: &str, value: &Yaml) -> Result<String, String> {
     Ok(match value {
         Yaml::String(text) | Yaml::Real(text) => text.trim().to_owned(),

@@ -1,11 +1,17 @@
-//! Reads `ETCD_*` variables from an environment file, from a shell's assignments, or from a unit of systemd.
+//! Reads `ETCD_*` variables from an environment file, a shell script of assignments, or a systemd unit.
 //!
-//! Each line must be empty, a comment, a section header, an assignment, an export of variables (including `set -a` and
-//! `set +a`), or a directive of a unit. Any other line is refused, because it could set or override a setting of etcd.
-//! Command-line flags of etcd and references to further files are refused for the same reason.
+//! The reader accepts:
 //!
-//! A later assignment overrides an earlier one, as in a shell and in systemd. But a variable of etcd that differs
-//! between two sections of an environment file is refused, because such a file may describe several members.
+//! * empty lines, comments and section headers,
+//! * assignments and exports of variables, including `set -a` and `set +a`,
+//! * the directives of a systemd unit.
+//!
+//! It refuses any other line, because that line could change a setting of etcd. For the same reason, it refuses
+//! command-line flags of etcd and references to other files.
+//!
+//! A later assignment overrides an earlier one, as in a shell and in systemd. There is one exception, because the
+//! sections of an environment file may describe different etcd members: the file is refused if two sections give an
+//! `ETCD_*` variable different values.
 
 use margay_node::config::pasting_mistake;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +34,7 @@ const EXPORTS: [&str; 3] = ["export", "declare -x", "typeset -x"];
 /// Returns whether the text assigns variables, as opposed to being YAML.
 pub(super) fn has_assignment(text: &str) -> bool {
     text.lines().any(|line| {
-        // An indented `Name=URL` may be a part of a YAML value that has several lines.
+        // Ignore an indented `Name=URL`, which may be one line of a multi-line YAML value such as `initial-cluster`.
         let is_indented = line.starts_with(char::is_whitespace);
         assignment(without_export(line.trim())).is_some_and(|(name, _)| {
             name.starts_with(PREFIX)
@@ -49,7 +55,8 @@ pub(super) fn read(text: &str) -> Result<Settings, String> {
         is_unit: text
             .lines()
             .any(|it| ["[Unit]", "[Service]", "[Install]"].contains(&it.trim())),
-        // `systemctl show` prints `Environment=` without a header. In an environment file, that line has no effect.
+        // The output of `systemctl show` has `Environment=` without a `[Service]` header, so start inside that section.
+        // But if a line begins with `ETCD_`, this is an environment file, where `Environment=` has no effect.
         is_in_service: !text
             .lines()
             .any(|it| without_export(it.trim()).starts_with(PREFIX)),
@@ -73,13 +80,13 @@ struct Reader<'a> {
     is_unit: bool,
     /// Whether the reader is in `[Service]`, the only section in which systemd reads `Environment=`.
     is_in_service: bool,
-    /// The value of `settings.flags` at the most recent section header. Stays empty for a systemd unit.
+    /// A copy of `settings.flags`, taken at the most recent section header. Stays empty for a systemd unit.
     earlier_sections: BTreeMap<String, String>,
     settings: Settings,
 }
 
 impl<'a> Reader<'a> {
-    /// Returns the next line that is not a comment. A backslash at the end of a comment continues nothing.
+    /// Returns the next line that is not a comment. A comment ends with its line, even if it has a trailing backslash.
     fn next_line(&mut self) -> Option<&'a str> {
         let line_number = &mut self.line_number;
         self.lines.find(|line| {
@@ -130,7 +137,8 @@ impl<'a> Reader<'a> {
                     .to_owned(),
             ),
             Some((name, value)) if self.is_unit && name != "Environment" => {
-                // No directive of systemd has an underscore in its name.
+                // Detect misplaced or misspelled attempts to set a variable. A name with an underscore is one, because
+                // no systemd directive has an underscore.
                 let sets_variable = name.contains('_')
                     || name.to_lowercase().starts_with("environment") && name != "EnvironmentFile"
                     || value
@@ -155,7 +163,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads the list of a unit's `Environment=`. An empty list resets the earlier ones.
+    /// Reads the assignments of one `Environment=` line. As in systemd, an empty list discards all earlier assignments.
     fn read_environment(&mut self, list: &str) -> Result<(), String> {
         let words = shlex::split(list).ok_or("a quote is not closed")?;
         if words.is_empty() {
@@ -175,8 +183,8 @@ impl<'a> Reader<'a> {
             if let Some(words) = shlex::split(&text) {
                 break words;
             }
-            // A quoted value must not continue into a line that begins with `ETCD_`. Otherwise, two forgotten quotes
-            // would hide all variables between them.
+            // A quoted value must not continue into a line that begins with `ETCD_`. Otherwise, two unclosed quotes
+            // would pair up and hide all variables between them.
             let is_value = |line: &&str| !without_export(line.trim()).starts_with(PREFIX);
             let line = self.next_line().filter(is_value);
             text = format!("{text}\n{}", line.ok_or("a quote is not closed")?);
@@ -188,8 +196,8 @@ impl<'a> Reader<'a> {
                 (Some((name, value)), Some(_)) if name.starts_with(PREFIX) => {
                     variables.push((name, value.to_owned()));
                 }
-                // systemd treats a word that follows a space as part of the value, for example after the equals sign or
-                // after a comma in a list.
+                // systemd allows unquoted spaces in a value, as in `NAME= a` or `NAME=a, b`. So this word continues the
+                // previous value.
                 (_, Some((_, value))) if value.is_empty() || value.ends_with(',') => *value += word,
                 (Some((name, value)), Some(_)) => variables.push((name, value.to_owned())),
                 (None, _) => {
@@ -204,8 +212,10 @@ impl<'a> Reader<'a> {
             .try_for_each(|(name, value)| self.set(name, value))
     }
 
-    /// Records the value of a variable of etcd, or the name of another variable. Refuses a value that holds flags, as
-    /// Debian's `DAEMON_ARGS` can.
+    /// Records the value of an `ETCD_*` variable. For any other variable, records only the name.
+    ///
+    /// Fails if the value contains command-line flags, as Debian's `DAEMON_ARGS` can, or if it contradicts an earlier
+    /// section.
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         let is_flag = |word: &str| {
             word.starts_with('-')
@@ -238,8 +248,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Returns whether a unit's command runs etcd itself, with only variables as arguments. Also accepts an empty command,
-/// which resets `ExecStart=`.
+/// Returns whether the `ExecStart=` command runs etcd directly, and has no arguments other than `$VARIABLE` references.
+/// Also returns true for an empty command, which resets `ExecStart=`.
 fn is_plain_etcd(command: &str) -> bool {
     let mut words = command.split_whitespace();
     let is_etcd = |program: &str| program.rsplit('/').next() == Some("etcd");

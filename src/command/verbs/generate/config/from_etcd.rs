@@ -1,8 +1,8 @@
 //! `margay generate config --from-etcd`: converts the configuration of an etcd member into settings for a node with a
-//! *door*, which is Margay's etcd proxy.
+//! *door*, which is Margay's etcd proxy. The door serves a *store*, the keyspace that will hold etcd's data.
 //!
-//! With these settings, the door waits until etcd's data is imported, instead of creating an empty store. On request,
-//! this file also checks whether the data will fit, and whether the door will accept the certificates.
+//! With these settings, the door waits until etcd's data is imported, instead of creating an empty store. `--etcd-data`
+//! and `--etcd-clients` also check whether the data will fit, and whether the door will accept the certificates.
 
 use super::draft::{Draft, Severity};
 use super::etcd_file;
@@ -17,9 +17,9 @@ use margay_tls::client_fault;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The bytes of host memory that are planned for each byte of the store. The factor allows for a copy of the store
-/// during a checkpoint or an import, and for the door's buffers, which by default may take up to a quarter of the
-/// memory.
+/// The host should have this many times the size of the store in memory. That leaves room for a copy of the store
+/// during a checkpoint or an import. It also covers the door's buffers, which by default may take up to a quarter of
+/// the memory.
 const MEMORY_PER_BYTE: u64 = 3;
 
 #[derive(Args, Debug)]
@@ -124,6 +124,8 @@ impl FromEtcd {
     }
 }
 
+/// Notes the store's size, `bytes`. Adds a blocker if the store takes over half of the quota, or if this host has too
+/// little memory for it.
 fn check_store(draft: &mut Draft, bytes: u64, quota_bytes: Option<u64>) {
     let (size, needed) = (rough_size(bytes), MEMORY_PER_BYTE * bytes);
     draft.note(
@@ -144,6 +146,7 @@ fn check_store(draft: &mut Draft, bytes: u64, quota_bytes: Option<u64>) {
     }
 }
 
+/// Checks that the door's server certificate loads and is valid for the advertised address. Adds a blocker if not.
 fn check_own_certificate(draft: &mut Draft, door: &DoorOptions) {
     match (door.admission.certificates(), door.advertised()) {
         (Err(failure), _) => draft.blockers.push(failure.facts_line()),
@@ -160,6 +163,8 @@ fn check_own_certificate(draft: &mut Draft, door: &DoorOptions) {
     }
 }
 
+/// Checks that the door would accept the client certificate in the file `client`, and adds a blocker if not.
+/// `authorities` is the path of the trusted CA file. Without it, the door asks for no certificate.
 fn check_client(
     draft: &mut Draft,
     authorities: Option<&str>,

@@ -1,7 +1,7 @@
 //! `margay generate config`: prints a `margay.toml` for the nodes of a new cluster.
 //!
-//! The file is the packaged default configuration, plus the settings with which the nodes found the cluster and,
-//! optionally, run an etcd proxy (door) or a JSON proxy (gateway).
+//! The file is the packaged default configuration, plus the settings that let the nodes form the cluster by themselves.
+//! Optionally, it also makes each node run an etcd proxy (*door*) or a JSON proxy (*gateway*).
 
 mod draft;
 #[cfg(feature = "etcd")]
@@ -25,7 +25,8 @@ use std::fmt::Write;
 const PACKAGED: &str = include_str!("../../../../package/margay.toml");
 /// The line of [`PACKAGED`] that sets the node's port.
 const PACKAGED_LISTEN: &str = "\nlisten = \"[::]:7400\"";
-/// How long the generated file allows nodes that belong to no cluster yet to found a new cluster.
+/// How long after the file's generation blank nodes may use it to form a new cluster. This sets `cluster.found_until`
+/// ("to found" as in "founding").
 const FOUNDING_SECONDS: u64 = 60 * 60;
 
 /// Print settings from which the nodes form a new cluster within an hour
@@ -114,6 +115,7 @@ impl ConfigFile {
         })
     }
 
+    /// Validates the draft, and returns the text of the configuration file.
     fn text(&self, draft: &Draft) -> Result<String, Failure> {
         let Some(name) = draft.name.as_deref().filter(|_| !draft.nodes.is_empty()) else {
             let reason = "it needs --cluster NAME and --nodes HOST,..";

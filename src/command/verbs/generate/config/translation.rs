@@ -1,5 +1,8 @@
-//! Translates the settings of an etcd member into settings of Margay and options of its *door*, which is the proxy that
-//! serves etcd's API. A setting without an equivalent produces a note for the operator, unless its value is false.
+//! Translates the settings of an etcd member into settings of Margay, and into options of the *door* (Margay's etcd
+//! proxy).
+//!
+//! A setting whose value is false or 0 counts as absent. Any other setting that has no equivalent produces a note for
+//! the operator.
 
 use super::draft::Severity;
 use super::etcd_file::Flags;
@@ -19,12 +22,12 @@ const SAME_NAME_OPTIONS: [&str; 6] = [
     "auto-compaction-retention",
 ];
 
-/// The spellings of true. Go's spellings apply to environment variables, and those of YAML 1.1 to a YAML file.
+/// The words that etcd reads as true, in lower case: those of Go (for environment variables) and those of YAML 1.1.
 const TRUE: [&str; 6] = ["true", "t", "1", "yes", "y", "on"];
 const FALSE: [&str; 6] = ["false", "f", "0", "no", "n", "off"];
 
-/// Advice for the operator about settings that have no equivalent. Each row begins with the name prefixes that it
-/// applies to, and the first matching row is used.
+/// Advice about etcd settings that have no equivalent, as `(prefixes of the setting's name, severity, advice)`. The
+/// first matching row is used.
 const ADVICE: [(&[&str], Severity, &str); 20] = [
     (
         &["client-crl-file"],
@@ -156,7 +159,8 @@ impl Translation {
     /// another file.
     pub(super) fn of(mut flags: Flags) -> Result<Self, String> {
         flags.retain(|_, value| !FALSE.contains(&value.to_lowercase().as_str()));
-        // With `config-file`, etcd ignores its variables. Translating them could wrongly suggest that etcd has no TLS.
+        // If `config-file` is set, etcd ignores all other variables. Translating them could give a wrong result, such
+        // as a door without TLS.
         if let Some(path) = flags.get("config-file") {
             return Err(format!(
                 "etcd reads {path} instead of these variables, so name that file"
@@ -239,6 +243,7 @@ impl Translation {
         .collect()
     }
 
+    /// Translates `initial-cluster-token` into `name`, and `initial-cluster` into `nodes`.
     fn take_cluster(&mut self) -> Result<(), String> {
         let token = self.take("initial-cluster-token")?;
         self.name = token.filter(|it| argument_value::name(it).is_ok());
@@ -260,7 +265,7 @@ impl Translation {
                 self.nodes.push(url.host.parse::<Endpoint>()?.to_string());
             }
         }
-        // Each member's file may list the members in a different order, but all nodes must have the same list.
+        // Sort, so that all hosts generate the same list even if their etcd files order the members differently.
         self.nodes.sort_unstable();
         Ok(())
     }
@@ -297,8 +302,11 @@ impl Translation {
         Ok(has_tls)
     }
 
-    /// Returns the socket addresses of the URLs that match `has_tls` and have an IP address, and adds a note for each
-    /// other URL. A listener of the door uses TLS either at all of its addresses or at none.
+    /// Returns the socket addresses of those `urls` that the door can listen on, and adds a note for each other URL.
+    /// `name` is the etcd setting that lists them.
+    ///
+    /// A URL is usable if it has an IP address or `localhost`, and uses TLS exactly if `has_tls` is true. The door
+    /// cannot mix TLS and plain text among its client addresses.
     fn usable_addresses(&mut self, name: &str, urls: Vec<Url>, has_tls: bool) -> Vec<SocketAddr> {
         let mut addresses: Vec<SocketAddr> = Vec::new();
         for url in urls {
@@ -315,6 +323,7 @@ impl Translation {
         addresses
     }
 
+    /// Translates the TLS settings for clients. Adds `--insecure` unless the door will require client certificates.
     fn take_tls(&mut self, has_tls: bool) -> Result<(), String> {
         let mut has_authorities = false;
         if has_tls {
@@ -352,7 +361,8 @@ impl Translation {
     }
 }
 
-/// Returns whether a shell, a template engine or systemd would replace a part of the value before etcd gets it.
+/// Returns whether the value seems to contain syntax that a shell, a template engine or systemd would process before
+/// etcd sees it.
 fn needs_expansion(value: &str) -> bool {
     let has_specifier = value
         .split('%')
@@ -386,10 +396,13 @@ impl Url {
         self.scheme == "https"
     }
 
+    /// Returns the address to listen on. Returns `None` for a host name other than `localhost`, and for a scheme such
+    /// as `unix`.
     fn address(&self) -> Option<SocketAddr> {
         let host = match self.host.as_str() {
             "localhost" => "127.0.0.1",
-            // At any unspecified address, Go listens on both IPv4 and IPv6. In Margay, 0.0.0.0 means IPv4 only.
+            // etcd treats these hosts as all IPv4 and IPv6 addresses. Margay needs `[::]` for that, because its 0.0.0.0
+            // means IPv4 only.
             "" | "0.0.0.0" => "[::]",
             host => host,
         };

@@ -6,8 +6,8 @@ use std::io;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// A handle to the worker thread. The thread processes one body at a time, which limits the memory needed for the
-/// intermediate forms of bodies.
+/// A handle to the worker thread. The thread processes one body at a time, which limits the temporary memory that
+/// decoding and encoding need.
 #[derive(Debug)]
 pub(crate) struct BodyWorker {
     thread: Handle,

@@ -1,21 +1,23 @@
-//! The memory budget that all callers of a door (the etcd proxy) or a gateway (the JSON proxy) share. The limits on
-//! calls and connections are derived from this budget, and from the process's limit on file descriptors.
+//! The memory budget that all callers of a proxy share. It is used by the door (the etcd proxy) and by the gateway (the
+//! JSON proxy). The limits on calls and connections are derived from this budget, and from the process's limit on file
+//! descriptors.
 
 use rustix::process::{Resource, getrlimit};
 
-/// The memory that is budgeted for each connection or call. It covers the small buffers, which are not counted in any
-/// memory pool.
+/// The memory that is budgeted for each connection or call. It covers small buffers, whose memory is not tracked
+/// individually.
 const CALL_BYTES: usize = 128 << 10;
-/// The file descriptor limit divided by this number is reserved for connections to the cluster and for files. The
-/// result is clamped to `SPARE_FDS_MIN..=SPARE_FDS_MAX`.
+/// One in this many of the process's file descriptors is set aside for files and for connections to the cluster. The
+/// number set aside is clamped to `SPARE_FDS_MIN..=SPARE_FDS_MAX`.
 const SPARE_FDS_DIVISOR: u64 = 8;
 const SPARE_FDS_MIN: u64 = 32;
 const SPARE_FDS_MAX: u64 = 1_024;
-/// The file descriptors set aside for each thread after the first, for its runtime and its two cluster clients.
+/// The additional file descriptors that are set aside for each thread after the first. The thread needs them for its
+/// async runtime and its two clients of the cluster.
 const SPARE_FDS_PER_THREAD: u64 = 16;
 
-/// The amount of memory that callers can make a door (the etcd proxy) or a gateway (the JSON proxy) use. The process
-/// needs about 128 MiB in addition.
+/// The amount of memory that a door (the etcd proxy) or a gateway (the JSON proxy) may use on behalf of its callers.
+/// The process needs about 128 MiB in addition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
     bytes: usize,
@@ -54,7 +56,8 @@ impl Budget {
         self.bytes
     }
 
-    /// Returns how many concurrent calls of one kind the budget allows, up to `most`.
+    /// Returns how many concurrent calls the budget allows, up to `most`. A proxy may apply this limit separately to
+    /// each kind of call.
     pub(crate) fn calls_max(self, most: usize) -> usize {
         most.min(self.bytes / CALL_BYTES)
     }

@@ -15,11 +15,13 @@ const LOG_INTERVAL_NS: u64 = 10_000_000_000;
 #[derive(Debug, Default)]
 pub(crate) struct Disconnects {
     counts: Family<[(&'static str, &'static str); 1], Counter>,
+    /// The time of the last log line for each cause.
     logged_ns: Mutex<BTreeMap<&'static str, u64>>,
 }
 
 impl Disconnects {
     /// Records that the connection of `client` was closed. `cause` is a single word, which becomes the metric's label.
+    /// `reason` is the explanation for the log.
     pub(crate) fn note(&self, client: SocketAddr, cause: &'static str, reason: impl Display) {
         let total = self.counts.get_or_create(&[("cause", cause)]).inc() + 1;
         let mut logged_ns = self
@@ -32,7 +34,8 @@ impl Disconnects {
         {
             logged_ns.insert(cause, now_ns());
             match cause {
-                // An idle timeout is no reason for a warning: the connection pools of healthy clients cause it too.
+                // An idle timeout does not deserve a warning, because healthy clients also leave pooled connections
+                // idle.
                 "timeout" => {
                     tracing::info!(%client, cause, total, "a connection is ended: {reason}")
                 }

@@ -1,4 +1,6 @@
 //! Finds out which nodes are full when the cluster refuses a write for lack of space, so that the error can name them.
+//! The result is a *report*, a line of text.
+//!
 //! Many callers get that refusal at about the same time, so the nodes are asked once and the report is cached.
 
 use margay_client::Client;
@@ -9,28 +11,29 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
-/// How long the nodes have to respond. The caller's error response is delayed meanwhile.
+/// How long to wait for the cluster map, and then again for the nodes' responses. These waits delay the caller's error
+/// response.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a report is reused before the nodes are asked again.
 const FRESH_NS: u64 = 2_000_000_000;
-/// The minimum time between two reports in the log.
+/// The minimum time between two log messages with a report.
 const LOG_INTERVAL_NS: u64 = 60_000_000_000;
-/// The maximum number of nodes that a report names. Further nodes are only counted, because the report is sent in an
-/// HTTP header.
+/// The maximum number of nodes that a report names. Further nodes are only counted. A report must be short, because it
+/// may be sent in an HTTP header.
 const NAMED_MAX: usize = 5;
 
 /// Asks the nodes whether they are full, and caches the report.
 #[derive(Debug)]
 pub(crate) struct FullNodes {
-    /// The configured node addresses, separated by commas. If the nodes are behind forwarded ports, the addresses in
-    /// the cluster map are unreachable and only these work.
+    /// The configured node addresses, separated by commas. They are tried in addition to the addresses in the cluster
+    /// map, which are unreachable if the nodes are behind forwarded ports.
     endpoints: String,
     cache: Arc<Mutex<CachedReport>>,
 }
 
 #[derive(Debug, Default)]
 struct CachedReport {
-    /// The node addresses from the last cluster map that arrived in time.
+    /// The node addresses from the last cluster map (the cluster's list of its nodes) that was fetched successfully.
     mapped: Vec<String>,
     text: String,
     fresh_until_ns: u64,
@@ -47,8 +50,8 @@ impl FullNodes {
         }
     }
 
-    /// Returns a text that names the full nodes and their usage. The future holds a lock that other callers wait for,
-    /// so either poll it to completion or drop it.
+    /// Returns a report that names the full nodes and their usage. Do not keep the future without polling it, because
+    /// it may hold a lock that other callers wait for.
     pub(crate) async fn describe(&self, client: &Client) -> String {
         let mut cache = Arc::clone(&self.cache).lock_owned().await;
         if now_ns() < cache.fresh_until_ns {
@@ -62,8 +65,8 @@ impl FullNodes {
         let addresses: Vec<String> = mapped
             .chain(self.endpoints.split(',').map(|it| it.trim().to_owned()))
             .collect();
-        // The blocking task owns the lock. Otherwise each caller that gives up would let the next caller start another
-        // round of requests.
+        // Move the lock guard into the blocking task, which keeps running if this future is dropped. Otherwise each
+        // cancelled caller would let the next one start another round of requests.
         spawn_blocking(move || cache.ask(&addresses))
             .await
             .unwrap_or_default()
@@ -71,6 +74,7 @@ impl FullNodes {
 }
 
 impl CachedReport {
+    /// Asks the nodes at `addresses`, and caches and returns the new report. Blocks.
     fn ask(&mut self, addresses: &[String]) -> String {
         let nodes = full_nodes(addresses, ANSWER_TIMEOUT).unwrap_or_default();
         let named = nodes.iter().take(NAMED_MAX).map(ToString::to_string);

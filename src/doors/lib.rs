@@ -1,6 +1,6 @@
-//! Proxies that let programs use Margay through other protocols than its own.
+//! Proxies that let programs use Margay without speaking its native protocol.
 //!
-//! * `etcd` serves etcd's API, so that existing etcd clients work unchanged. This proxy is called a *door*.
+//! * `etcd` serves etcd's API, so that existing etcd clients work unchanged. Its code calls this proxy a *door*.
 //! * `gateway` serves state machines as JSON over HTTP and WebSockets, for languages that have no Margay client.
 //!
 //! The other modules are shared by the two proxies. They accept connections, handle TLS, check the roles of callers,
@@ -10,7 +10,8 @@
 //!
 //! * A proxy is an ordinary client of the cluster, and stores nothing. Several proxies can run side by side.
 //! * A proxy acts under its own identity, so no caller gets more rights in the cluster than the proxy has.
-//! * A write whose outcome is unknown is not reported as refused. In etcd's API, it is reported as a timeout.
+//! * If a proxy does not know whether a write was applied, it does not report the write as refused. The etcd proxy
+//!   reports a timeout.
 //! * The limits on connections, calls and large buffers are derived from one memory budget.
 
 mod body_worker;

@@ -1,8 +1,8 @@
-//! Accepts client connections for the etcd proxy and the gateway, and creates their threads.
+//! Accepts client connections for the etcd proxy and the JSON gateway, and creates threads for these two proxies.
 //!
-//! The number of connections is limited, so unused connections could lock out new clients. Each connection therefore
-//! holds a *slot*. When all slots are taken, a connection that has sent nothing yet is closed to free its slot. If
-//! there is no such connection, the idle connections are closed.
+//! The number of connections is limited: each connection holds one *slot*. Unused connections could take all slots and
+//! lock out new clients. So when no slot is free, a *silent* connection (one that has not sent a byte yet) is closed.
+//! If no connection is silent, the idle connections are closed.
 
 use crate::disconnects::Disconnects;
 use margay_client::clock::now_ns;
@@ -17,8 +17,11 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-/// The interval between two checks of whether to shut down. Also the pause after a failed accept, and the longest wait
-/// for a slot to be freed.
+/// A short wait, with three uses:
+///
+/// * the interval at which a proxy checks whether to shut down,
+/// * the pause after a failed accept,
+/// * the longest time that a new connection waits for a slot.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
 /// The minimum time between two warnings about failed accepts.
@@ -28,6 +31,7 @@ const IDLE_NS: u64 = 5_000_000_000;
 /// The minimum time between two searches for idle connections.
 const SEARCH_PAUSE_NS: u64 = 1_000_000_000;
 
+/// Creates a single-threaded Tokio runtime.
 pub(crate) fn new_runtime() -> io::Result<Runtime> {
     let mut builder = runtime::Builder::new_current_thread();
     builder.enable_all().max_blocking_threads(2).build()
@@ -45,7 +49,7 @@ pub(crate) fn new_thread(name: &str) -> io::Result<(Handle, oneshot::Sender<()>)
 /// Tracks whether a connection is in use.
 #[derive(Debug)]
 pub(crate) struct Activity {
-    /// Counts the calls in progress: each `CallGuard` holds a clone.
+    /// The reference count of this `Arc` tracks the calls in progress: each `CallGuard` holds a clone.
     calls: Arc<()>,
     last_call_ns: AtomicU64,
 }
@@ -85,11 +89,11 @@ pub(crate) struct ConnectionSlots {
     /// The total number of slots.
     count: usize,
     free: Arc<Semaphore>,
-    /// Has one subscriber for each connection that has not sent a byte yet. Sending on it closes all those connections.
+    /// Each silent connection subscribes to this channel. A send closes all silent connections.
     silent: watch::Sender<()>,
-    /// Evicts the oldest connection that has not sent a byte yet.
+    /// A notification closes the oldest silent connection.
     crowded: Notify,
-    /// Wakes all connections, so that the idle ones close themselves.
+    /// A notification wakes the connections that wait in `await_eviction`. The idle ones then close.
     search: Notify,
     /// The time at which `search` was last notified.
     searched_ns: AtomicU64,
@@ -130,7 +134,7 @@ impl ConnectionSlots {
         &self.disconnects
     }
 
-    /// Closes the connections that have sent nothing yet, and waits until all other connections have ended.
+    /// Closes the silent connections, and waits until all other connections have ended.
     pub(crate) async fn drain(&self) {
         self.silent.send_replace(());
         let _ = self
@@ -139,7 +143,8 @@ impl ConnectionSlots {
             .await;
     }
 
-    /// Completes when the connection with this `activity` is found idle while a new connection needs a slot.
+    /// Completes when the connection that `activity` tracks should close, because it is idle and a new connection needs
+    /// a slot.
     pub(crate) async fn await_eviction(&self, activity: &Activity) {
         self.search.notified().await;
         while !activity.is_idle() {
@@ -153,7 +158,8 @@ impl ConnectionSlots {
         if let Ok(slot) = Arc::clone(&self.free).try_acquire_owned() {
             return Some(slot);
         }
-        // Let the connections that were just accepted see their first bytes, so that they do not count as silent.
+        // Yield, so that the tasks of recently accepted connections can notice their first bytes. Otherwise those
+        // connections would still count as silent.
         yield_now().await;
         if self.silent.receiver_count() > 0 {
             self.crowded.notify_one();
@@ -169,8 +175,8 @@ impl ConnectionSlots {
             .ok()
     }
 
-    /// Waits for the first byte of a connection, and returns whether it arrived. The timeouts of the protocols start
-    /// only after that byte.
+    /// Waits for the first byte of a connection, and returns whether it arrived. This wait needs its own timeout,
+    /// because the timeouts of TLS and HTTP start only after the first byte.
     async fn await_first_byte(
         &self,
         socket: &TcpStream,

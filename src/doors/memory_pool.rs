@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::Notify;
 
-/// The number of bytes in each reservation that do not count against the pool, so that large messages cannot starve
-/// small ones. The memory of small messages is bounded by the limit on the number of calls.
+/// The first this many bytes of each reservation do not count against the pool. A small message therefore succeeds even
+/// when large messages have exhausted the pool. A separate limit, on the number of calls, bounds the memory of small
+/// messages.
 pub(crate) const SMALL_BYTES_MAX: usize = 32 << 10;
 /// The maximum size of a request or response, whatever the budget is. gRPC clients only accept messages below 2 GiB.
 pub(crate) const RESERVATION_BYTES_MAX: usize = 2_047 << 20;
@@ -48,6 +49,7 @@ impl MemoryPool {
         self.0.refused.notified().await;
     }
 
+    /// Returns an empty reservation whose bytes count once.
     pub(crate) fn reserve(&self) -> Reservation {
         self.reserve_copies(1)
     }
@@ -62,6 +64,7 @@ impl MemoryPool {
         }
     }
 
+    /// Returns whether the pool is over its limit, which `Reservation::force` can cause.
     pub(crate) fn is_overdrawn(&self) -> bool {
         self.used_bytes() > self.0.bytes_max
     }
@@ -90,6 +93,7 @@ impl Reservation {
         self.bytes
     }
 
+    /// Sets the size of the reservation. Shrinking always succeeds. On failure, the size is unchanged.
     pub(crate) fn resize(&mut self, bytes: usize) -> Result<(), ReserveError> {
         let (shared, had, needs) = (&self.pool.0, self.cost(self.bytes), self.cost(bytes));
         if needs <= had {
@@ -129,6 +133,7 @@ impl Reservation {
         self.bytes = bytes;
     }
 
+    /// Returns how many bytes of the pool this reservation would use if its size were `bytes`.
     const fn cost(&self, bytes: usize) -> usize {
         bytes
             .saturating_sub(SMALL_BYTES_MAX)

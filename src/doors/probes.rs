@@ -1,5 +1,5 @@
-//! Answers health probes in plain HTTP on a port that otherwise uses TLS. A kubelet or a load balancer presents no
-//! client certificate.
+//! Answers health probes in plain HTTP on a port that otherwise uses TLS. Probes come from a kubelet or a load
+//! balancer, which has no client certificate for the TLS handshake.
 
 use crate::tls::HANDSHAKE_TIMEOUT;
 use bytes::Bytes;
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 const HEAD_BYTES_MAX: usize = 8 << 10;
 
 /// Returns the socket if the client starts a TLS handshake. Otherwise answers one plain HTTP request, and returns
-/// `None`. The response has no body, and has the status that `probe` returns, or else 400.
+/// `None`. The response has no body. Its status is the result of `probe`, or 400 if `probe` returns `None`.
 pub(crate) async fn answer_if_plain(
     socket: TcpStream,
     probe: impl Fn(&Uri) -> Option<StatusCode>,

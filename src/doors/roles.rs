@@ -1,8 +1,8 @@
-//! Restricts each caller of a proxy to the roles that the cluster grants to the caller's *principal*, which is the name
-//! in its certificate.
+//! Checks the roles of the callers of a proxy (the etcd proxy or the JSON gateway).
 //!
-//! The cluster sees only the proxy's own principal, so the proxy must check its callers itself. For the same reason, no
-//! caller gets more rights than the proxy has.
+//! A *principal* is the name in a certificate. A *grant* gives a principal a role in a keyspace. The cluster stores the
+//! grants, but it sees only the proxy's principal, and not those of the callers. The proxy must therefore check its
+//! callers itself. No caller can get more rights than the proxy has.
 //!
 //! The proxy fetches the grants about twice a second, and asks the nodes in turn. If it reaches no node, it keeps using
 //! the last grants that it knows.
@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// A warning is logged each time this many polls in a row have failed.
 const FAILURES_PER_WARNING: u64 = 30;
-/// The cluster map, which lists the nodes, is fetched again after this many polls.
+/// The cluster map (the list of nodes) is fetched once in this many polls, and on each new connection.
 const POLLS_PER_MAP_REFRESH: usize = 23;
 /// The minimum time between two log lines about denied access.
 const DENIALS_PAUSE_NS: u64 = 1_000_000_000;
@@ -39,11 +39,12 @@ pub struct Roles {
 #[derive(Debug, Default)]
 struct Grants {
     table: AccessTable,
-    /// How many forced recoveries (restarts of a group after the loss of its quorum) the metadata group had gone
-    /// through when `table` was read. Such a recovery can lower the table's revision.
+    /// The number of forced recoveries of the cluster's metadata, or 0 for the table that was read at startup. A forced
+    /// recovery restarts a Raft group that has lost its quorum, and can lower the revision of `table`. Two tables are
+    /// therefore compared by this count first, and then by revision.
     recovery_count: usize,
-    /// The principals that every responding node has configured as an administrator. A name that is removed from the
-    /// configuration thus loses its rights as soon as one restarted node has been polled.
+    /// The principals that are administrators in the configuration of every responding node. Removing a name from one
+    /// node's configuration is thus enough: it takes effect when that node has restarted and been polled.
     administrators: Vec<String>,
 }
 
@@ -62,8 +63,8 @@ struct GrantPoller {
     endpoints: Vec<String>,
     /// The node addresses from the latest cluster map.
     members: Vec<String>,
-    /// The nodes that answered their latest poll, by address. Each has its connection, and the administrators that it
-    /// reported.
+    /// The nodes that answered their latest poll, by address. Each value is the connection to the node, and the
+    /// administrators that the node reported.
     connections: BTreeMap<String, (Line, Vec<String>)>,
     /// The number of polls so far, which selects the next node.
     turn: usize,
@@ -103,6 +104,7 @@ impl Roles {
         Ok(roles)
     }
 
+    /// Returns the principal for a caller whose certificate has this name.
     pub(crate) fn of(self: &Arc<Self>, name: Option<String>) -> Arc<Principal> {
         Arc::new(Principal {
             name: name.unwrap_or_default(),
@@ -112,6 +114,7 @@ impl Roles {
 }
 
 impl GrantPoller {
+    /// Polls the nodes until `roles` is dropped.
     fn poll(mut self, roles: &Weak<Roles>) {
         let mut failed_count = 0;
         while let Some(asked) = roles.upgrade().map(|it| self.ask_next(&it.grants)) {
@@ -128,6 +131,7 @@ impl GrantPoller {
         }
     }
 
+    /// Polls the next node, and updates `grants` from its response.
     fn ask_next(&mut self, grants: &watch::Sender<Grants>) -> Result<(), OperatorError> {
         let deadline = Deadline::after(POLL_TIMEOUT);
         let (mut line, mut asked) = (self.next_connection(deadline)?, CallersRequest::default());
@@ -145,7 +149,8 @@ impl GrantPoller {
                 .history
                 .recoveries()
                 .len();
-            // Ignore older grants. They come from a node that is behind, or that a forced recovery has abandoned.
+            // Ignore older grants. They come from a node that lags behind, or from a node that was left out of a forced
+            // recovery.
             if (recovery_count, table.revision) > before {
                 grants.send_modify(|it| (it.recovery_count, it.table) = (recovery_count, table));
             }
@@ -164,6 +169,8 @@ impl GrantPoller {
         Ok(())
     }
 
+    /// Returns a connection to the next node, and refreshes `members` if that is due. The connection is taken out of
+    /// `connections`, and the caller puts it back if the poll succeeds.
     fn next_connection(&mut self, deadline: Deadline) -> Result<Line, OperatorError> {
         let all: BTreeSet<&String> = self.endpoints.iter().chain(&self.members).collect();
         self.connections.retain(|address, _| all.contains(address));
@@ -188,7 +195,7 @@ impl GrantPoller {
 }
 
 impl Principal {
-    /// Returns whether the principal was granted the role `backup` itself. A higher role does not count.
+    /// Returns whether the principal has an explicit grant of the role `backup`. A higher role does not count.
     #[cfg(feature = "etcd")]
     pub(crate) fn has_backup_role(&self) -> bool {
         self.roles
@@ -203,6 +210,7 @@ impl Principal {
         self.role_by(&self.roles.grants.borrow(), keyspace)
     }
 
+    /// Returns the principal's role in the keyspace, according to the given grants.
     fn role_by(&self, callers: &Grants, keyspace: &str) -> Option<Role> {
         match callers.administrators.contains(&self.name) {
             true => Some(Role::Admin),
@@ -210,8 +218,8 @@ impl Principal {
         }
     }
 
-    /// Checks that the principal has at least `role` in the keyspace. `Role::Backup` sorts lowest, so any role
-    /// satisfies it here. The error names the missing role, and is also logged, at a limited rate.
+    /// Checks that the principal has at least `role` in the keyspace. `Role::Backup` is the lowest role, so asking for
+    /// it means asking for any role. The error names the missing role. It is also logged, at a limited rate.
     pub(crate) fn require_role(&self, role: Role, keyspace: &str) -> Result<(), String> {
         if self.role_in(keyspace) >= Some(role) {
             return Ok(());

@@ -13,12 +13,14 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// The time limit for a TLS handshake. After it, the connection is closed, so that it stops counting against the
+/// The time limit for a TLS handshake. A connection that exceeds it is closed, and so stops counting against the
 /// connection limit.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// After a refused handshake is logged, further refusals are only counted for this long. This is also the interval at
-/// which each connection checks that its certificate authority is still trusted.
+/// One interval with two uses:
+///
+/// * After a refused handshake is logged, further refusals are counted but not logged for this long.
+/// * Each connection checks this often that its certificate authority is still trusted.
 const REFUSAL_LOG_AND_TRUST_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A client's certificate chain, and the *epoch* at which it was last verified. The epoch is a counter that rises when
@@ -28,8 +30,8 @@ pub(crate) struct VerifiedClient {
     epoch: u64,
 }
 
-/// Returns the name, the description and the value of each certificate metric. The metrics cover the certificates
-/// presented to callers, and those used towards the cluster.
+/// Returns the name, the description and the value of each certificate metric. The metrics cover the proxy's server
+/// certificates (`for_callers`), and the client certificates with which it connects to the cluster.
 pub(crate) fn counts(for_callers: Option<&Store>) -> Vec<(&'static str, &'static str, usize)> {
     let own = margay_client::tls::default_store();
     let stores = || for_callers.into_iter().chain(own.as_deref());
@@ -55,7 +57,8 @@ pub(crate) fn counts(for_callers: Option<&Store>) -> Vec<(&'static str, &'static
     ]
 }
 
-/// Runs TLS handshakes on a separate thread, so that they do not delay requests or renewals.
+/// Runs TLS handshakes on a separate thread, so that they do not delay other work, such as requests and the renewal of
+/// etcd leases.
 pub(crate) struct Handshakes {
     store: Arc<Store>,
     /// The protocols that are offered through ALPN.

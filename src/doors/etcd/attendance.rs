@@ -1,9 +1,11 @@
-//! Reports to the store (the `kv` keyspace) that a door (the etcd proxy) is serving clients.
+//! Reports to the store (the `kv` keyspace) that a door (the etcd proxy) is serving clients. The report is the command
+//! `Attend`.
 //!
-//! While no door serves, clients cannot renew their leases. If a lease was granted with `GrantWithGrace`, the store
-//! therefore gives it up to one more TTL after such an outage. The store assumes an outage unless a door has recently
-//! sent an `Attend` command. So that leases still expire on time, each door polls the store, and sends `Attend`
-//! whenever a lease is about to expire.
+//! While no door serves, clients cannot renew their leases. After such an outage, the store gives a lease up to one
+//! more TTL, provided that the lease was granted with `GrantWithGrace`.
+//!
+//! The store assumes an outage unless a door has recently sent `Attend`. Without that command, leases would therefore
+//! expire late. To prevent this, each door polls the store, and sends `Attend` whenever a lease is about to expire.
 //!
 //! *Log time* is the store's replicated clock. *Local time* is the clock of this process.
 
@@ -15,10 +17,10 @@ use margay_resources::kv::Attend;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The pause between two polls. The store assumes an outage after three times this long without an `Attend`.
+/// The pause between two polls. The store assumes an outage if it gets no `Attend` for three such pauses.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// The pause between two polls if the cluster denies access, as it does if the door may only read. It is long because
+/// The pause between two polls if the cluster denies access, for example to a read-only door. The pause is long because
 /// each denied attempt goes into the audit log.
 const DENIED_PAUSE: Duration = Duration::from_mins(1);
 
@@ -28,13 +30,12 @@ const LEAD_TIME_NS: u64 = 1_000_000_000;
 /// If the store has not answered for this long, the door considers its service interrupted.
 const OUTAGE_NS: u64 = 1_250_000_000;
 
-/// A period in which this door has served without interruption.
+/// A period in which this door, or other doors before it, have served without interruption.
 #[derive(Clone, Copy, Debug)]
 struct ServingPeriod {
-    /// The log time since which some door has always been serving. It may be earlier than the start of this door.
+    /// The log time at which the period began. It may be earlier than the start of this door.
     since_ns: u64,
-    /// The log time of this door's last `Attend`. Log time can stand still, but does not run faster than local time. So
-    /// adding the local time since `sent_ns` gives an upper bound for the current log time.
+    /// The log time of this door's last `Attend`.
     logged_ns: u64,
     /// The local time just before the last `Attend` was sent.
     sent_ns: u64,
@@ -43,8 +44,9 @@ struct ServingPeriod {
 }
 
 impl ServingPeriod {
-    /// Extends the period to a new answer from the store. Returns `None` if the gap since the previous answer counts as
-    /// an outage.
+    /// Returns the period, extended to the store's answer at the local time `answered_ns`. Returns `None` if the gap
+    /// since the previous answer counts as an outage. `stored_since_ns` is the start of the period according to the
+    /// store.
     fn continued(self, stored_since_ns: u64, answered_ns: u64) -> Option<Self> {
         (answered_ns - self.answered_ns < OUTAGE_NS).then_some(Self {
             since_ns: self.since_ns.min(stored_since_ns),
@@ -53,12 +55,13 @@ impl ServingPeriod {
         })
     }
 
-    /// Returns whether the door must send `Attend`, which it must in two cases:
+    /// Returns whether the door must send `Attend`. There are two cases:
     ///
     /// * A lease is about to expire. `due_ns` is the log time by which the store wants the next `Attend`.
-    /// * The store's `stored_since_ns` is later than the start of this period. A newly started door has then made the
-    ///   store record an outage, although this door was serving.
+    /// * The store has recorded an outage although this door was serving, as happens when another door starts. The
+    ///   start of the period according to the store, `stored_since_ns`, is then later than `since_ns`.
     fn must_attend(&self, stored_since_ns: u64, due_ns: Option<u64>) -> bool {
+        // Log time never runs faster than local time, so the first two terms are an upper bound for the log time now.
         let soon_ns = self.logged_ns + (self.answered_ns - self.sent_ns) + LEAD_TIME_NS;
         stored_since_ns > self.since_ns || due_ns.is_some_and(|it| it <= soon_ns)
     }

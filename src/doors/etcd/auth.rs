@@ -53,8 +53,8 @@ pub(super) async fn authenticate(
     access: StoreAccess<'_>,
     request: &PasswordRequest,
 ) -> Result<AuthenticateResponse> {
-    // Before version 3 of the state machine `kv`, a store has no users. Answer "authentication is not enabled", because
-    // clients then continue without their password.
+    // Before version 3 of the state machine `kv`, a store has no users. Answer "authentication is not enabled" in that
+    // case, so that clients continue without logging in.
     access.require_version_3().await.map_err(|it| {
         if it == NOT_FINALIZED {
             NO_AUTHENTICATION
@@ -63,11 +63,12 @@ pub(super) async fn authenticate(
         }
     })?;
     let (store, sessions) = (access.store, access.store.sessions());
-    // An overlong name matches no user. Send the empty name instead, which matches none either, so that the query stays
-    // small and the login fails as usual.
+    // Replace an overlong name with the empty name, to keep the query small. Neither name matches a user, so the login
+    // fails as usual.
     let name = Some(request.name.as_str())
         .filter(|it| it.len() <= NAME_BYTES_MAX)
         .unwrap_or_default();
+    // Fetch the salt of the stored hash, and hash the password with it. The store then compares the two hashes.
     let salted = sessions.reads.ask(&Salt(name), Linearizable).await?;
     let (hash, token) = (
         store
@@ -169,8 +170,8 @@ pub(super) async fn enable(
     _: &mut Reservation,
 ) -> Result<HeaderResponse> {
     let enabled = manage(access, Manage::Enable).await?;
-    // Doors of older versions cannot decode the store's authentication errors, and only report timeouts. Warn here,
-    // because those doors cannot.
+    // An older door cannot decode the store's authentication errors, and reports them as timeouts. That door cannot
+    // explain the cause itself, so warn about it here.
     tracing::warn!(
         "users are enabled; a door that is too old for them answers only `request timed out` until it is upgraded"
     );
@@ -237,8 +238,8 @@ pub(super) async fn revoke_permission(
     .await
 }
 
-/// Returns the header for a response about accounts, and whether the store's version supports accounts. The store
-/// reports that support as `takes_callers`.
+/// Returns the header for a response about accounts, and whether the store's version supports accounts
+/// (`takes_callers`).
 async fn header_and_account_support(
     access: StoreAccess<'_>,
 ) -> Result<(Option<ResponseHeader>, bool)> {
@@ -249,7 +250,7 @@ async fn header_and_account_support(
     ))
 }
 
-/// Runs one query for the names of users or roles.
+/// Runs one query for the names of users or roles, and returns the names.
 pub(super) async fn names(
     access: StoreAccess<'_>,
     source: ReadSource<'_>,
@@ -291,7 +292,7 @@ pub(super) async fn permissions(
         .collect())
 }
 
-/// Lists all users. `may_have` is whether the store's version supports accounts.
+/// Lists all users.
 pub(super) async fn users(
     access: StoreAccess<'_>,
     _: Empty,
@@ -312,7 +313,7 @@ pub(super) async fn users(
     Ok(UsersResponse { header, users })
 }
 
-/// Lists all roles. `may_have` is whether the store's version supports accounts.
+/// Lists all roles.
 pub(super) async fn roles(
     access: StoreAccess<'_>,
     _: Empty,
@@ -368,6 +369,7 @@ pub(super) async fn role(
         &request.role,
     )
     .await?;
+    // In etcd's protocol, a range end of one zero byte means that the range has no upper bound.
     if request.role == "root" {
         perm = vec![accounts::Permission::of(Permission::new(
             Access::ReadWrite,

@@ -1,6 +1,8 @@
 //! Runs one etcd call in the door (the etcd proxy), from its request headers to its last response. This file identifies
 //! the caller, checks its role, limits the number of concurrent calls, and enforces the client's deadline. The handlers
 //! of the methods are in other modules.
+//!
+//! The *store* is the keyspace of the Margay cluster that holds the door's data.
 
 use super::credential::Credential;
 use super::door_state::{Connection, DoorState};
@@ -50,7 +52,7 @@ pub(super) enum StreamKind {
 /// A call whose request headers have arrived.
 pub(super) struct Call {
     door_state: Arc<DoorState>,
-    /// A copy of the connection's state. If the call carries a token, the token replaces the credential in this copy.
+    /// A copy of the connection's state. If the call carries a token, the token becomes the `credential` of this copy.
     connection: Connection,
     /// Whether the call uses gRPC or JSON.
     dialect: Encoding,
@@ -109,13 +111,13 @@ impl Call {
     ) -> Result<Response<Body>> {
         let (door_state, began_ns) = (Arc::clone(&self.door_state), now_ns());
         let (store, dialect) = (&door_state.store, self.dialect);
-        // A large gRPC range response is encoded while it is sent, so it is in memory only once.
+        // A large gRPC range response is encoded while it is sent, so memory is reserved for only one copy of it.
         let is_once =
             dialect == Encoding::Grpc && TypeId::of::<A>() == TypeId::of::<RangeResponse>();
         let mut reservation = store
             .pool
             .reserve_copies(if is_once { 1 } else { dialect.copies() });
-        // Most client timeouts are longer than the door's own timeout, and need no timer.
+        // Start a timer only if the client's timeout is shorter than the door's own timeout, which is rare.
         let client_timeout = self
             .client_timeout
             .filter(|it| *it < store.settings.timeout);
@@ -187,9 +189,11 @@ impl Call {
         self.unary(method, serve).await
     }
 
-    /// Runs a `Lock` or `Campaign` call, which puts a candidate's key into the store and waits until that candidate
-    /// leads. The wait may be long, so the call counts against the limit on watch streams. It runs in a task that
-    /// outlives the call, so that the key can be removed if the client disconnects.
+    /// Runs a `Lock` or `Campaign` call. The call puts the caller's key into the store, and waits until the caller
+    /// holds the lock or wins the election.
+    ///
+    /// The wait may be long, so the call counts against the limit on watch streams. The wait runs in a separate task,
+    /// which can still remove the key after the client has disconnected.
     pub(super) async fn campaign<A: Message + From<CampaignResponse>>(
         self,
         method: Method,
@@ -211,6 +215,7 @@ impl Call {
         ))
     }
 
+    /// Spawns the task that waits for the lock or the election, and returns that task's result.
     async fn wait_to_lead(mut self, method: Method) -> Result<CampaignResponse> {
         self.admit(method)?;
         let door_state = Arc::clone(&self.door_state);
@@ -225,7 +230,7 @@ impl Call {
             };
             let campaign = async {
                 let entered = Candidate::enter(access, request).await;
-                // The reader holds the memory reservation of the request, which is not needed during the wait.
+                // Drop the reader to release the memory reserved for the request. The wait does not need that memory.
                 drop(reader);
                 entered?
                     .campaign(access, &door_state.hub, sender.closed())
@@ -254,6 +259,7 @@ impl Call {
     /// Admits a streaming call, spawns the task that produces its messages, and returns the response that carries them.
     async fn open(mut self, method: Method, kind: StreamKind) -> Result<Response<Body>> {
         match kind {
+            // Only gRPC watch and keep-alive streams buffer requests before their handler asks for them.
             _ if self.dialect == Encoding::Json => {}
             StreamKind::Watch => {
                 let throttle = self.connection.throttle.clone();
@@ -325,9 +331,9 @@ impl Call {
     /// Renews the first lease of a JSON keep-alive stream before the response headers are sent. Returns `None` if the
     /// client sends no request.
     ///
-    /// JSON clients treat a response with status 200 and without a TTL as the expiry of their lease. So the status must
-    /// not be sent before the first renewal has succeeded, and nothing may end the stream before that renewal is
-    /// reported.
+    /// If a response has status 200 but contains no TTL, JSON clients conclude that their lease has expired. So the
+    /// status is sent only after the first renewal has succeeded, and the stream must not end before that renewal's TTL
+    /// is sent.
     async fn renew_first(&mut self) -> Result<Option<LeaseResponse>> {
         let Some(LeaseId { id }) = timeout(STALL_TIMEOUT, self.reader.next())
             .await
@@ -340,6 +346,7 @@ impl Call {
         renewer.renew_once(id).await.map(Some)
     }
 
+    /// Runs the handler of a streaming call, which sends its messages to `writer`.
     async fn serve(&mut self, kind: StreamKind, writer: &mut ResponseWriter) -> Result<()> {
         let (door_state, credential) = (
             Arc::clone(&self.door_state),
@@ -411,8 +418,8 @@ impl Call {
         Ok(user.unwrap_or_else(|| credential.clone()))
     }
 
-    /// Counts the call as started. Fails if the caller lacks the role for `method`, or requires a leader while there is
-    /// none.
+    /// Counts the call as started in the metrics. Fails if the caller lacks the role for `method`. Also fails if
+    /// `needs_leader` is set and the store has no leader.
     fn admit(&self, method: Method) -> Result<()> {
         let store = &self.door_state.store;
         self.door_state.metrics.note_started(method);
@@ -420,7 +427,8 @@ impl Call {
             && let Err(denied) =
                 required_roles::require_role(principal, method, &store.settings.keyspace)
         {
-            // `etcdctl endpoint health` treats "permission denied" as healthy, so a health problem takes precedence.
+            // If the store is unhealthy, report that instead of the denial. `etcdctl endpoint health` would take
+            // "permission denied" as a sign of health.
             return store.require_health().and(Err(denied));
         }
         match self.needs_leader && store.situation().is_none() {
@@ -442,8 +450,9 @@ impl Call {
     }
 }
 
-/// Waits until all streams must end, because the door is stopping or has reconnected to its keyspace, which may be a
-/// new one. The clients then open new streams, at this door or another.
+/// Waits until all streams must end, and returns the failure to report. Streams end when the door stops. They also end
+/// when the door reconnects to the store, because the keyspace may have been replaced. The clients then open new
+/// streams, at this door or another.
 async fn await_interruption(door_state: &DoorState) -> Failure {
     let mut stopping = door_state.stopping.subscribe();
     tokio::select! {

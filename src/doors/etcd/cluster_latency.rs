@@ -1,12 +1,12 @@
 //! Lengthens the timeouts of a door (the etcd proxy) for a cluster whose nodes are far apart.
 //!
-//! A door gives up on a silent leader quickly, so that lease renewals reach the next leader before the shortest lease
-//! expires. But at a round trip of 300 ms, opening a TLS connection takes longer than that timeout, and the door would
-//! never reach a distant leader.
+//! A door normally gives up on a silent leader after `RENEWAL_SILENCE_MIN`, so that lease renewals reach the next
+//! leader before the shortest lease expires. But with a round trip of 300 ms, opening a TLS connection takes longer
+//! than that, and the door would never reach a distant leader.
 //!
-//! The cluster's election timeout indicates the distance, because the manual tells operators to set it to at least five
-//! round trips. The door reads the election timeout once, at startup. Its connection for renewals then waits at least
-//! that long for a silent leader.
+//! The manual tells operators to set the cluster's election timeout to at least five round trips, so that timeout is a
+//! measure of the distance. The door reads it once, at startup. The connection that carries lease renewals then waits
+//! at least one election timeout for a silent leader.
 
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_wire::admin::TimingRequest;
@@ -14,8 +14,8 @@ use std::time::Duration;
 
 /// How long the connection for renewals waits for a silent leader when the nodes are close.
 const RENEWAL_SILENCE_MIN: Duration = Duration::from_millis(500);
-/// The time for opening a session, in election timeouts. Opening takes up to 25 round trips, including the connections
-/// and the request for the cluster map, and an election timeout is at least five round trips.
+/// The time allowed for opening a session, in election timeouts. Opening takes up to 25 round trips, which includes
+/// connecting and fetching the cluster map. Five election timeouts are at least that long.
 const ELECTION_TIMEOUTS_PER_OPENING: u32 = 5;
 
 /// The election timeout of a cluster, as the measure of how far apart its nodes are.
@@ -25,8 +25,8 @@ pub(super) struct ClusterLatency {
 }
 
 impl ClusterLatency {
-    /// Asks the nodes at `addresses`, a comma-separated list, for their election timeout. Assumes close nodes if none
-    /// answers.
+    /// Asks the nodes at `addresses`, a comma-separated list, for their election timeout. If none answers, the door's
+    /// timeouts are not lengthened.
     pub(super) fn ask(addresses: &str, timeout: Duration) -> Self {
         let endpoints: Vec<String> = addresses.split(',').map(str::to_owned).collect();
         let timing = ask_cluster(
@@ -43,7 +43,7 @@ impl ClusterLatency {
         RENEWAL_SILENCE_MIN.max(self.election_timeout)
     }
 
-    /// Returns how long opening a session in the cluster may take. That is `usual` unless the nodes are far apart.
+    /// Returns the timeout for opening a session in the cluster: `usual`, or longer if the nodes are far apart.
     pub(super) fn opening_timeout(self, usual: Duration) -> Duration {
         usual.max(self.election_timeout * ELECTION_TIMEOUTS_PER_OPENING)
     }

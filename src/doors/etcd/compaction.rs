@@ -18,6 +18,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const REVISIONS_PAUSE: Duration = Duration::from_mins(5);
 
 /// Compacts the history according to the configured retention, if there is one. Never returns.
+///
+/// If the retention is a time, the loop samples the current revision regularly, and compacts up to the sample taken
+/// `SAMPLES` rounds ago. If it is a number of revisions, each round compacts up to the current revision minus that
+/// number.
 pub(super) async fn compact(store: &Store) {
     let (pause, samples_kept, revisions_kept) = match store.settings.retention {
         None => pending().await,

@@ -3,7 +3,7 @@
 use margay_resources::kv::{Caller, TokenHash};
 use std::sync::Arc;
 
-/// The identity that a call has presented. This is an owned form of `Caller`.
+/// The identity that a caller has presented. This is an owned form of `Caller`.
 #[derive(Clone, Debug, Default)]
 pub(super) enum Credential {
     #[default]

@@ -17,6 +17,7 @@ use tokio::sync::{Mutex, Notify, Semaphore, mpsc, watch};
 
 /// The state that all calls of a door share.
 pub(super) struct DoorState {
+    /// The keyspace of the Margay cluster that holds the data.
     pub(super) store: Store,
     /// The state that all watchers share.
     pub(super) hub: Hub,
@@ -27,13 +28,13 @@ pub(super) struct DoorState {
     pub(super) worker: BodyWorker,
     /// Limits the number of client connections.
     pub(super) slots: Arc<ConnectionSlots>,
-    /// Counts the response bytes that clients have not read yet.
+    /// Counts the response bytes that clients have not read yet, over all connections.
     pub(super) unread: UnreadCounter,
     /// The memory for requests that are queued in watch streams.
     pub(super) watch_backlogs: MemoryPool,
     /// The memory for queued lease renewals. It is a separate pool, so that watch requests cannot starve renewals.
     pub(super) lease_backlogs: MemoryPool,
-    /// The number of permits of each of the three semaphores below.
+    /// The initial number of permits in each of `requests`, `watch_streams` and `lease_streams`.
     calls_max: usize,
     /// Becomes true when the door stops.
     pub(super) stopping: watch::Sender<bool>,
@@ -48,12 +49,13 @@ pub(super) struct DoorState {
 /// The purpose of an address on which the door listens.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Port {
+    /// The address serves etcd's API.
     Calls,
     /// The address serves only metrics and health probes, without TLS.
     Metrics,
 }
 
-/// The information that a call has about its connection.
+/// The state that the calls of one connection share. Each call has a clone.
 #[derive(Clone)]
 pub(super) struct Connection {
     /// The address at which the client has reached the door.
@@ -62,15 +64,15 @@ pub(super) struct Connection {
     /// Notifying this closes the connection.
     pub(super) hang_up: Arc<Notify>,
     pub(super) unread: UnreadCounter,
-    /// Lets the streams of this connection slow down its reads.
+    /// Lets a stream with many queued requests slow down the door's reading from this connection.
     pub(super) throttle: Throttle,
-    /// Serialises the logins of this connection, so that a flood of them does not delay the logins of other
-    /// connections.
+    /// Makes the logins of this connection run one at a time, so that a flood of them does not delay other connections'
+    /// logins.
     pub(super) login: Arc<Mutex<()>>,
     /// The etcd user that the client's certificate names, if the door accepts certificates as logins.
     pub(super) credential: Credential,
-    /// The client's identity for checks of cluster roles, taken from its certificate. `None` if the door does not check
-    /// the roles of its callers.
+    /// The identity in the client's certificate, which is checked against Margay's own roles (not etcd's). `None` if
+    /// the door does not check these roles.
     pub(super) principal: Option<Arc<Principal>>,
 }
 

@@ -1,8 +1,10 @@
-//! Implements etcd's `Lock` and `Election` services. A lock is an election without a value.
+//! Implements etcd's `Lock` and `Election` services. A lock works like an election, except that the winner publishes no
+//! value.
 //!
 //! Each candidate puts the key `NAME/LEASE`, which is deleted when its lease expires. The keys form a queue, and the
-//! candidate with the oldest key is the leader. Client libraries that implement locks themselves use the same keys, so
-//! both kinds of client can share a lock.
+//! candidate with the oldest key is the leader of the election (not to be confused with a Raft leader). Some client
+//! libraries implement locks themselves. They use the same keys, so they can share a lock with the callers of these
+//! services.
 
 use super::failure::{COMPACTED, Code, Failure, GONE, Result, TOO_LARGE, TOO_MANY};
 use super::protocol::ResponseWriter;
@@ -67,8 +69,8 @@ impl Candidate {
         })
     }
 
-    /// Waits until this candidate is the leader. `has_gone` completes when the client has left. If that happens or the
-    /// wait fails, tries to leave the queue.
+    /// Waits until this candidate is the leader. `has_gone` is a future that completes when the client disconnects. If
+    /// the client disconnects or the wait fails, tries to remove the candidate's key from the queue.
     pub(super) async fn campaign(
         self,
         access: StoreAccess<'_>,
@@ -109,7 +111,7 @@ impl Candidate {
             let Some(ahead) = &position.ahead else {
                 return Ok(position);
             };
-            // Watch only the predecessor and the own key, so that a candidate that leaves does not wake the whole
+            // Watch only the predecessor's key and this candidate's key, so that a departure does not wake the whole
             // queue.
             let keys = [&ahead.key, &self.key].map(|it| (it.clone(), Bytes::new()));
             next_change(access.store, hub, keys.into(), position.revision).await?;
@@ -133,13 +135,13 @@ impl Candidate {
         })
     }
 
-    /// Deletes the key, unless another call may have been told that it is the leader.
+    /// Deletes the candidate's key, unless another call may hold the leadership through that key.
     ///
-    /// Calls with the same name and lease share one key, so there are two conditions:
+    /// Calls with the same name and lease share one key. So the key is deleted only if both of these hold:
     ///
-    /// * The key must be unmodified since this call put it. Otherwise, a later call has put it again.
-    /// * If an earlier call created the key, another key must still be ahead. That proves that the earlier call has
-    ///   never been the leader.
+    /// * The key is unmodified since this call put it. A modification may mean that a later call uses the key.
+    /// * This call created the key, or another key is still ahead in the queue. A key ahead proves that no earlier call
+    ///   has become the leader through the shared key.
     async fn leave(&self, access: StoreAccess<'_>) -> Result<()> {
         let ahead = match self.is_new {
             true => None,
@@ -187,7 +189,7 @@ pub(super) async fn unlock(
     Ok(HeaderResponse { header })
 }
 
-/// Replaces the value of the leader's key. Fails if that key was deleted since the campaign.
+/// Replaces the value of the leader's key. Fails if that key has been deleted since the leader was elected.
 pub(super) async fn proclaim(
     access: StoreAccess<'_>,
     request: ProclaimRequest,
@@ -195,6 +197,7 @@ pub(super) async fn proclaim(
 ) -> Result<HeaderResponse> {
     let leader = require_leader_key(request.leader)?;
     let mut put = Put::new(&leader.key, &request.value);
+    // `None` keeps the current lease of the key.
     put.lease = None;
     let txn = only_if(
         &leader.key,
@@ -209,7 +212,8 @@ pub(super) async fn proclaim(
     }
 }
 
-/// Gives up the leadership. A resign request has the layout of a `ProclaimRequest` without the value.
+/// Gives up the leadership. etcd's resign request is encoded like a `ProclaimRequest` without the value, so that type
+/// is reused.
 pub(super) async fn resign(
     access: StoreAccess<'_>,
     request: ProclaimRequest,
@@ -261,6 +265,7 @@ pub(super) async fn observe(
     loop {
         let (revision, mut found) = match read_with_retry(access, &first).await {
             Err(failure) if failure == COMPACTED => {
+                // The requested revision is gone. Revision 0 reads the current state.
                 first.revision = 0;
                 continue;
             }
@@ -292,14 +297,15 @@ pub(super) async fn observe(
 fn candidates(name: &[u8]) -> RangeRequest {
     RangeRequest {
         key: [name, b"/"].concat().into(),
+        // `0` is the byte after `/`, so the range holds the keys that begin with `NAME/`.
         range_end: [name, b"0"].concat().into(),
         sort_target: BY_CREATION,
         ..RangeRequest::default()
     }
 }
 
-/// Reads a range, and returns the revision that was read and the keys. Retries while the keyspace is unavailable or
-/// overloaded, because a client that waits for an election should also outlast such an outage.
+/// Reads a range, and returns the revision at which it was read, and its keys and values. Retries while the keyspace is
+/// unavailable or overloaded, so that a short outage does not end a client's wait for an election.
 async fn read_with_retry(
     access: StoreAccess<'_>,
     request: &RangeRequest,
@@ -323,6 +329,7 @@ async fn read_with_retry(
     }
 }
 
+/// Returns a transaction that runs `then` only if the given field of `key` has the value in `field`.
 fn only_if<'a>(key: &'a [u8], field: Field<'a>, then: Txn<'a>) -> Txn<'a> {
     let compare = Compare::new(Keys::One(key), field, Relation::Equal);
     Txn::when(vec![compare], then, Txn::default())

@@ -1,5 +1,5 @@
-//! The errors of etcd calls, each with a gRPC status code and a message. Clients compare the messages as strings, so
-//! those that etcd also has must match etcd's text exactly.
+//! The errors of etcd calls, each with a gRPC status code and a message. Clients compare the messages as strings, so an
+//! error that also exists in etcd must have exactly etcd's text.
 
 use crate::memory_pool::ReserveError;
 use hyper::StatusCode;
@@ -49,11 +49,12 @@ impl Code {
 pub(super) struct Failure {
     pub(super) code: Code,
     pub(super) message: Cow<'static, str>,
-    /// Whether the failure is a lack of space on the cluster's nodes, as opposed to the keyspace reaching its own size
-    /// limit.
+    /// Whether the cluster's nodes have run out of space. This distinguishes two causes of `NO_SPACE`: the other is
+    /// that the keyspace has reached its own size limit.
     pub(super) are_nodes_full: bool,
 }
 
+/// Defines a `Failure` constant for each `NAME: code, text;`. The message is the text with etcd's prefix.
 macro_rules! known {
     ($($name:ident: $code:ident, $text:literal;)*) => {
         $(pub(super) const $name: Failure = Failure {
@@ -169,8 +170,8 @@ impl From<Denial> for Failure {
 }
 
 impl From<ClientError> for Failure {
-    /// Converts an error of the cluster client. If the command may have been applied, the result must be
-    /// `request timed out`, because the other errors tell the caller that nothing was applied.
+    /// Converts an error of the cluster client. If the command may have been applied, the result must be `TIMED_OUT`.
+    /// Any other failure would tell the caller that nothing was applied.
     fn from(error: ClientError) -> Self {
         if error.conclusion() == Conclusion::Unknown {
             TIMED_OUT

@@ -22,8 +22,8 @@ use margay_resources::kv::{
 };
 use tokio::sync::mpsc;
 
-/// The maximum number of renewals that are sent to the store at once. It is also the capacity of the queue, and the
-/// limit on the unanswered renewals of one stream.
+/// The maximum number of renewals that are sent to the store at once. The same number limits the length of the queue,
+/// and the unanswered renewals of each keep-alive stream.
 pub(super) const IN_FLIGHT_MAX: usize = RENEWAL_COMMANDS_MAX * RENEWALS_MAX;
 
 /// A lease renewal that is queued for the next batch.
@@ -33,8 +33,8 @@ pub(super) struct Renewal {
     answers: mpsc::UnboundedSender<RenewalResult>,
 }
 
-/// The outcome of a renewal. The failure is boxed to keep the type small, because thousands of outcomes can pile up for
-/// a client that does not read.
+/// The outcome of a renewal. The failure is boxed to keep the type small, because thousands of outcomes can pile up
+/// while a client does not read its responses.
 type RenewalResult = std::result::Result<RenewedLease, Box<Failure>>;
 
 struct RenewedLease {
@@ -80,8 +80,8 @@ impl<'a> Renewer<'a> {
         self.response(answer)
     }
 
-    /// Serves a keep-alive stream. Requests are pipelined, because a client renews all its leases at once and need not
-    /// wait for one response before it sends the next request.
+    /// Serves a keep-alive stream. Reads further requests while earlier ones are unanswered, because a client may send
+    /// the renewals of all its leases without waiting for responses.
     pub(super) async fn keep_alive(
         mut self,
         reader: &mut RequestReader,
@@ -142,8 +142,8 @@ pub(super) async fn grant(
 ) -> Result<LeaseResponse> {
     let mut grant = Grant::new(u64::try_from(request.ttl).unwrap_or(0));
     grant.id = request.id;
-    // From version 4 of the state machine `kv` on, a lease can be granted with a grace period. The lease then gets
-    // extra time after an outage in which no etcd proxy was serving (see the module `attendance`).
+    // From version 4 of the state machine `kv` on, grant the lease with a grace period. The lease then gets extra time
+    // after an outage in which no etcd proxy was serving (see the module `attendance`).
     let lease = match access.store.has_version_4().await? {
         true => {
             let sessions = access.store.sessions();
@@ -196,8 +196,8 @@ pub(super) async fn time_to_live(
     })
 }
 
-/// Reads one page of the keys that are attached to a lease. From version 3 of `kv` on (`takes_callers`), the query
-/// names its caller.
+/// Reads one page of the keys that are attached to a lease. The query includes the caller's identity if the store
+/// supports that (`takes_callers`, from version 3 of `kv` on).
 async fn attached(access: StoreAccess<'_>, query: Attached<'_>) -> Result<Vec<Bytes>> {
     let (sessions, level) = (access.store.sessions(), QueryLevel::Linearizable);
     let copy = |keys: Vec<&[u8]>| keys.into_iter().map(Bytes::copy_from_slice).collect();
@@ -233,8 +233,8 @@ pub(super) async fn leases(
     Ok(LeaseLeasesResponse { header, leases })
 }
 
-/// Returns the id and the TTL of each lease, in ascending order of ids. Before version 3 of `kv`, where `takes_callers`
-/// is false, the query returns only ids, and each TTL is reported as 0.
+/// Returns the id and the TTL of each lease, in ascending order of ids. Before version 3 of `kv` (`takes_callers` is
+/// false), the store returns only the ids, and each TTL is reported as 0.
 pub(super) async fn all(
     access: StoreAccess<'_>,
     source: ReadSource<'_>,
@@ -264,7 +264,8 @@ pub(super) async fn all(
 pub(super) async fn run_renewals(store: &Store, mut renewals: mpsc::Receiver<Renewal>) {
     let mut batch = Vec::new();
     while renewals.recv_many(&mut batch, IN_FLIGHT_MAX).await > 0 {
-        // Renewals wait in the queue during an outage. A lease must not be extended if its client has left meanwhile.
+        // Renewals wait in the queue during an outage. Drop those whose client has left meanwhile, so that its lease is
+        // not extended.
         batch.retain(|it: &Renewal| !it.answers.is_closed());
         let commands = join_all(batch.chunks(RENEWALS_MAX).map(|it| renew_chunk(store, it))).await;
         for (at, renewal) in batch.drain(..).enumerate() {
@@ -283,8 +284,8 @@ pub(super) async fn run_renewals(store: &Store, mut renewals: mpsc::Receiver<Ren
     }
 }
 
-/// Renews the leases of `batch` in one command. Returns the store's revision, and the TTL or the refusal for each
-/// lease.
+/// Renews the leases of `batch` in one command. Returns the store's revision, and for each lease its TTL or the reason
+/// why it was not renewed.
 async fn renew_chunk(
     store: &Store,
     batch: &[Renewal],

@@ -1,10 +1,10 @@
 //! The limits and timeouts of a door (the etcd proxy). The limits of the store (the keyspace behind the door) are
 //! defined by the state machine `kv`.
 //!
-//! The *budget* is the memory that all callers of the door may use together. Each `*_DIVISOR` gives one purpose a
-//! fraction of the budget.
+//! The *budget* is the memory that all callers of the door may use together. Each `*_DIVISOR` constant sets the share
+//! of one purpose, which is the budget divided by that constant.
 //!
-//! A *backlog* is the requests that a client has sent on a stream and that the door has not processed yet.
+//! A *backlog* consists of the requests that a client has sent on a stream and that the door has not processed yet.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ pub(super) use crate::memory_pool::SMALL_BYTES_MAX;
 pub(super) struct RequestLimits {
     /// The maximum size of a write. A larger write gets `request is too large`.
     pub(super) write_bytes: usize,
-    /// The maximum number of comparisons in a transaction, and of operations in each of its branches. A nested
-    /// transaction may use only the part of this limit that its parent has left.
+    /// The maximum number of comparisons in a transaction, and also the maximum number of operations in each branch.
+    /// For a nested transaction, the limit is reduced by the amount that its parent has used.
     pub(super) operations: usize,
 }
 
@@ -36,9 +36,9 @@ impl RequestLimits {
         self.message_bytes().saturating_mul(2)
     }
 
-    /// Returns the maximum number of items in a request. An item is a JSON value, or a comparison or operation of a
-    /// transaction. A decoded item can take a hundred times the memory of its encoding, so a request with more items
-    /// gets `too many operations` before it is fully decoded.
+    /// Returns the maximum number of items in a request. Each JSON value is an item, as is each comparison and each
+    /// operation of a transaction. A request with more items gets `too many operations` before it is fully decoded,
+    /// because decoding can make an item a hundred times larger.
     pub(super) fn items(self) -> usize {
         self.operations.saturating_mul(16).max(32_768)
     }
@@ -52,55 +52,53 @@ pub(super) const WINDOW_BYTES: u32 = 1 << 20;
 
 /// The size up to which the backlog of a watch stream may grow without backpressure.
 pub(super) const BACKLOG_UNPACED_BYTES: usize = 4 << 20;
-/// The backpressure for a long watch backlog. For each byte that arrives beyond `BACKLOG_UNPACED_BYTES`, the connection
-/// stops reading for this long, which affects all its streams. A full `WINDOW_BYTES` thus delays a frame by about a
-/// second.
+/// The delay for each byte by which a watch backlog grows beyond `BACKLOG_UNPACED_BYTES`. The door stops reading from
+/// the connection for this long, which affects all streams of that connection. A frame that arrives behind
+/// `WINDOW_BYTES` of such requests is thus delayed by about a second.
 pub(super) const BACKLOG_BYTE_TIME: Duration = Duration::from_micros(1);
 /// The maximum backlog of a watch or keep-alive stream. A stream that exceeds it is ended, and its client opens
 /// another.
 pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
-/// The budget divided by this is the memory for all watch backlogs, and separately for all keep-alive backlogs. Each of
-/// the two pools holds at least two full backlogs.
+/// Sets the share of the budget for all watch backlogs together. The keep-alive backlogs get a second share of the same
+/// size. Each share is at least twice `BACKLOG_BYTES_MAX`.
 pub(super) const BACKLOG_DIVISOR: usize = 64;
-/// A connection yields after reading this many data frames that do not end their stream, so that its calls can consume
-/// them.
+/// The task that reads a connection yields after this many HTTP/2 data frames, so that the calls can consume those
+/// frames. A frame that ends its stream is not counted.
 pub(super) const FRAMES_PER_TURN: usize = 256;
-/// The maximum size of one read from an HTTP/2 connection. The HTTP/2 library closes a connection at 2,000 unread
-/// frames. The frames of one read plus `FRAMES_PER_TURN` must stay below that number.
+/// The maximum size of one read from an HTTP/2 connection. The HTTP/2 library closes a connection that has 2,000
+/// unconsumed frames. So the number of frames that fit into one read, plus `FRAMES_PER_TURN`, must stay below 2,000.
 pub(super) const READ_BYTES_MAX: usize = 17 << 10;
 
 /// The approximate memory of one decoded JSON value, comparison or operation.
 pub(super) const ITEM_BYTES: usize = 64;
-/// A JSON request with more values than this is decoded on the worker thread, like a large request.
+/// A JSON request with more values than this counts as large, and is decoded on the worker thread.
 pub(super) const INLINE_ITEMS_MAX: usize = 512;
 
-/// The budget divided by this is the memory for large requests and responses. When it is used up, a request gets
+/// Sets the share of the budget for large requests and responses. When the share is used up, a request gets
 /// `too many requests`.
 pub(super) const POOL_DIVISOR: usize = 2;
-/// The budget divided by this is the memory for events that are being sent to watchers. When it is used up, a watcher
-/// waits.
+/// Sets the share of the budget for events that are being sent to watchers. When the share is used up, a watcher waits.
 pub(super) const WATCH_POOL_DIVISOR: usize = 4;
-/// The budget divided by this is the limit for small responses that clients have not read. Above it, the connections
-/// with much unread data get `too many requests`.
+/// Sets the share of the budget for small responses that clients have not read. When the share is used up, new unary
+/// calls on connections with much unread data get `too many requests`.
 pub(super) const UNREAD_DIVISOR: usize = 16;
-/// The budget divided by this limits the events that the door fetches at once on behalf of all watchers.
+/// Sets the share of the budget for the events that the door fetches at once on behalf of all watchers.
 pub(super) const FETCH_DIVISOR: usize = 8;
-/// The budget divided by this limits two things separately: the buffer of recent events, and the total size of the
-/// watched keys.
+/// Sets the share of the budget for the ring buffer of recent events. The keys that watchers watch get a second share
+/// of the same size.
 pub(super) const RING_DIVISOR: usize = 16;
 /// The number of copies of an event that are in memory at once: one as fetched, and one encoded for the client.
 pub(super) const EVENT_COPIES: usize = 2;
 
 /// How long a client may take to send a request, or to accept the next piece of a large unary response. After that, the
-/// call is ended. A watch or keep-alive stream may pause for longer, both between requests and while it reads a
-/// response.
+/// call is ended. On a watch or keep-alive stream, the client may take longer to send or to read.
 ///
-/// This is also the interval and the timeout of HTTP/2 pings, and the time allowed for other steps that wait for the
-/// client, such as sending the end of a stream.
+/// This is also the interval and the timeout of HTTP/2 pings. It limits some other waits for the client too, such as
+/// sending the end of a stream.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The stall timeout while a stalled client holds memory that another client needs. It applies to each piece of a large
-/// message, even in a streaming call. It also applies to a backlog that is not being consumed.
+/// How long a client may stall while it holds memory that another client needs. The timeout applies to each piece of a
+/// large message, even in a streaming call. It also applies to a backlog that is not being consumed.
 pub(super) const CONTENDED_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A connection that has no call for this long is closed, unless it uses HTTP/2.
@@ -112,25 +110,27 @@ pub(super) const CONNECTIONS_MAX: usize = 16_384;
 
 /// The maximum number of threads that serve connections. A higher setting is reduced to this.
 pub(super) const THREADS_MAX: usize = 64;
-/// The maximum default number of threads that serve connections. All threads use the same Raft group, so more of them
-/// gain little.
+/// The upper limit for the default number of threads that serve connections. All threads use the same Raft group, so
+/// more threads gain little.
 pub(super) const THREADS_DEFAULT_MAX: usize = 8;
 
 /// The number of bytes that a connection buffers for one write to its socket.
 pub(super) const WRITE_BUFFER_BYTES: usize = 16 << 10;
-/// The size of a larger write buffer, which only a few connections can have at a time. The other connections need more
-/// writes for a large response.
+/// The size of a large write buffer. At most `LARGE_WRITE_BUFFERS_MAX` connections have one at a time. The other
+/// connections need more writes to send a large response.
 pub(super) const LARGE_WRITE_BUFFER_BYTES: usize = 128 << 10;
 pub(super) const LARGE_WRITE_BUFFERS_MAX: usize = 16;
 
 /// The maximum size of a put that is batched with other puts. A larger put is sent as its own command.
 pub(super) const BATCHED_PUT_BYTES_MAX: usize = 4 << 10;
-/// The minimum time before a command with batched puts is cancelled because one of its callers has left. The command is
-/// nearly always answered by then. This is also how long a batch waits for its session to open.
+/// The minimum time that the door waits for the answer to a batch of puts. After this time, the door tries to cancel
+/// the batch if one of its callers has left. Nearly all batches are answered sooner.
+///
+/// This is also how long a batch waits for its session with the cluster to open.
 pub(super) const PUT_BATCH_GRACE: Duration = Duration::from_millis(50);
 
-/// The maximum number of lease renewal commands in flight. Several are needed because all leases are due at once after
-/// an outage.
+/// The maximum number of lease renewal commands in flight. Several are needed because all leases must be renewed at
+/// once after an outage.
 pub(super) const RENEWAL_COMMANDS_MAX: usize = 8;
 
 /// The maximum number of streams on one HTTP/2 connection. At the limit, the client waits before it opens another.
@@ -144,8 +144,8 @@ pub(super) const CONNECTION_STREAMS_MAX: u32 = 8_192;
 /// * keep-alive streams.
 pub(super) const CALLS_MAX: usize = 16_384;
 
-/// The maximum number of watchers of a door. A further watcher is reported as created and cancelled in the same
-/// response.
+/// The maximum number of watchers of a door. A request for a further watcher gets a response with both `created` and
+/// `canceled` set.
 pub(super) const WATCHERS_MAX: usize = 200_000;
 
 /// The maximum total size of the keys of all watchers. Beyond it, a new watcher is cancelled immediately.
@@ -155,20 +155,21 @@ pub(super) const WATCHED_BYTES_MAX: usize = 64 << 20;
 /// its events from the store.
 pub(super) const RING_BYTES_MAX: usize = 64 << 20;
 
-/// The maximum number of concurrent queries for the second and later pages of ranges. Other long ranges wait, so that
-/// the node has time for short requests.
+/// The maximum number of concurrent queries that fetch a range's pages after the first. Further such queries wait, so
+/// that the cluster node has time for short requests.
 pub(super) const SCANS_MAX: usize = 4;
 
-/// The maximum number of watchers that catch up at once. The others wait, so that a storm of reconnects does not slow
-/// down the watchers that are up to date.
+/// The maximum number of lagging watchers that may read missed events at once. The others wait, so that a storm of
+/// reconnects does not slow down the watchers that are up to date.
 pub(super) const CATCH_UPS_MAX: usize = 2;
 
-/// If the store has not answered for this long, the door treats it as having no leader. This is also the timeout of an
-/// `Attend` command, and the minimum time allowed for reopening a session.
+/// If the store has not answered for this long, the door treats it as having no leader. This is also the minimum time
+/// allowed for reopening a session, and the timeout of `Attend` (the command that tells the store that a door is
+/// serving).
 pub(super) const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The maximum number of logins and new passwords that are being hashed or wait for that. Further ones get
-/// `too many requests`.
+/// The maximum number of passwords that are being hashed or are queued for hashing. Further logins and password changes
+/// get `too many requests`.
 pub(super) const HASHES_WAITING_MAX: usize = 256;
 
 /// How long the calls in progress may take to finish when the door stops.

@@ -1,9 +1,9 @@
 //! Implements the calls with which clients inspect and maintain an etcd cluster: status, member list, alarms,
-//! leadership transfer and health checks. They are answered by a door (the etcd proxy), from its store (the `kv`
-//! keyspace).
+//! leadership transfer, defragmentation and health checks.
 //!
-//! The members in the list have the URLs of doors and not of Margay's nodes, because some clients connect to the listed
-//! URLs.
+//! A *door* is Margay's etcd proxy. Its *store* is the keyspace that holds the keys of etcd's clients.
+//!
+//! The member list has the URLs of doors and not of Margay's nodes, because some clients connect to the listed URLs.
 
 use super::failure::{Code, Failure, GONE, NO_LEADER, Result};
 use super::members::member_id;
@@ -26,6 +26,8 @@ pub(super) const VERSION: &str = "3.7.0";
 /// etcd's number for the alarm that the store is full.
 const NOSPACE: i32 = 1;
 
+/// Answers `Status`. If the last poll of the store found no leader, the response reports that error and has
+/// placeholders for the sizes. Otherwise the store is queried for its *standing*, which includes its revision and size.
 pub(super) async fn status(
     access @ StoreAccess { store, .. }: StoreAccess<'_>,
     _: Empty,
@@ -68,7 +70,9 @@ pub(super) async fn status(
     })
 }
 
-/// Returns the member list. `own_address` is the address at which the client has reached this door.
+/// Returns the member list. A door that is run by a node lists the nodes that run a door. A standalone door lists its
+/// advertised URLs, or `own_address` if it advertises none. `own_address` is the address at which the client has
+/// reached this door.
 pub(super) fn members(store: &Store, own_address: SocketAddr) -> MemberListResponse {
     let member = |id: u64, url: &String| Member {
         id,
@@ -106,6 +110,9 @@ pub(super) async fn move_leader(
 }
 
 /// Lists or disarms alarms. The only alarm is `NOSPACE`, which ends by itself when the store has free space again.
+///
+/// Disarming needs version 3 of the store's state machine (`takes_callers`). With an older version, the call only lists
+/// the alarms.
 pub(super) async fn alarm(
     access: StoreAccess<'_>,
     request: AlarmRequest,
@@ -144,9 +151,10 @@ pub(super) async fn defragment(
     Ok(HeaderResponse { header })
 }
 
-/// The response of gRPC's standard health service. As in etcd, it only says that the process is running.
+/// The response of gRPC's standard health service for the empty service name, which stands for the whole server. As in
+/// etcd, the response only says that the process is running.
 pub(super) const SERVING: HealthResponse = HealthResponse { status: 1 };
-/// The response of the health service's stream for any service name except the empty name.
+/// The response of the health service's `Watch` call for a service name that is not empty.
 pub(super) const SERVICE_UNKNOWN: HealthResponse = HealthResponse { status: 3 };
 
 /// Answers `Check` of gRPC's standard health service.
@@ -161,7 +169,8 @@ pub(super) async fn check(
     }
 }
 
-/// Returns the failure for a path that the door does not serve, with a hint at the alternative in Margay.
+/// Returns the failure for a call that the door does not serve, with a hint at the alternative in Margay. `path` is the
+/// HTTP path or the name of the call.
 pub(super) fn not_offered(path: &str) -> Failure {
     let path = path.to_ascii_lowercase();
 

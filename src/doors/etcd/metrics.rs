@@ -1,4 +1,7 @@
 //! Collects the metrics of a door (the etcd proxy), and renders them for `/metrics` in Prometheus's text format.
+//!
+//! Some values are published twice: under Margay's names, which start with `margay_etcd`, and under etcd's names, so
+//! that etcd's alerts and dashboards work. The *store* is the keyspace that the door serves.
 
 use super::failure::Code;
 use super::maintenance::VERSION;
@@ -48,7 +51,7 @@ impl EncodeLabelSet for Method {
     }
 }
 
-/// The labels for the calls of one method that ended with one status code. `None` means success.
+/// The labels for the calls of one method that ended with one status code. The code is `None` for success.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct OutcomeLabels(Method, Option<Code>);
 
@@ -60,8 +63,10 @@ impl EncodeLabelSet for OutcomeLabels {
     }
 }
 
-/// The counters and histograms that are updated while calls run. Gauges are read when `/metrics` is rendered.
+/// The counters and histograms that are updated while calls run. Gauges are not stored, but computed when `/metrics` is
+/// rendered.
 pub(super) struct Metrics {
+    /// The durations of unary calls, for Margay's metric `request_duration_seconds`.
     durations: DurationsByMethod,
     failures: Family<[(&'static str, String); 1], Counter>,
     started: Family<Method, Counter>,
@@ -100,20 +105,22 @@ impl Metrics {
         self.handling.get_or_create(&method).observe(seconds);
     }
 
-    /// Counts a call that has ended. `failed` is `None` if it succeeded.
+    /// Counts a call that has ended, for etcd's metric `grpc_server_handled`. `failed` is `None` if the call succeeded.
     pub(super) fn note_handled(&self, method: Method, failed: Option<Code>) {
         self.handled
             .get_or_create(&OutcomeLabels(method, failed))
             .inc();
     }
 
+    /// Counts a failed call, for Margay's metric `failures`.
     pub(super) fn note_failure(&self, code: Code) {
         self.failures
             .get_or_create(&[("code", format!("{code:?}"))])
             .inc();
     }
 
-    /// Renders all metrics. `counts` has the name, the description and the current value of additional gauges.
+    /// Renders all metrics. Each item of `counts` becomes an additional gauge, and consists of its name, its help text
+    /// and its value.
     pub(super) fn text(
         &self,
         store: &Store,
@@ -252,7 +259,8 @@ fn register_member(registry: &mut Registry, members: &Members, own_id: u64) {
     }
 }
 
-/// Registers the etcd gauges that have the same meaning in Margay, so that etcd's alerts and dashboards work.
+/// Registers the version and the gauges about the store, under the names that etcd uses. `situation` is the result of
+/// the last poll of the store, or `None` if the store has no leader.
 fn register_like_etcd(registry: &mut Registry, situation: Option<Situation>) {
     let version = Family::<[(&str, &str); 1], Gauge>::default();
     version.get_or_create(&[("server_version", VERSION)]).set(1);

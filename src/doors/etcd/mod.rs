@@ -1,15 +1,18 @@
 //! The etcd proxy, called a *door*. It serves version 3 of etcd's API, as gRPC and as JSON on the same port, so that
 //! etcd's clients can use Margay unchanged.
 //!
-//! A door stores nothing. It translates each call into commands and queries for the *store*, which is a keyspace that
-//! runs the state machine `kv`. Several doors can serve the same keyspace, and any of them may be killed.
+//! A door has no persistent state. It translates calls into commands and queries for the *store*, which is a Margay
+//! keyspace whose replicated state machine is `kv`. Several doors can serve the same store, and any of them may be
+//! killed.
 //!
-//! ```text
-//!   server ── routes ── call ──┬── txn, put_batch, range ─┐
-//!                        │     ├── lease, auth ───────────┼── store_access ── store ── sessions
-//!                    protocol  ├── watch, election ───────┤
-//!                              └── maintenance, snapshot ─┘
-//! ```
+//! A request passes through these modules:
+//!
+//! 1. `server` accepts the connection.
+//! 2. `routes` selects the handler by the request's path.
+//! 3. `call` runs the handler, and uses `protocol` to decode the request and encode the response.
+//! 4. The handlers are in `txn`, `put_batch`, `range`, `lease`, `auth`, `watch`, `election`, `maintenance` and
+//!    `snapshot`.
+//! 5. `store_access`, `store` and `sessions` carry the commands and queries to the cluster.
 //!
 //! Connections are spread over several threads. Watches run on one additional thread.
 

@@ -16,7 +16,8 @@ use tokio::task::spawn_blocking;
 /// The bcrypt cost of new hashes, which is etcd's default.
 const COST: u32 = 10;
 
-/// The highest cost that a login accepts. Each step doubles the time, and a hash of this cost takes several seconds.
+/// The highest bcrypt cost that a stored hash may have in a login. Adding 1 to the cost doubles the time, and a hash of
+/// this cost takes several seconds.
 const COST_MAX: u32 = 16;
 
 /// The number of password bytes that bcrypt uses. As in etcd, a longer new password is refused, and a longer password
@@ -26,17 +27,20 @@ const PASSWORD_BYTES_MAX: usize = 72;
 /// The number of characters that follow the salt in a bcrypt hash.
 const DIGEST_BYTES: usize = 31;
 
-/// Computes password hashes. To compute one, a caller takes three permits in this order: one from `waiting`, one from
-/// `bypass` or `queue`, and one from `hashing`.
+/// Computes password hashes, and limits the load that they cause. A caller needs three permits:
+///
+/// 1. It takes a permit from `waiting`, or is refused.
+/// 2. It takes a permit from `bypass` if one is free. Otherwise it waits for a permit from `queue`.
+/// 3. It waits for a permit from `hashing`.
 pub(super) struct Passwords {
     /// Limits the number of hashes that are computed at once.
     hashing: Arc<Semaphore>,
-    /// Limits the number of callers that wait or hash. Further callers are refused.
+    /// Limits the number of callers that are waiting or hashing. Further callers are refused.
     waiting: Semaphore,
-    /// The permits for which a caller waits in FIFO order if `bypass` has none left.
+    /// Lets waiting callers proceed to `hashing` in FIFO order, a few at a time.
     queue: Semaphore,
-    /// The permits that a new caller tries first, without waiting. With only the FIFO `queue`, overload would give
-    /// every permit to a caller that is about to time out, and no login would succeed.
+    /// Lets a few new callers overtake those in `queue`. Under overload, the callers at the front of `queue` are about
+    /// to time out. Without this shortcut, all hashing would be wasted on them, and no login would succeed.
     bypass: Semaphore,
     /// The number of logins with a wrong name or password so far.
     failures: AtomicU64,
@@ -53,7 +57,8 @@ impl Passwords {
         }
     }
 
-    /// Records a login with a wrong name or password. Logs it only if the total number of failures is a power of two.
+    /// Counts a login with a wrong name or password. To avoid flooding the log, writes a warning only if the count is a
+    /// power of two.
     pub(super) fn note_failure(&self, name: &str) {
         let count = self.failures.fetch_add(1, Relaxed) + 1;
         if count.is_power_of_two() {
@@ -76,7 +81,7 @@ impl Passwords {
     }
 
     /// Hashes `password` with the cost and the salt of a stored hash, so that the two hashes can be compared. `salted`
-    /// is the beginning of the stored hash, such as `$2a$10$` followed by the salt.
+    /// is the stored hash without its digest: the version and the cost, such as `$2a$10$`, and then the salt.
     pub(super) async fn hash_like(&self, password: &str, salted: &[u8]) -> Result<Vec<u8>> {
         let (cost, salt) = read_salted(salted).ok_or(WRONG_PASSWORD)?;
         if cost > COST_MAX {

@@ -1,5 +1,5 @@
-//! The etcd `Put` requests that wait on one thread until the module `put_batch` sends them to the cluster as one
-//! command.
+//! Holds the etcd `Put` requests that wait to be sent to the cluster. Each thread collects its own. The module
+//! `put_batch` combines them into commands, so that many puts share one log entry.
 
 use super::credential::Credential;
 use super::failure::Result;
@@ -10,10 +10,10 @@ use tokio::sync::oneshot;
 
 /// The outcome of a put that was offered for batching.
 pub(super) enum BatchOutcome {
-    /// The put is finished, with its revision or its failure.
+    /// The put is finished. Holds its revision or its failure.
     Answered(Result<u64>),
-    /// The put was not applied, and must be sent as its own command. The duration is the part of its timeout that is
-    /// already spent.
+    /// The put was not applied as part of a batch, and must be sent as its own command. Holds the time already spent on
+    /// the batch, which counts toward the put's timeout.
     Alone(Duration),
 }
 

@@ -1,5 +1,7 @@
-//! Answers the etcd proxy's HTTP probes (`/health`, `/livez`, `/readyz` and `/version`). It also answers any other
-//! request that is not a POST or that arrives at the metrics address, except for `/metrics`.
+//! Answers the etcd proxy's HTTP probes: `/health`, `/livez`, `/readyz` and `/version`.
+//!
+//! This module is also the fallback for requests that cannot be etcd calls, because they do not use POST or arrive at
+//! the metrics port. Unknown paths get an error. `/metrics` is served elsewhere.
 
 use super::maintenance::VERSION;
 use super::protocol::{Body, plain};
@@ -7,7 +9,7 @@ use super::store::Store;
 use hyper::{Response, StatusCode, Uri};
 use serde_json::json;
 
-/// Returns the HTTP status of a health probe, or `None` if the path is not a health probe.
+/// Returns the HTTP status for `/health`, `/livez` or `/readyz`. Returns `None` for other paths.
 pub(super) fn status(uri: &Uri, store: &Store) -> Option<StatusCode> {
     let is_probe = matches!(
         uri.path().split('/').nth(1),
@@ -16,21 +18,24 @@ pub(super) fn status(uri: &Uri, store: &Store) -> Option<StatusCode> {
     is_probe.then(|| answer(uri, store).status())
 }
 
+/// Returns the response to a probe, or an error response for any other path. The `code` in an error is a gRPC status
+/// code: 12 is `Unimplemented`, and 5 is `NotFound`.
 pub(super) fn answer(uri: &Uri, store: &Store) -> Response<Body> {
     let (situation, trouble) = (store.situation(), store.health_problem());
     let status = |is_well: bool| match is_well {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,
     };
-    // Only the first path segment counts, because etcd has individual checks below `/livez` and `/readyz`.
+    // Match only the first path segment. etcd also has probes for single checks, at paths below `/livez/` and
+    // `/readyz/`. They get the same response as their parent.
     let (status, json) = match uri.path().split('/').nth(1).unwrap_or_default() {
         "version" => (
             StatusCode::OK,
             json!({"etcdserver": VERSION, "etcdcluster": VERSION, "storage": VERSION}),
         ),
         "health" => {
-            // Liveness probes add `serializable=true` to decide whether to restart the process. A restart does not
-            // bring a quorum back, so those probes succeed without a leader.
+            // A liveness probe adds `serializable=true`, and its failure makes a supervisor restart the process. A
+            // restart does not bring a quorum back, so such a probe succeeds even without a leader.
             let has = |option| {
                 uri.query()
                     .unwrap_or_default()

@@ -1,9 +1,9 @@
-//! Combines the small puts that a thread receives at the same time into one command, so that they share a log entry.
-//! Each put keeps its own caller, revision and outcome.
+//! Combines the small puts that a thread receives at the same time into one Raft command, so that they share a log
+//! entry. Each put is still authorised separately, and gets its own revision or failure.
 //!
-//! A put must not take effect long after its caller has left. So if the command is unanswered after `PUT_BATCH_GRACE`
-//! and any caller has left, the whole command is cancelled. If the cancellation succeeds, each of the other puts is
-//! sent as its own command.
+//! A put must not take effect long after its client has stopped waiting for it. So the whole command is cancelled if it
+//! is unanswered after `PUT_BATCH_GRACE` and one of its clients has stopped waiting. If the cancellation succeeds, each
+//! of the other puts is sent as its own command.
 
 use super::credential::Credential;
 use super::failure::{Failure, GONE};
@@ -37,8 +37,8 @@ pub(super) async fn join_batch(
     request: &PutRequest,
     bytes: usize,
 ) -> BatchOutcome {
-    // A user's put with a lease is not batched. Checking the user's right to the lease can take long, and the state
-    // machine cannot pause in the middle of a batch.
+    // A put with a lease is batched only for an anonymous caller. For a user, the state machine must check the right to
+    // use the lease. That check can be long enough to need a pause, which is impossible in the middle of a batch.
     let is_quick = bytes <= BATCHED_PUT_BYTES_MAX
         && (request.lease == 0 || access.caller == Caller::Anonymous);
     let may_join = is_quick && !request.prev_kv && access.store.can_batch_puts();
@@ -56,7 +56,8 @@ pub(super) async fn join_batch(
         waiting.len() == 1
     };
     if is_first {
-        // A new task runs after all tasks that are already ready, so their puts join this batch.
+        // The spawned task runs after the tasks that are already ready. That gives those tasks time to add their puts
+        // to this batch.
         tokio::spawn(async move {
             let mut first = std::mem::take(&mut *sessions.puts.lock());
             while first.len() > PUTS_MAX {
@@ -72,7 +73,7 @@ pub(super) async fn join_batch(
     answered.await.unwrap_or(BatchOutcome::Answered(Err(GONE)))
 }
 
-/// Sends the puts as one command, and reports each put's outcome to its caller.
+/// Sends the puts as one command on the session `writes`, and reports each put's outcome to the task that waits for it.
 async fn send(writes: &Session<Kv>, mut puts: Vec<PendingPut>) {
     let began_ns = now_ns();
     let failure: Option<Failure> = match commit(writes, &mut puts).await {
@@ -101,9 +102,11 @@ async fn send(writes: &Session<Kv>, mut puts: Vec<PendingPut>) {
     }
 }
 
-/// Sends the puts as one command, and waits for its outcome. First removes from `puts` those whose callers have left.
+/// Sends the puts as one command, and waits for its outcome. Before sending, removes from `puts` those for which no
+/// client waits any more.
 async fn commit(writes: &Session<Kv>, puts: &mut Vec<PendingPut>) -> Fate<Revisions> {
-    // The command gets a full timeout of its own, so the puts must not have waited long for the session to open.
+    // Wait only briefly for the session to open. The command's timeout starts afterwards, so this wait extends the time
+    // that the puts may take.
     let Ok(Ok(session)) = timeout(PUT_BATCH_GRACE, writes.opened()).await else {
         return Fate::NotSent(SubmitError::NotOpen.into());
     };
@@ -125,8 +128,9 @@ async fn commit(writes: &Session<Kv>, puts: &mut Vec<PendingPut>) -> Fate<Revisi
         () = caller_left => None,
     };
     if matches!(fate, None | Some(Fate::UnderWay(_))) {
-        // Cancelling fails only if the cluster client is ending or overloaded. Even then, the reported outcome is
-        // correct.
+        // Cancel the command, because a client has stopped waiting or the command has timed out. Cancelling fails only
+        // if the cluster client is ending or overloaded. That error can be ignored, because the command's outcome still
+        // says whether it may have been applied.
         let _ = session.give_up(&call);
     }
     match fate {

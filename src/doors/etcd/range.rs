@@ -1,8 +1,11 @@
 //! Implements etcd's `Range` and `RangeStream` calls.
 //!
-//! The store (the `kv` keyspace) returns a range in pages, ordered by key. This file reads all pages from the same
-//! state of the store, and then applies the request's filters, sort order and limit. A *pair* is a key with its value
-//! and metadata.
+//! The *store* is the replicated keyspace that holds the data. It returns a range in pages, ordered by key. This file
+//! reads all pages from the same state of the store, and applies the request's filters, sort order and limit. A *pair*
+//! is a key with its value and metadata.
+//!
+//! A page is read at one of two consistency levels. `Linearizable` sees all acknowledged writes. `Sequential` may be
+//! stale, but is never older than what its session has already seen.
 
 use super::failure::Result;
 use super::protocol::messages::{KeyValue, RangeRequest, RangeResponse, RangeStreamResponse};
@@ -21,25 +24,29 @@ use margay_resources::kv::{At, Caller, Page, Pair, Position, Range, Refused, Val
 use std::cmp::Ordering;
 use std::sync::atomic::Ordering::Relaxed;
 
+// The values of `sort_target` in a request. The remaining value, 3, sorts by the revision of the last modification.
 const BY_KEY: i32 = 0;
 const BY_VERSION: i32 = 1;
 pub(super) const BY_CREATION: i32 = 2;
 const BY_VALUE: i32 = 4;
+/// The value of `sort_order` for a descending order.
 const DESCENDING: i32 = 2;
 
-/// The key that `etcdctl endpoint health` reads.
+/// The key that `etcdctl endpoint health` reads. A read of this key also checks the health of the replicas.
 const HEALTH_KEY: &[u8] = b"health";
 
 /// The approximate size of the largest page that the store returns.
 const PAGE_BYTES_MAX: usize = 640 << 10;
 
-/// Returns the memory that a pair uses.
+/// Returns the approximate memory that a pair uses.
 pub(super) fn size_bytes(pair: &KeyValue) -> usize {
     size_of::<KeyValue>() + pair.key.len() + pair.value.len()
 }
 
-/// Converts a pair to etcd's `KeyValue`, and fetches the rest of its value if the page had only the beginning. `source`
-/// must already have seen the state that contains the pair.
+/// Converts a pair to etcd's `KeyValue`. A page may hold only the beginning of a long value, and the rest is then
+/// fetched from `source`.
+///
+/// That fetch is a sequential read, so it finds the pair only if `source` has already seen a state that contains it.
 pub(super) async fn with_full_value(
     store: &Store,
     source: ReadSource<'_>,
@@ -49,7 +56,7 @@ pub(super) async fn with_full_value(
     value.extend_from_slice(pair.value);
     while (value.len() as u64) < pair.value_bytes {
         let rest = Value::of(pair, value.len() as u64);
-        // Few values are this long. Boxing keeps this future from enlarging the futures of all other reads.
+        // Few values need this query. Boxing its future keeps the futures of all other reads small.
         let answer =
             Box::pin(StoreAccess::as_owner(store).ask(source, rest, QueryLevel::Sequential))
                 .await?;
@@ -89,8 +96,8 @@ pub(super) async fn range(
     }
 }
 
-/// Reads a serializable range. Asks the leader while there is one, so that the result is as recent as possible.
-/// Otherwise asks any replica.
+/// Reads a range for a request with `serializable`, which allows stale results. Asks the leader while there is one, so
+/// that the result is as recent as possible. If the leader is lost, starts again with any replica.
 async fn range_at_any_replica(
     access: StoreAccess<'_>,
     request: &RangeRequest,
@@ -107,8 +114,8 @@ async fn range_at_any_replica(
     scan.all(reservation).await
 }
 
-/// Reads a range from the state just before the change at `position`. The caller's rights are not checked again,
-/// because the transaction that needs this read was just authorised.
+/// Reads a range on behalf of a transaction, from the state just before the change at `position` in the store's
+/// history. Does not check the caller's rights, because the transaction has already been authorised.
 pub(super) async fn range_before(
     store: &Store,
     request: &RangeRequest,
@@ -120,7 +127,8 @@ pub(super) async fn range_before(
     scan.all(reservation).await
 }
 
-/// Streams a range to the client page by page. The last message has the header, the count and the flag `more`.
+/// Streams a range to the client page by page. A range that needs sorting is sent in one message. The last message has
+/// the header, the count and the flag `more`.
 pub(super) async fn range_stream(
     access: StoreAccess<'_>,
     request: RangeRequest,
@@ -147,7 +155,8 @@ pub(super) async fn range_stream(
         };
         let may_read_ahead = reservation.grow(PAGE_BYTES_MAX).is_ok();
         let ahead = OptionFuture::from(may_read_ahead.then(|| scan.ask()));
-        // Use `join!` and not `try_join!`, because a failed read must not end the stream in the middle of a message.
+        // Read the next page while sending this one. `try_join!` would cancel the send if the read fails, and could
+        // leave half a message in the stream.
         let (ahead, sent) = tokio::join!(ahead, writer.send(message(page)));
         sent?;
         reservation.resize(0)?;
@@ -162,13 +171,13 @@ pub(super) async fn range_stream(
 /// The state of a range that is being read page by page.
 struct Scan<'a> {
     store: &'a Store,
-    /// The caller for the next query. The store checks the caller's right to the whole range with the first page. Later
-    /// pages are read as `Caller::Owner`, who has all rights.
+    /// The identity under which the next page is read. For the first page it is the client's, and the store checks the
+    /// client's right to the whole range. For later pages it is `Caller::Owner`, who has all rights.
     caller: Caller<'a>,
     /// Whether any replica may answer, instead of only the leader.
     is_leaderless: bool,
     request: &'a RangeRequest,
-    /// The state of the store to read. The first page fixes it for all later pages.
+    /// The state of the store to read. After the first page, it is the exact state from which that page was read.
     at: At,
     level: QueryLevel,
     /// The key at which the next page starts. It is empty for the first page.
@@ -176,11 +185,11 @@ struct Scan<'a> {
     /// The revision of the store when the first page was read.
     revision: Option<u64>,
     pairs: Vec<KeyValue>,
-    /// The number of keys in the range that were counted so far.
+    /// The number of keys in the range that the store has counted so far, including those that it did not return.
     count: u64,
-    /// The number of keys that were read and passed the filters.
+    /// The number of pairs that the store has returned and that passed the filters.
     passed: u64,
-    /// Whether the result was truncated before the request's limit, because more pairs would not fit into a response.
+    /// Whether the result has stopped short of the request's limit, because more pairs would not fit into a response.
     is_cut: bool,
 }
 
@@ -205,8 +214,10 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Reads all pages, and returns the response. If the limit has left keys unread, caches their number for the
-    /// client's next request.
+    /// Reads all pages, and returns the response.
+    ///
+    /// If the limit has cut off an unsorted and unfiltered range, caches the number of the remaining keys. The client
+    /// will probably request those keys next, and they then need not be counted again.
     async fn all(mut self, reservation: &mut Reservation) -> Result<RangeResponse> {
         while self.read_page(reservation).await? {}
         if self.count > self.pairs.len() as u64
@@ -257,9 +268,9 @@ impl<'a> Scan<'a> {
         };
         loop {
             let answer = access.ask(source, query, level).await?;
-            // A sequential read may be stale. It uses this thread's session for reads, which may not have seen the
-            // writes of the session for writes, or the reads of other threads. If the page is refused or too old,
-            // repeat the read as linearizable.
+            // A sequential read may be stale. This thread's read session may not have seen recent writes, which use
+            // another session, or what other threads have read. So repeat the read as linearizable if the store refuses
+            // it, or if it returns an older revision than an earlier read has seen.
             let is_fit = |page: Page<'_>| self.at != At::Now || page.revision >= read_before;
             if level == QueryLevel::Linearizable
                 || self.is_leaderless
@@ -283,8 +294,9 @@ impl<'a> Scan<'a> {
         if page.revision > self.store.newest_read.load(Relaxed) {
             self.store.newest_read.fetch_max(page.revision, Relaxed);
         }
-        // A pair that points into the page's buffer keeps the whole page in memory, but the reservation covers only the
-        // pairs in the result. So copy the pairs if sorting or filtering may drop some, or if a value is incomplete.
+        // Decide whether the result may borrow the page's buffer instead of copying from it. Borrowing keeps the whole
+        // page in memory, while the reservation covers only the pairs in the result. So do not borrow if sorting or
+        // filtering may drop pairs. Do not borrow either if the page has only part of a value.
         let is_shared = !self.needs_sorting()
             && !self.is_filtered()
             && page
@@ -309,7 +321,8 @@ impl<'a> Scan<'a> {
         Ok(self.advance(&page, &sessions.remaining_counts))
     }
 
-    /// Advances the scan past `page`. Returns whether another page must be read.
+    /// Advances the scan past `page`. Returns whether another page must be read. If only counting is left to do, takes
+    /// the count from `remaining_counts` where possible.
     fn advance(&mut self, page: &Page<'_>, remaining_counts: &RemainingCounts) -> bool {
         self.count += page.count;
         self.revision.get_or_insert(page.revision);
@@ -326,9 +339,10 @@ impl<'a> Scan<'a> {
         page.next.is_some()
     }
 
-    /// Reserves memory for a pair, and returns whether the pair goes into the response. If an unsorted range with a
-    /// limit becomes too large, it is truncated instead of failing. A client that sets a limit asks again while `more`
-    /// is set.
+    /// Reserves memory for a pair, and returns whether the pair goes into the response.
+    ///
+    /// A response that becomes too large normally fails. But if the request has a limit and needs no sorting, the
+    /// response is truncated. Such a client is paging through the range, and asks for the rest when it sees `more`.
     fn reserve_for(&mut self, pair: &Pair<'_>, reservation: &mut Reservation) -> Result<bool> {
         let bytes =
             size_of::<KeyValue>() + pair.key.len() + usize::try_from(pair.value_bytes).unwrap_or(0);
@@ -371,7 +385,8 @@ impl<'a> Scan<'a> {
         positive(self.request.limit).unwrap_or(u64::MAX)
     }
 
-    /// Returns how many more pairs to request. The store counts the keys beyond that number, but does not return them.
+    /// Returns the maximum number of pairs to request in the next query. The store counts any further keys, but does
+    /// not return them.
     fn pairs_wanted(&self) -> u64 {
         if self.request.count_only || self.is_cut {
             0
@@ -382,7 +397,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Returns whether the request needs another order than the store's, which is ascending by key.
+    /// Returns whether the request needs a different order from the store's, which is ascending by key.
     const fn needs_sorting(&self) -> bool {
         self.request.sort_target != BY_KEY || self.request.sort_order == DESCENDING
     }
@@ -408,6 +423,7 @@ impl<'a> Scan<'a> {
     }
 }
 
+/// Returns `number` if it is positive. In etcd's requests, other values mean that the field is not set.
 pub(super) fn positive(number: i64) -> Option<u64> {
     u64::try_from(number).ok().filter(|it| *it > 0)
 }

@@ -1,8 +1,11 @@
-//! Caches how many keys remained after the pages of recent range requests.
+//! Caches how many keys of a range lay beyond the limit of a recent request.
 //!
-//! A client lists many keys with a series of limited ranges at one revision, and each response must report how many
-//! keys its range contains. The `kv` state machine counts quickly only near its newest revision, and a long listing in
-//! a busy keyspace falls far behind that revision. With this cache, the next request of the listing needs no new count.
+//! A client lists many keys page by page. It sends a series of range requests with a limit, all at the same revision,
+//! and each starts after the last key of the previous one. Each response must report the total number of keys in its
+//! range.
+//!
+//! Counting is fast only near the newest revision, and a long listing in a busy keyspace falls far behind that
+//! revision. With this cache, the keys are counted for the first request, and the later requests reuse the result.
 
 use margay_resources::kv::Position;
 use std::collections::VecDeque;
@@ -17,7 +20,7 @@ const BOUND_BYTES_MAX: usize = 2 << 10;
 pub(super) struct RemainingCounts(Mutex<VecDeque<RemainingCount>>);
 
 struct RemainingCount {
-    /// The keys were counted just before the change at this position of the history.
+    /// The point in the keyspace's history at which the keys were counted: just before the change at this position.
     state: Position,
     start: Vec<u8>,
     end: Vec<u8>,
@@ -29,8 +32,8 @@ impl RemainingCounts {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records that `count` keys lay after the key `last` and before `end`. `state` is the position in the store's
-    /// history before which they were counted.
+    /// Records that there were `count` keys after the key `last` and before `end`, at the point `state` in the history.
+    /// The count is stored for the range that starts at `last` plus a zero byte, which is the next possible key.
     pub(super) fn note(&self, state: Position, last: &[u8], end: &[u8], count: u64) {
         if last.len() + end.len() <= BOUND_BYTES_MAX {
             let (start, end, mut all) = ([last, &[0]].concat(), end.to_vec(), self.all());
@@ -44,7 +47,8 @@ impl RemainingCounts {
         }
     }
 
-    /// Returns the cached number of keys from `start` to `end` at the position `state`.
+    /// Returns the cached number of keys from `start` up to `end`, at the point `state` in the history. All three must
+    /// match exactly.
     pub(super) fn find(&self, state: Position, start: &[u8], end: &[u8]) -> Option<u64> {
         let is_meant =
             |it: &&RemainingCount| it.state == state && it.start == start && it.end == end;

@@ -1,5 +1,8 @@
-//! Defines which Margay role each etcd call needs. This applies only if the proxy checks the cluster roles of its
-//! callers (`--caller-roles`), and is independent of etcd's own users and roles.
+//! Defines which Margay role a client needs for each etcd call. In ascending order, the roles are `Backup`, `Read`,
+//! `Write` and `Admin`.
+//!
+//! These checks apply only if the etcd proxy runs with `--caller-roles`. They are independent of etcd's own users and
+//! roles.
 
 use super::failure::{DENIED, Result};
 use super::metrics::Method;
@@ -7,14 +10,15 @@ use super::protocol::messages::TxnRequest;
 use crate::roles::Principal;
 use margay_wire::admin::access::Role;
 
-/// Fails unless the principal (the name in the caller's certificate) has the role that `method` needs.
+/// Fails unless the principal (the name in the client's certificate) has the role that `method` needs, or a higher one.
+/// The methods that require `Backup` are thus open to every role.
 ///
-/// `Role::Backup` is the lowest role, so requiring it admits a principal with any role. A method that is not listed
-/// needs `write`, because a direct client of the cluster could do the same with that role.
+/// A method that is not listed needs `Write`, which a native Margay client would need for the same operation. `Txn`
+/// needs only `Read` here, and `require_role_for_txn` checks its writes.
 pub(super) fn require_role(principal: &Principal, method: Method, keyspace: &str) -> Result<()> {
     let role = match method.name {
-        // A snapshot contains the password hashes, so the role `read` is not enough. It needs a grant of `backup`
-        // itself, or at least `write`.
+        // A snapshot contains the password hashes, so `Read` must not be enough. A principal with an explicit grant of
+        // `Backup` may take one. Any other principal reaches the last arm, and needs `Write`.
         "Snapshot" if principal.has_backup_role() => Role::Backup,
         "Check" | "MemberList" | "Status" | "Alarm" | "Authenticate" | "AuthStatus" => Role::Backup,
         "Range" | "RangeStream" | "Txn" | "Watch" | "LeaseTimeToLive" | "LeaseLeases"
@@ -25,7 +29,7 @@ pub(super) fn require_role(principal: &Principal, method: Method, keyspace: &str
     principal.require_role(role, keyspace).map_err(|_| DENIED)
 }
 
-/// Fails if the transaction writes in any branch and the principal lacks the role `write`.
+/// Fails if the transaction writes in any branch and the principal lacks the role `Write`.
 pub(super) fn require_role_for_txn(
     principal: &Principal,
     txn: &TxnRequest,

@@ -13,8 +13,8 @@ use hyper::{Request, Response, StatusCode};
 use std::future::ready;
 use std::sync::Arc;
 
-/// Starts a call, and returns the future of its response. Thousands of calls can be in progress, so the future is small
-/// and does not keep the request's headers.
+/// Starts to handle an HTTP request, and returns the future of its response. Thousands of these futures can exist at
+/// once, so this is not an `async fn`, whose future would keep the request's headers.
 pub(super) fn respond(
     state: Arc<DoorState>,
     request: Request<Incoming>,
@@ -51,8 +51,8 @@ fn begin(
             _ => probes::answer(&head.uri, &state.store),
         })));
     }
-    // Refuse requests from browsers. Otherwise any web page that is open on this host could write to a proxy that
-    // listens on loopback.
+    // Refuse requests from browsers, which set `Origin`. Otherwise any web page that is open on this host could write
+    // to a proxy that listens on loopback.
     if head.headers.contains_key(ORIGIN) {
         let text = "requests of browsers are refused\n";
         return Box::pin(ready(Ok(protocol::plain(
@@ -68,8 +68,9 @@ fn begin(
     )
 }
 
-/// Builds the response for a failed call. If the call failed for lack of space, the header `margay-full` says what is
-/// full. The error message cannot say that, because clients compare it exactly.
+/// Builds the response for a failed call. If the call failed for lack of space, adds the header `margay-full`, which
+/// says what is full. That detail cannot go into the error message, because clients compare the message with etcd's
+/// exact text.
 async fn refuse(state: &DoorState, dialect: Encoding, failure: &Failure) -> Response<Body> {
     state.metrics.note_failure(failure.code);
     let mut response = protocol::refusal(dialect, failure);
@@ -89,6 +90,7 @@ const LOCK: &str = "v3lockpb.Lock";
 const ELECTION: &str = "v3electionpb.Election";
 const HEALTH: &str = "grpc.health.v1.Health";
 
+// Values of the metric label `grpc_type`.
 const SERVER_STREAM: &str = "server_stream";
 const BIDI_STREAM: &str = "bidi_stream";
 
@@ -106,7 +108,8 @@ macro_rules! unary {
     };
 }
 
-/// Dispatches a call by its path. Each method has a gRPC path, and most also have JSON paths.
+/// Dispatches a call by its path. In each arm, the first pattern is the gRPC path, and any others are JSON paths. The
+/// patterns omit the path's prefix.
 fn route(call: Call, path: &str) -> ResponseFuture {
     let prefixes = [
         "/etcdserverpb.",
@@ -196,6 +199,7 @@ fn route_services(call: Call, name: &str, path: &str) -> ResponseFuture {
     }
 }
 
+/// Continues `route_services` for the `Auth` service, and refuses any other path.
 fn route_auth(call: Call, name: &str, path: &str) -> ResponseFuture {
     match name {
         "Auth/Authenticate" | "auth/authenticate" => {

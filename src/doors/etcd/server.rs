@@ -1,4 +1,8 @@
-//! Starts and stops a door (the etcd proxy), accepts its connections, and runs its background tasks.
+//! Starts and stops a *door* (the etcd proxy), accepts its connections, and runs its background tasks.
+//!
+//! The background tasks compact the history, poll the keyspace's status, fetch events for watches, renew leases, and
+//! keep the login tokens in use from expiring. One more task, `attendance`, tells the keyspace that a door is serving.
+//! The keyspace may extend leases after a period in which no door served.
 
 use super::cluster_latency::ClusterLatency;
 use super::credential::Credential;
@@ -36,12 +40,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-/// An etcd proxy that is connected to its *store*, the `kv` keyspace from which it serves etcd's API.
+/// An etcd proxy. It serves etcd's API from its *store*, a Margay keyspace that runs the state machine `kv`.
 pub struct Door {
     store: Store,
     runtime: Runtime,
     listeners: Vec<(std::net::TcpListener, Port)>,
-    /// Dropping these senders ends the door's other threads.
+    /// Dropping these senders stops the threads that the door has started to serve connections and watches.
     _running: Vec<oneshot::Sender<()>>,
 }
 
@@ -58,8 +62,8 @@ impl Door {
     /// Connects to the cluster, and opens the keyspace. Blocks, so it must not be called in a Tokio task.
     ///
     /// # Errors
-    /// Returns `NoKeyspace` unless the keyspace exists, runs `kv` and has one group. Otherwise fails like the client's
-    /// `connect`.
+    /// Returns `NoKeyspace` if the keyspace does not exist, does not run `kv`, or has more than one Raft group. Also
+    /// fails if the cluster cannot be reached or refuses the connection.
     pub fn connect(mut settings: Settings) -> Result<Self, ClientError> {
         settings.latency = ClusterLatency::ask(&settings.addresses, settings.timeout);
         let runtime = new_runtime().map_err(|error| settings.not_reached(&error))?;
@@ -82,14 +86,14 @@ impl Door {
         Some((standing.bytes, standing.bytes_max))
     }
 
-    /// Returns a function that reports, while the door runs, why the door has no keyspace to serve. The function
-    /// returns `None` while there is no such problem.
+    /// Returns a function for monitoring the door while `serve` runs. The function returns the reason if the door has
+    /// lost its keyspace and failed to reconnect, and otherwise `None`.
     pub fn outage(&self) -> impl Fn() -> Option<String> + use<> {
         let outage = self.store.outage();
         move || outage.borrow().clone()
     }
 
-    /// Adds another listener for etcd clients.
+    /// Adds a listener for etcd clients, besides the one that is passed to `serve`.
     pub fn listen_also(&mut self, listener: std::net::TcpListener) {
         self.listeners.push((listener, Port::Calls));
     }
@@ -136,7 +140,8 @@ impl Door {
             tasks.spawn(async move { tokens::report_used(&e.store).await });
             let attending = tasks.spawn(async move { attendance::attend(&f.store).await });
             while !should_stop() {
-                // If a background task ended, watches or leases could stall while the door seems healthy.
+                // Stop the door if a background task has ended. Otherwise watches or leases could stall while the door
+                // seems healthy.
                 if let Ok(Some(ended)) = timeout(PAUSE, tasks.join_next()).await {
                     return Err(io::Error::other(format!(
                         "a task of the door has ended: {ended:?}"
@@ -154,6 +159,8 @@ impl Door {
     }
 }
 
+/// Accepts connections on one listener, and hands each to a serving thread. `handshakes` is `None` if the listener does
+/// not use TLS.
 async fn accept(
     (listener, port): (TcpListener, Port),
     handshakes: Option<Arc<Handshakes>>,
@@ -175,7 +182,7 @@ async fn accept(
         .keep_alive_interval(STALL_TIMEOUT)
         .keep_alive_timeout(STALL_TIMEOUT)
         .max_concurrent_streams(CONNECTION_STREAMS_MAX)
-        // A client whose calls all time out together resets all its streams at once.
+        // Allow a client to reset all its streams at once, as it does when all its calls time out together.
         .max_pending_accept_reset_streams(CONNECTION_STREAMS_MAX as usize)
         .max_send_buf_size(2 * SMALL_BYTES_MAX)
         .initial_stream_window_size(WINDOW_BYTES / 4)
@@ -211,8 +218,11 @@ async fn accept(
 /// The reason why the door closed a connection: a single word for the metric's label, and a text for the log.
 type Disconnect = (&'static str, String);
 
-/// Serves a connection, and returns why the door closed it. Returns `None` for an ordinary end: the client has gone, a
-/// health probe in plain HTTP was answered, or the door is stopping.
+/// Serves a connection, including its TLS handshake. Returns the reason if the door closed the connection because of a
+/// problem.
+///
+/// Returns `None` for an ordinary end: the client has gone, the door is stopping, or the connection was only a plain
+/// HTTP health probe on a TLS port.
 async fn serve_connection(
     builder: Builder<TokioExecutor>,
     (socket, port): (TcpStream, Port),
@@ -261,8 +271,9 @@ async fn serve_connection(
             None => pending().await,
         }
     };
-    // Closing the connection also ends its streams. `revoked` is polled first, so that it records the client's role
-    // before the first call.
+    // Close the connection, and with it its streams, if the client loses its role or its certificate is no longer
+    // trusted. `revoked` must be polled before the first call is served, because its first poll records the role that
+    // it compares with later.
     tokio::select! {
         biased;
         () = revoked => Some(("revoked", "its role was revoked".to_owned())),
@@ -273,6 +284,7 @@ async fn serve_connection(
     }
 }
 
+/// Serves HTTP/1 or HTTP/2 on a socket. The result has the same meaning as for `serve_connection`.
 async fn serve_http(
     builder: &Builder<TokioExecutor>,
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,

@@ -1,8 +1,9 @@
-//! Opens the sessions through which a door (the etcd proxy) uses its store (the `kv` keyspace).
+//! Opens the client sessions through which a *door* (the etcd proxy) uses its *store*. The store is a Margay keyspace
+//! that runs the state machine `kv`.
 //!
-//! Each thread has one session for writes and one for reads, and all threads share one session for lease renewals. Each
-//! session has its own cluster client, and thus its own connection, so that a renewal never queues behind a scan or a
-//! large write.
+//! Each thread has one session for writes and one for reads. All threads share one session for lease renewals. Each of
+//! these sessions has its own cluster client, and thus its own connection, so that a renewal does not queue behind a
+//! scan or a large write.
 
 use super::pending_puts::PutBatch;
 use super::remaining_counts::RemainingCounts;
@@ -16,8 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// Reads the store's current status, and returns it with the log index at which it was read. Falls back to a less
-/// detailed query on nodes of older versions.
+/// Reads the store's current status (a `Situation`), and returns it with the log index at which it was read. If the
+/// store is too old to know the query `Overview`, uses the less detailed `Status`.
 pub(super) async fn read_situation(
     session: &Session<Kv>,
 ) -> Result<(Situation, Index), ClientError> {
@@ -37,12 +38,13 @@ pub(super) struct StoreSession {
     pub(super) cluster: ClusterId,
     /// The status of the store when the session was opened.
     pub(super) first: Situation,
-    /// The kind of replica from which `first` was read.
+    /// Whether `first` was read from the leader or from any replica.
     read_at: ReadAt,
 }
 
 impl StoreSession {
-    /// Opens the session for renewals. The door also uses this session to check whether the store responds.
+    /// Opens the session for lease renewals. The door also uses this session to check whether the store responds. The
+    /// session tries to cancel a command that times out (`giving_up`).
     pub(super) async fn open(settings: &Settings, read_at: ReadAt) -> Result<Self, ClientError> {
         let options = Options {
             silence_ns: u64::try_from(settings.latency.renewal_silence().as_nanos())
@@ -90,7 +92,7 @@ impl StoreSession {
         })
     }
 
-    /// Returns whether the session was opened without a leader. Such a session is replaced as soon as a leader
+    /// Returns whether the session was opened without a leader. The door replaces such a session once a leader
     /// responds.
     pub(super) fn is_provisional(&self) -> bool {
         self.read_at != ReadAt::Leader
@@ -101,18 +103,19 @@ impl StoreSession {
     }
 }
 
-/// The identity of a store: its cluster, its Raft group, and the id that `kv` reports. It distinguishes two stores that
-/// have had the same keyspace name.
+/// The identity of a store: its cluster, its Raft group, and the id that `kv` reports. It changes if the keyspace is
+/// replaced by another one with the same name.
 pub(super) type Identity = (ClusterId, GroupId, u64);
 
 /// The sessions of one thread.
 pub(super) struct Sessions {
     pub(super) writes: Session<Kv>,
     pub(super) reads: Session<Kv>,
-    /// A handle that reads without a session, from a replica that need not have a leader.
+    /// A handle for reads without a session. Any replica may answer them, even while there is no leader.
     pub(super) replica: Session<Kv>,
     /// Held while a large transaction is uploaded in pieces. The session `writes` can have only one upload at a time.
     pub(super) upload_lock: Mutex<()>,
+    /// The cached key counts for clients that page through a range.
     pub(super) remaining_counts: RemainingCounts,
     /// The puts that wait to be sent together as one command.
     pub(super) puts: PutBatch,
@@ -133,7 +136,8 @@ impl Sessions {
         let open = || StoreSession::open_with(&settings, Options::default(), read_at);
         let (writes, reads) = tokio::try_join!(open(), open())?;
         if [writes.identity(), reads.identity()] != [identity; 2] {
-            // The keyspace was replaced meanwhile. Report it as missing, so that the caller tries again.
+            // The keyspace was replaced after `identity` was read. Report it as missing, so that the caller starts
+            // again.
             return Err(ClientError::NoKeyspace(settings.keyspace));
         }
         let replica = reads
@@ -143,8 +147,8 @@ impl Sessions {
             .await?;
         Ok(Arc::new(Self {
             replica: replica.of([]),
-            // Try to cancel a write that times out. If it were applied later, it could overwrite a newer write of the
-            // same client.
+            // `giving_up` tries to cancel a write that times out. If that write were applied later, it could overwrite
+            // a newer write of the same etcd client.
             writes: writes.session.giving_up(),
             reads: reads.session,
             upload_lock: Mutex::new(()),
@@ -162,8 +166,8 @@ pub(super) struct DoorSessions {
 }
 
 impl DoorSessions {
-    /// Opens the sessions of all threads. Each thread opens its own, because a cluster client runs on the thread that
-    /// connected it.
+    /// Opens the sessions of all threads. Each thread opens its own, because a cluster client does its I/O on the
+    /// thread that created it.
     pub(super) async fn open(
         renewals: StoreSession,
         settings: &Settings,
@@ -188,7 +192,8 @@ impl DoorSessions {
         Arc::clone(&self.by_thread[threads::own_number()])
     }
 
-    /// Closes all sessions, and waits at most `time`. A session that is not closed by then expires through its timeout.
+    /// Closes all sessions, and waits at most `time` for that. The cluster eventually expires any session that could
+    /// not be closed.
     pub(super) async fn close(&self, time: Duration) {
         let clients = self.by_thread.iter().flat_map(|it| &it.clients);
         let clients = clients.chain([&self.renewals.client]);

@@ -28,28 +28,30 @@ pub struct Settings {
     pub addresses: String,
     /// The name of the cluster. If it is set, the door skips the nodes of other clusters.
     pub cluster: Option<String>,
-    /// The name of the keyspace to serve. It must run the state machine `kv`, and have one group.
+    /// The name of the keyspace to serve. It must run the state machine `kv`, and consist of one Raft group.
     pub keyspace: String,
-    /// The URLs of all doors for the member list, with this door first. If there are none, the door reports the address
-    /// at which the client has reached it. If `node` is set, the member list comes from the cluster instead.
+    /// The URLs of all doors, with this door first. They are reported as etcd's member list. If this list is empty, the
+    /// door reports only the address at which the client has reached it. If `node` is set, the member list comes from
+    /// the cluster instead.
     pub advertise: Vec<String>,
-    /// The interval of progress notifications, which report the current revision to idle watchers that have asked for
-    /// them.
+    /// The interval between progress notifications. Such a notification reports the current revision to an idle watcher
+    /// that has asked for it.
     pub progress_interval: Duration,
     /// How long a request waits for the cluster.
     pub timeout: Duration,
-    /// The TLS certificate that the door presents to etcd clients. If it comes with trusted authorities, the clients
-    /// need certificates too. Connections to the cluster use the TLS configuration of the process instead.
+    /// The TLS certificate that the door presents to etcd clients. If certificate authorities are configured with it,
+    /// clients must present certificates too. This setting does not affect the connections to the cluster, which use
+    /// the TLS configuration of the process.
     pub tls: Option<Arc<margay_tls::Store>>,
-    /// The cluster's role grants. If they are set, each caller gets only the rights that the cluster grants to the name
-    /// in its certificate.
+    /// The roles that the Margay cluster has granted. If this is set, each etcd client is limited to the role that is
+    /// granted to the name in its certificate.
     pub roles: Option<Arc<crate::Roles>>,
     /// Whether health probes are also answered in plain HTTP on a port that uses TLS.
     pub has_open_probes: bool,
-    /// The memory that all callers together can make the door use.
+    /// The limit on the memory that the door uses for all its clients together.
     pub budget: Budget,
-    /// The number of threads that serve connections, from 1 to 64. The default is half of the processors, between 2 and
-    /// 8, or 1 on a host with a single processor.
+    /// The number of threads that serve connections, from 1 to 64. The default is half the number of processors, but at
+    /// least 2 and at most 8. On a host with a single processor it is 1.
     pub threads: usize,
     /// The maximum number of comparisons in a transaction, and of operations in each branch, like etcd's
     /// `--max-txn-ops`.
@@ -63,18 +65,18 @@ pub struct Settings {
     /// How long an unused authentication token stays valid, like etcd's `--auth-token-ttl`. `None` means five minutes.
     /// The setting has no effect until the keyspace runs version 4 of `kv`.
     pub token_ttl_seconds: Option<u32>,
-    /// Whether only a logged-in user may ask for the status, the member list and the alarms, as in etcd 3.7. This
-    /// applies only while etcd's authentication is enabled.
+    /// Whether a client must log in to read the status, the member list and the alarms, as in etcd 3.7. This applies
+    /// only while etcd's authentication is enabled.
     pub requires_login: bool,
     /// Whether a snapshot may be read from any replica while the keyspace has no leader. Such a snapshot may lack
     /// acknowledged writes.
     pub allows_stale_snapshot: bool,
-    /// The node that runs this door, or `None` for a standalone door. With a node, the member list and the door's
-    /// health are derived from the cluster.
+    /// The Margay node in which this door runs, or `None` for a standalone door. If it is set, the member list has the
+    /// nodes that run a door, and the door reports the health of this node's replica as its own.
     pub node: Option<NodeId>,
     /// How much history to keep. If this is set, the door periodically compacts older history.
     pub retention: Option<Retention>,
-    /// The cluster's latency, which the door fills in when it connects.
+    /// The timing of the cluster, from which the door derives some timeouts. The door fills it in when it connects.
     pub(super) latency: ClusterLatency,
 }
 
@@ -114,6 +116,7 @@ impl Settings {
         }
     }
 
+    /// Returns the error that says that the cluster could not be reached.
     pub(super) fn not_reached(&self, reason: &dyn Display) -> ClientError {
         ClientError::NotReached {
             addresses: self.addresses.clone(),

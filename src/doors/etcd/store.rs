@@ -1,8 +1,10 @@
-//! Connects a door (the etcd proxy) to its *store*, the keyspace that runs the state machine `kv`.
+//! Connects the etcd proxy (the *door*) to its *store*, the keyspace that runs the state machine `kv`.
 //!
 //! The store can lose its leader, or be deleted and restored under the same name. `observe` therefore polls the store's
-//! status, and opens new sessions when necessary. The door also tracks which version of `kv` is in force, because newer
-//! operations are refused until an upgrade is finalized.
+//! status (a `Situation`), and opens new sessions when necessary.
+//!
+//! The door also tracks which version of `kv` is *in force*, that is, enabled by a finalized upgrade. The store refuses
+//! the operations of later versions.
 
 use super::failure::{Code, Failure, NO_SPACE, Result};
 use super::limits::{LEADERLESS_TIMEOUT, POOL_DIVISOR, SCANS_MAX};
@@ -29,20 +31,21 @@ use tokio::time::{sleep, timeout};
 /// The pause between two polls of the store's status.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The sessions in the store, the door's knowledge about the store, and other state that all calls share.
+/// The door's sessions with the store, its cached knowledge of the store, and other state that all calls share.
 pub(super) struct Store {
     pub(super) settings: Settings,
     /// The memory for large requests and responses.
     pub(super) pool: MemoryPool,
-    /// Limits the concurrent queries for the second and later pages of ranges.
+    /// Limits how many queries for the second or a later page of a range read can run at once.
     pub(super) scans: Semaphore,
-    /// The highest revision of the store that a range has seen, on any thread. A later range of the current state must
-    /// not return an older one, unless it is read without a leader.
+    /// The highest store revision that a range read has seen, on any thread. Later reads of the current state must not
+    /// return an older revision. Reads without a leader are exempt.
     pub(super) newest_read: AtomicU64,
-    /// The rights epoch that came with the latest watch events. The store raises the epoch when a user may have lost a
-    /// right.
+    /// The *rights epoch* that came with the latest watch events. This is a number that the store increases when a user
+    /// may have lost a permission.
     rights_epoch: AtomicU64,
-    /// The number of changes of `rights_epoch`. Watchers follow this count, because a recovery can lower the epoch.
+    /// How many times `rights_epoch` has changed. Watch streams compare this count instead of the epoch, because a
+    /// recovery of the store can lower the epoch.
     rights_changes: AtomicU64,
     pub(super) threads: Threads,
     sessions: watch::Sender<Arc<DoorSessions>>,
@@ -67,6 +70,8 @@ pub(super) struct Store {
 }
 
 impl Store {
+    /// Opens the sessions with the store. If the leader cannot be reached, opens *provisional* sessions through any
+    /// replica. `observe` replaces those once a leader responds.
     pub(super) async fn connect(
         settings: Settings,
         threads: Threads,
@@ -125,11 +130,12 @@ impl Store {
         self.sessions.borrow().renewals.session.clone()
     }
 
+    /// Returns the sessions of all threads, and the session for renewals.
     fn all_sessions(&self) -> Arc<DoorSessions> {
         Arc::clone(&self.sessions.borrow())
     }
 
-    /// Waits until the door has replaced its sessions, for example because another keyspace has taken the name.
+    /// Waits until the door has replaced its sessions, for example because the keyspace was deleted and restored.
     pub(super) fn replaced(&self) -> impl Future<Output = ()> + use<> {
         let mut sessions = self.sessions.subscribe();
         async move {
@@ -148,6 +154,7 @@ impl Store {
         })
     }
 
+    /// Records that a client may have seen `revision`.
     fn note_seen(&self, revision: u64) {
         // Load first, because an unnecessary write would invalidate the cache line on the other threads.
         if self.seen.load(Relaxed) < revision {
@@ -160,6 +167,8 @@ impl Store {
         Ok(self.read_situation_in(&self.sessions().reads).await?)
     }
 
+    /// Reads the store's status through `session`. Also updates `takes_callers`, and passes the log index of the read
+    /// to the member list.
     async fn read_situation_in(
         &self,
         session: &Session<Kv>,
@@ -177,6 +186,7 @@ impl Store {
         *self.situation.borrow()
     }
 
+    /// Subscribes to the reason why the door cannot reconnect to a usable store.
     pub(super) fn outage(&self) -> watch::Receiver<Option<String>> {
         self.outage.subscribe()
     }
@@ -186,10 +196,8 @@ impl Store {
         self.members.as_ref()?.health_problem()
     }
 
-    /// Fails if either of these replicas is unhealthy:
-    ///
-    /// * the replica on the door's node;
-    /// * a replica on a node that etcd's member list omits.
+    /// Fails if the store's replica on the door's node is unhealthy. Also fails for an unhealthy replica on a node
+    /// outside etcd's member list, which a client that checks each member would miss.
     ///
     /// This is the check behind `etcdctl endpoint health`, which scripts use to decide whether they may stop another
     /// node.
@@ -208,8 +216,8 @@ impl Store {
         }
     }
 
-    /// Returns how many times the rights epoch has changed. After a change, a watcher gets no events until its right
-    /// has been checked again.
+    /// Returns how many times the rights epoch has changed. After a change, a watcher gets no events until its
+    /// permission has been checked again.
     pub(super) fn rights_changes(&self) -> u64 {
         self.rights_changes.load(Relaxed)
     }
@@ -219,8 +227,10 @@ impl Store {
         self.takes_callers.load(Relaxed)
     }
 
-    /// Asks the store when a door must next report its *attendance*, which tells the store that a door is serving. The
-    /// store needs these reports to expire leases on time. Returns `None` unless version 4 of `kv` is in force.
+    /// Asks the store when the next *attendance* report is due. With these reports, doors tell the store that they are
+    /// serving, which it must know to expire leases on time.
+    ///
+    /// Returns `None` unless version 4 of `kv` is in force, and updates `has_version_4` accordingly.
     pub(super) async fn attendance(&self) -> std::result::Result<Option<Attended>, ClientError> {
         let attended = match self
             .renewals()
@@ -239,18 +249,18 @@ impl Store {
         self.has_version_4.load(Relaxed)
     }
 
-    /// Returns whether version 4 of `kv` is in force. Asks the store unless that is already known to be so.
+    /// Returns whether version 4 of `kv` is in force. Asks the store unless the cached answer is `true`.
     pub(super) async fn has_version_4(&self) -> Result<bool> {
         Ok(self.has_version_4.load(Relaxed) || Box::pin(self.attendance()).await?.is_some())
     }
 
-    /// Waits until the store counts as having no leader.
+    /// Waits until the cached status says that the store has no leader.
     pub(super) async fn leader_lost(&self) {
         let _ = self.situation.subscribe().wait_for(Option::is_none).await;
     }
 
-    /// Returns which nodes or which keyspace is full, with their usage. Returns `None` if `failure` is not a lack of
-    /// space.
+    /// Describes what is full (some nodes, or the keyspace), and how much space is used. Returns `None` if `failure` is
+    /// not caused by a lack of space, or if the keyspace's status cannot be read.
     pub(super) async fn describe_lack_of_space(&self, failure: &Failure) -> Option<String> {
         if failure.are_nodes_full {
             return Some(
@@ -311,15 +321,17 @@ impl Store {
         }
     }
 
-    /// Looks for the keyspace again, and switches to new sessions if necessary. Fails with the reason if no usable
-    /// store is found.
+    /// Looks up the keyspace by name again, after a poll has failed. Fails with the reason if no usable store is found.
+    ///
+    /// Switches to new sessions in three cases: the name belongs to a different store, the poll was refused
+    /// (`conclusion` classifies its error), or the current sessions are provisional.
     ///
     /// A deleted keyspace may be restored under the same name. The door never creates the keyspace again, because the
     /// restore would then find the name taken.
     ///
-    /// A store whose revision is lower than one that clients have seen is rejected. If it is not the store that the
-    /// door was using, it is recorded in `behind`. It then stays rejected even after its revision has caught up,
-    /// because it has reused those revisions for other changes.
+    /// A store is rejected if clients have already seen a higher revision than it has. Unless it is the door's current
+    /// store, it is also recorded in `behind`, and stays rejected after its revision has caught up. By then it has
+    /// reused revision numbers that clients know for other changes.
     async fn reconnect(
         &self,
         conclusion: Conclusion,
@@ -327,7 +339,7 @@ impl Store {
     ) -> std::result::Result<(), String> {
         let (all, mut settings) = (self.all_sessions(), self.settings.clone());
         let (known, seen) = (&all.renewals, self.seen.load(Relaxed));
-        // Add the cluster's current nodes, because all nodes in the configured addresses may have left.
+        // Also try the cluster's current nodes, because the configured nodes may all have left the cluster.
         if let Ok(map) = known
             .client
             .within(POLL_INTERVAL)

@@ -1,8 +1,9 @@
-//! Sends commands and queries to the store (the `kv` keyspace) on behalf of a caller. The state machine checks the
-//! caller's rights, so the etcd proxy only adds the caller's identity to each operation.
+//! Sends commands and queries to the store (the keyspace that runs the state machine `kv`) on behalf of a caller. The
+//! state machine checks the caller's rights, so the etcd proxy only adds the caller's identity, by wrapping each
+//! operation in `As`.
 //!
-//! Until version 3 of `kv` is in force, a keyspace has no users, and gets the operations without a caller.
-//! `takes_callers` is false until then.
+//! Users were introduced in version 3 of `kv`. Until the store is known to run that version, `takes_callers` returns
+//! false, and operations are sent without a caller.
 
 use super::credential::Credential;
 use super::failure::{NOT_FINALIZED, Result};
@@ -20,15 +21,17 @@ pub(super) struct StoreAccess<'a> {
     pub(super) caller: Caller<'a>,
 }
 
-/// The encoded response to a query of type `Q`. The type is the same whether or not the query named its caller.
+/// The encoded response to a query of type `Q`, or to the same query wrapped in `As`.
 pub(super) struct QueryAnswer<Q>(Bytes, PhantomData<fn() -> Q>);
 
 impl<Q: Query<Kv>> QueryAnswer<Q> {
-    /// Converts a slice of the decoded value to `Bytes` without copying. The result keeps the whole response in memory.
+    /// Converts `part`, which must be borrowed from the result of `value`, to `Bytes` without copying. The result keeps
+    /// the whole response in memory.
     pub(super) fn slice(&self, part: &[u8]) -> Bytes {
         self.0.slice_ref(part)
     }
 
+    /// Decodes the response.
     pub(super) fn value(&self) -> Result<Q::Output<'_>> {
         Ok(Decode::decode(&self.0).map_err(|error| ClientError::BadAnswer(error.to_string()))?)
     }
@@ -41,13 +44,14 @@ impl<Q: Query<Kv>> From<margay_client::Answered<Kv, Q>> for QueryAnswer<Q> {
 }
 
 impl QueryAnswer<Range<'_>> {
-    /// Removes the lifetime of the query's keys from the type, so that the response can outlive them.
+    /// Changes the type's lifetime to `'static`. The response borrows nothing from the query, so it may outlive the
+    /// query's keys.
     pub(super) fn detach(self) -> QueryAnswer<Range<'static>> {
         QueryAnswer(self.0, PhantomData)
     }
 }
 
-/// The replica that answers a query.
+/// Selects which replica answers a query.
 #[derive(Clone, Copy)]
 pub(super) enum ReadSource<'a> {
     /// The query runs within this session. The leader answers, unless the session was opened while there was no leader.
@@ -57,7 +61,8 @@ pub(super) enum ReadSource<'a> {
 }
 
 impl ReadSource<'_> {
-    /// Runs a query on the newest state that this source has.
+    /// Runs a query as it is, without adding a caller. The query is linearizable for `Session`, and may be stale for
+    /// `Replica`.
     pub(super) async fn ask<Q: Query<Kv>>(self, query: &Q) -> Result<QueryAnswer<Q>> {
         Ok(QueryAnswer(
             self.reply(query, QueryLevel::Linearizable).await?,
@@ -65,6 +70,7 @@ impl ReadSource<'_> {
         ))
     }
 
+    /// Runs a query, and returns the encoded response. `Replica` ignores `level`.
     async fn reply<Q: Query<Kv>>(self, query: &Q, level: QueryLevel) -> Result<Bytes> {
         let answer = match self {
             Self::Session(session) => session.ask(query, level).await,
@@ -113,7 +119,8 @@ impl<'a> StoreAccess<'a> {
         Ok(QueryAnswer(reply, PhantomData))
     }
 
-    /// Fails unless the caller currently has the right `what`. Returns the caller's user name if users are enabled.
+    /// Fails unless the caller currently has the right `what`. Returns the caller's user name, or `None` if users are
+    /// not enabled or the caller is `Caller::Owner`.
     pub(super) async fn authorize(self, what: Authorize<'_>) -> Result<Option<Credential>> {
         if !self.store.takes_callers() {
             return Ok(None);
@@ -127,8 +134,9 @@ impl<'a> StoreAccess<'a> {
         Ok(name.map(|it| Credential::Name(it.into())))
     }
 
-    /// Fails if `--require-login` is set, users are enabled, and the caller is not a user. Without a leader, any
-    /// replica is asked, so that operators can still get the status and the member list during an outage.
+    /// Fails if `--require-login` is set, users are enabled, and the caller is not authenticated. If the store has no
+    /// leader, any replica does the check. Operators can thus still get the status and the member list during an
+    /// outage.
     pub(super) async fn require_login(self) -> Result<()> {
         if self.store.settings.requires_login && self.store.takes_callers() {
             let sessions = self.store.sessions();
@@ -144,8 +152,8 @@ impl<'a> StoreAccess<'a> {
         Ok(())
     }
 
-    /// Fails unless version 3 of `kv` is in force. Asks the store before it fails, because the cached status may
-    /// predate `upgrade finalize`.
+    /// Fails unless the store runs version 3 of `kv` or a later one. Asks the store before it fails, because an
+    /// operator may have run `upgrade finalize` since the status was cached.
     pub(super) async fn require_version_3(self) -> Result<()> {
         match self.store.takes_callers() || self.store.read_situation().await?.takes_callers {
             true => Ok(()),

@@ -1,6 +1,8 @@
-//! The threads of a door (the etcd proxy). A connection stays on one thread, and each thread has its own cluster
-//! clients, so a small read or write is handled on a single thread. One additional thread serves the watches, and the
-//! calls that wait for a lock or an election.
+//! Starts the threads of the etcd proxy, and distributes connections among them.
+//!
+//! A connection stays on one thread, and each thread has its own clients for the Margay cluster. A small read or write
+//! is therefore handled on a single thread. One additional thread serves the watches, and the calls that wait for a
+//! lock or an election.
 
 use super::limits::{THREADS_DEFAULT_MAX, THREADS_MAX};
 use crate::listening::new_thread;
@@ -14,16 +16,18 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 thread_local! {
-    /// The index of the current thread. A thread that serves neither connections nor watches has index 0, and so uses
-    /// the cluster clients of the first thread.
+    /// The index of the current thread, which selects the cluster clients that it uses. Threads that are not part of
+    /// `Threads` keep the default 0, and so use the clients of the first thread.
     static NUMBER: Cell<usize> = const { Cell::new(0) };
 }
 
+/// A metric that counts calls, labelled by thread index.
 pub(super) type CallsByThread = Family<[(&'static str, usize); 1], Counter>;
 
-/// Returns the default number of threads for connections. That is half of the processors, because a node often runs on
-/// the same host, and at most `THREADS_DEFAULT_MAX`. A host with two or three processors still gets two threads,
-/// because a call takes more time in the door than in the node.
+/// Returns the default number of threads for connections: half of the processors, up to `THREADS_DEFAULT_MAX`. The
+/// other half is left for a Margay node, which often runs on the same host.
+///
+/// A host with two or three processors gets two threads, because a call takes more time in the proxy than in the node.
 pub(super) fn default_count() -> usize {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     (processors / 2).clamp(processors.min(2), THREADS_DEFAULT_MAX)
@@ -51,8 +55,9 @@ struct Thread {
 }
 
 impl Threads {
-    /// Starts the threads. `first` is the runtime of the first thread, which exists already. The new threads end when
-    /// the returned senders are dropped.
+    /// Starts the thread for watches, and enough threads to have `count` for connections (at most `THREADS_MAX`).
+    /// `first` is the runtime of an existing thread, which becomes thread 0. The new threads end when the returned
+    /// senders are dropped.
     pub(super) fn start(
         first: Handle,
         count: usize,
@@ -95,7 +100,8 @@ impl Threads {
         &self.watching
     }
 
-    /// Moves a connection to the thread with the fewest connections, runs `serve` there, and waits until it returns.
+    /// Moves a connection to the thread with the fewest connections, runs `serve` there, and returns its result.
+    /// Returns `None` if the socket cannot be moved or the task fails.
     pub(super) async fn serve<F: Future<Output = Option<()>> + Send>(
         &self,
         socket: TcpStream,
@@ -110,7 +116,8 @@ impl Threads {
         thread.handle.spawn(served).await.ok()?
     }
 
-    /// Counts a call on this thread.
+    /// Counts a call in the current thread's metric. Must not be called on the thread for watches, which has no
+    /// counter.
     pub(super) fn note_call(&self) {
         self.all[own_number()].calls.inc();
     }

@@ -1,5 +1,5 @@
-//! Generates the authentication tokens that callers get when they log in, and keeps used tokens from expiring. The
-//! store (the `kv` keyspace) knows only the hashes of the tokens.
+//! Generates the authentication tokens that callers get when they log in, and keeps tokens from expiring while they are
+//! in use. The store (the `kv` keyspace) knows only the hashes of the tokens.
 
 use super::failure::Result;
 use super::random::random_bytes;
@@ -12,12 +12,14 @@ use std::sync::Once;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The pause between two reports to the store of which tokens were used.
+/// How long `report_used` sleeps between two reports.
 const REPORT_PAUSE: Duration = Duration::from_secs(4);
 
-/// The time that is added to a configured token TTL, because a token's last use may not have been reported yet.
+/// The margin that is added to a configured token TTL. The store learns of a token's use only with the next report, and
+/// must not expire the token before then.
 const UNREPORTED_SECONDS: u32 = 5;
 
+/// Returns the hash by which the store knows a token: the first bytes of its SHA-256 digest.
 pub(super) fn hash(token: &[u8]) -> TokenHash {
     *digest(&SHA256, token)
         .as_ref()
@@ -25,11 +27,13 @@ pub(super) fn hash(token: &[u8]) -> TokenHash {
         .expect("SHA-256 has 32 bytes")
 }
 
+/// Returns a new token: 24 random bytes in URL-safe Base64.
 pub(super) fn generate() -> Result<String> {
     random_bytes::<24>().map(|it| URL_SAFE_NO_PAD.encode(it))
 }
 
-/// Restarts the idle timeout of these tokens.
+/// Restarts the idle timeout of these tokens in the store. A configured TTL needs version 4 of `kv`. Otherwise the
+/// store's default timeout applies.
 pub(super) async fn keep_alive(store: &Store, tokens: Vec<TokenHash>) -> Result<()> {
     let sessions = store.sessions();
     if let Some(seconds) = store.settings.token_ttl_seconds {
@@ -45,7 +49,9 @@ pub(super) async fn keep_alive(store: &Store, tokens: Vec<TokenHash>) -> Result<
     Ok(sessions.writes.call(&KeepTokens(tokens)).await?)
 }
 
-/// Periodically reports the used tokens to the store, so that they do not expire. Never returns.
+/// Periodically reports the used tokens to the store, so that they do not expire. After a failure, the tokens are kept
+/// for the next report. Reports nothing while the store's version has no users (`takes_callers` is false). Never
+/// returns.
 pub(super) async fn report_used(store: &Store) {
     loop {
         sleep(REPORT_PAUSE).await;

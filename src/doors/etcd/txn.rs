@@ -1,8 +1,10 @@
 //! Implements etcd's `Put`, `DeleteRange`, `Txn` and `Compact` calls.
 //!
-//! A put, deletion or transaction becomes one transaction of the state machine `kv`, except that `put_batch` may
-//! combine small puts. The state machine returns no keys or values. The results of ranges and the previous values are
-//! therefore read from the history afterwards.
+//! A put, deletion or transaction becomes one transaction of the state machine `kv`, except that the module `put_batch`
+//! may combine small puts.
+//!
+//! The state machine's output contains no keys or values. If the response needs them (for a range read, or for
+//! `prev_kv`), they are read afterwards from the history of revisions that `kv` keeps.
 
 use super::failure::{Code, Failure, Result, TIMED_OUT, TOO_LARGE};
 use super::pending_puts::BatchOutcome;
@@ -30,6 +32,7 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::time::timeout;
 
+/// Handles `Put`. Tries to add the put to a batch. Otherwise sends it alone, within the rest of the call's timeout.
 pub(super) async fn put(
     access: StoreAccess<'_>,
     request: PutRequest,
@@ -112,8 +115,8 @@ pub(super) async fn compact(
 ) -> Result<HeaderResponse> {
     let compact = Compact(positive(request.revision).unwrap_or(0));
     let revision = match access.call(compact).await? {
-        // A keyspace that was never compacted has the compacted revision 0. In etcd it is -1, so etcd accepts a
-        // compaction at revision 0.
+        // etcd accepts a first compaction at revision 0, because its compacted revision starts at -1. In `kv` it starts
+        // at 0, so `kv` refuses. Report success, as etcd would.
         Err(Refused::Compacted(0)) if request.revision == 0 => {
             access.store.read_situation().await?.standing.revision
         }
@@ -123,6 +126,7 @@ pub(super) async fn compact(
     Ok(HeaderResponse { header })
 }
 
+/// Validates a request, and checks `bytes`, its encoded size, against the limit for writes.
 fn check_request(store: &Store, operation: Operation<'_>, bytes: usize) -> Result<()> {
     let limits = store.settings.limits();
     operation.check(limits.operations)?;
@@ -164,7 +168,7 @@ async fn run<'a>(
     })
 }
 
-/// Runs a transaction that fits into one command.
+/// Runs a transaction that fits into one command. Names the caller if the store's version supports that.
 pub(super) async fn commit(
     access: StoreAccess<'_>,
     transaction: Transaction<'_>,
@@ -181,7 +185,7 @@ pub(super) async fn commit(
     })
 }
 
-/// Runs a transaction that has no writes as a query. Sends it as a command instead if it compares too many keys for a
+/// Runs a read-only transaction as a query. Falls back to a command if the transaction compares too many keys for a
 /// query.
 async fn run_read_only(access: StoreAccess<'_>, transaction: Transaction<'_>) -> Result<Committed> {
     let (sessions, level) = (access.store.sessions(), QueryLevel::Linearizable);
@@ -216,6 +220,8 @@ fn list_reads<'a>(operation: Operation<'a>, reads: &mut Vec<Keys<'a>>) -> Result
     Ok(())
 }
 
+/// Converts an etcd operation to a transaction of `kv`. A range read becomes `Step::Read`, which only checks that the
+/// requested revision is readable.
 fn translate(operation: Operation<'_>) -> Result<Txn<'_>> {
     Ok(match operation {
         Operation::Range(range) => Step::Read(positive(range.revision).unwrap_or(0)).into(),
@@ -242,6 +248,7 @@ fn translate_branch(branch: &[RequestOp]) -> Result<Txn<'_>> {
     })
 }
 
+/// Converts an etcd comparison. The arrays `fields` and `relations` are indexed by etcd's enum values.
 fn translate_compare(compare: &messages::Compare) -> Result<Compare<'_>> {
     fn pick<T: Copy>(all: &[T], number: i32) -> Result<T> {
         let found = usize::try_from(number)
@@ -278,14 +285,16 @@ fn translate_compare(compare: &messages::Compare) -> Result<Compare<'_>> {
     ))
 }
 
-/// Builds the response of each operation, by following the branches that a committed transaction has taken.
+/// Builds the response to a committed transaction. It walks through the request along the branches that were taken, and
+/// consumes one entry of `committed.steps` for each condition and operation.
 struct ResponseBuilder<'a> {
     store: &'a Store,
     reservation: &'a mut Reservation,
     committed: Committed,
     /// The number of entries of `committed.steps` that were consumed.
     taken: usize,
-    /// The position in the history of the transaction's next change.
+    /// The position (revision, and number within it) of the first change that the walk has not passed yet. A read just
+    /// before this position sees the state at the current point of the transaction.
     next: Position,
 }
 
@@ -294,8 +303,8 @@ impl ResponseBuilder<'_> {
         self.store.header(self.committed.revision)
     }
 
-    /// Returns the header for an operation inside a transaction. It has only the revision that the transaction has
-    /// reached so far.
+    /// Returns the header for an operation inside a transaction. Only its revision is set. That is the previous
+    /// revision until the transaction's first change, and the new revision from then on.
     fn inner_header(&self) -> Option<ResponseHeader> {
         Some(ResponseHeader {
             revision: (self.next.revision - u64::from(self.next.change == 0)).cast_signed(),
@@ -303,7 +312,8 @@ impl ResponseBuilder<'_> {
         })
     }
 
-    /// Returns the result of the next step: the number of changed keys, or for a condition 1 if it held and 0 if not.
+    /// Consumes and returns the result of the next step. For a write, that is the number of changed keys. For a
+    /// condition, it is 1 if the condition held, and otherwise 0.
     fn take_step(&mut self) -> u32 {
         self.taken += 1;
         self.committed
@@ -313,10 +323,11 @@ impl ResponseBuilder<'_> {
             .unwrap_or_default()
     }
 
-    /// Reads a range as it was at this point of the transaction, or at the request's revision.
+    /// Reads a range at the request's revision. If the request names none, reads it as it was at this point of the
+    /// transaction.
     ///
-    /// If the transaction has made changes, the client must not mistake a failed read for a refused write. The failure
-    /// is then reported as a timeout, or says that the write was applied.
+    /// If the read fails but the transaction has made changes, the client must not conclude that nothing was written.
+    /// The error then either says that the write was applied, or is a timeout, which leaves the outcome open.
     async fn read(&mut self, request: &RangeRequest) -> Result<messages::RangeResponse> {
         let position = positive(request.revision).map_or(self.next, Position::after);
         let read = Box::pin(range_before(
@@ -370,6 +381,7 @@ impl ResponseBuilder<'_> {
         })
     }
 
+    /// Builds the response of a possibly nested transaction. The future is boxed because the function is recursive.
     fn txn<'r>(
         &'r mut self,
         request: &'r TxnRequest,

@@ -11,32 +11,34 @@ use margay_resources::kv::{
     Transaction, Upload, Uploaded,
 };
 
-/// The maximum size of a piece, which fits into one command.
+/// The maximum size of a piece. It is small enough for the piece to fit into one command.
 const PIECE_BYTES_MAX: usize = 1_000 << 10;
 
-/// Returns whether a transaction has too many steps or bytes for one command. `request_bytes` is the size of the
-/// client's request.
+/// Returns whether a transaction must be uploaded, because it has too many steps or bytes for one command. The steps
+/// count only from version 3 of `kv` on (`takes_callers`). `request_bytes` is the size of the client's request.
 pub(super) fn is_needed(
     store: &Store,
     transaction: &Transaction<'_>,
     request_bytes: usize,
 ) -> bool {
-    // The encoded transaction is less than four times as long as the request, so a small request need not be encoded to
-    // check its size.
+    // The test of `request_bytes` avoids encoding small transactions. It is safe because an encoded transaction is less
+    // than four times as long as its request.
     (transaction.txn.steps.len() > DIRECT_STEPS_MAX && store.takes_callers())
         || (request_bytes > PIECE_BYTES_MAX / 4 && encoded(transaction).len() > PIECE_BYTES_MAX)
 }
 
-/// Uploads a transaction and runs it. The state machine identifies the upload by a *ticket*, which is 0 for the first
-/// piece.
+/// Uploads a transaction and runs it. The state machine returns a *ticket* that identifies the upload in later
+/// commands. Sending the ticket 0 discards the session's previous upload, and starts a new one if the piece is not
+/// empty.
 ///
-/// Before version 3 of `kv`, where `takes_callers` is false, a transaction is sent in exactly two pieces.
+/// Before version 3 of `kv` (`takes_callers` is false), `Upload` does not exist. The transaction is then sent in
+/// exactly two pieces, with `Stage` and `Staged`.
 pub(super) async fn commit(
     access: StoreAccess<'_>,
     transaction: &Transaction<'_>,
 ) -> Result<Committed> {
-    // Check the caller first. Only the final command names the caller, and by then the pieces occupy memory in the
-    // state machine.
+    // Authenticate the caller first. Only the final command names the caller, so anyone could otherwise fill the state
+    // machine's memory with pieces.
     access.authorize(Authorize::Any).await?;
     let sessions = access.store.sessions();
     let (_turn, session) = (sessions.upload_lock.lock().await, &sessions.writes);
@@ -58,7 +60,8 @@ pub(super) async fn commit(
     let uploaded = Uploaded(ticket, transaction.txn.steps.iter().any(is_range));
     let mut committed = session.call(&As(access.caller, uploaded)).await??;
     if committed.steps.len() == DIRECT_STEPS_MAX {
-        // The transaction is already applied, so a failure must not imply that it was not.
+        // The output may have been cut off at `DIRECT_STEPS_MAX` results, so read the rest. Report a failure as a
+        // timeout, because other errors could suggest that the transaction was not applied.
         read_steps(session, ticket, &mut committed.steps)
             .await
             .map_err(|_| TIMED_OUT)?;

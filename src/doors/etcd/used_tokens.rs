@@ -1,5 +1,5 @@
-//! Collects the authentication tokens that callers have used, until the module `tokens` reports them to the store (the
-//! `kv` keyspace). The store expires tokens that stay unused.
+//! Collects the authentication tokens that callers have used. The module `tokens` periodically reports them to the
+//! store (the `kv` keyspace), which expires tokens that stay unused.
 
 use margay_resources::kv::{Caller, TokenHash};
 use std::collections::BTreeSet;

@@ -22,6 +22,7 @@ pub(super) enum Operation<'a> {
 }
 
 impl<'a> Operation<'a> {
+    /// Returns the request that `op` contains. Fails if it contains none.
     pub(super) fn of(op: &'a RequestOp) -> Result<Self> {
         let range = op.request_range.as_deref().map(Self::Range);
         let put = op.request_put.as_deref().map(Self::Put);
@@ -30,7 +31,8 @@ impl<'a> Operation<'a> {
         range.or(put).or(delete).or(txn).ok_or(NO_KEY)
     }
 
-    /// Validates the request. `operations_max` limits the comparisons and the operations of a transaction.
+    /// Validates the request. In a transaction, `operations_max` limits the length of each of the three lists: the
+    /// comparisons, the success branch and the failure branch.
     pub(super) fn check(self, operations_max: usize) -> Result<()> {
         self.check_within(operations_max)?;
         if let Self::Txn(txn) = self {
@@ -40,8 +42,10 @@ impl<'a> Operation<'a> {
         Ok(())
     }
 
-    /// Does the checks of `check`, except for conflicting writes. A nested transaction may use only the part of
-    /// `operations_max` that its parent has left.
+    /// Validates the fields and the list lengths, but does not look for conflicting writes. The limit for a nested
+    /// transaction is `operations_max` minus the length of its parent's longest list.
+    ///
+    /// etcd defines three sort orders and five sort targets, both numbered from 0.
     fn check_within(self, operations_max: usize) -> Result<()> {
         match self {
             Self::Range(range) => {
@@ -81,13 +85,14 @@ fn fail_if(is_wrong: bool, failure: Failure) -> Result<()> {
 #[derive(Default)]
 struct Writes<'a> {
     puts: BTreeSet<&'a [u8]>,
-    /// The deletions of single keys. They are kept in a set, apart from the ranges, because a long transaction may have
-    /// many puts and many deletions.
+    /// The deletions of single keys. Each put is checked against the deletions, and a set keeps that fast in a long
+    /// transaction.
     deleted_keys: BTreeSet<&'a [u8]>,
     deleted_ranges: Vec<Keys<'a>>,
 }
 
 impl<'a> Writes<'a> {
+    /// Records a put. Fails if the key was already put or deleted.
     fn put(&mut self, key: &'a [u8]) -> Result<()> {
         let is_deleted = self.deleted_keys.contains(key)
             || self.deleted_ranges.iter().any(|keys| keys.contains(key));
@@ -97,9 +102,10 @@ impl<'a> Writes<'a> {
 
 /// Returns the writes of a branch. Fails if a key is put twice, or is both put and deleted.
 ///
-/// etcd misses two such conflicts. Programs may rely on that, so this function accepts them too:
+/// etcd overlooks a put and a deletion of the same key in two cases. Programs may rely on that, so this function
+/// accepts them too:
 ///
-/// * The key is deleted by a range that has no upper bound.
+/// * The key is deleted by a range that has no upper bound (`range_end` is `[0]`).
 /// * The key is put in one nested transaction, and deleted in a later nested transaction.
 fn writes_of(branch: &[RequestOp]) -> Result<Writes<'_>> {
     let mut writes = Writes::default();

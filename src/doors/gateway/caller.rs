@@ -1,5 +1,5 @@
-//! Checks the cluster role of a gateway's client, and detects when the client loses its role or its certificate is no
-//! longer trusted.
+//! Checks that a client of the gateway (the JSON proxy) has the role that a request needs. Also detects when the client
+//! loses its role, or when its certificate is no longer trusted.
 
 use super::outcome::{Cause, Failure};
 use crate::roles::Principal;
@@ -8,8 +8,8 @@ use margay_wire::admin::access::Role;
 use std::future::pending;
 use std::sync::Arc;
 
-/// The client of one connection. Holds `None` if the gateway does not check the roles of callers, and the client then
-/// has all rights of the gateway.
+/// The identity of the client on one connection. It is `None` if the gateway does not check roles. The client may then
+/// do anything that the gateway itself may do in the cluster.
 #[derive(Clone, Default)]
 pub(super) struct Caller(pub(super) Option<Arc<Principal>>);
 

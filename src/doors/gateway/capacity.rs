@@ -1,14 +1,13 @@
-//! Divides the gateway's memory budget among its uses.
+//! Divides the memory budget of the gateway (the JSON proxy) among these uses:
 //!
-//! ```text
-//!   3/8   large bodies, messages and responses, counted by their actual sizes
-//!   1/8   queries in flight, each counted as the largest possible output: half for POST, half for WebSockets
-//!   1/8   events that WebSocket clients have not read
-//! ```
+//! * 3/8 for large request bodies, WebSocket messages and responses, counted by their actual sizes.
+//! * 1/16 for queries in flight that came by POST, and 1/16 for those that came by WebSocket. A query takes a semaphore
+//!   *permit*, which stands for the largest possible output.
+//! * 1/8 for events that WebSocket clients have not read.
 //!
-//! A query needs a *permit* for its part of the budget, except that each WebSocket may run one query without a permit.
-//! The number of WebSockets is limited so that the outputs of those queries fit into half of the budget. In the worst
-//! case, the total can therefore exceed the budget.
+//! In addition, each WebSocket may run one query without a permit. The number of WebSockets is limited so that the
+//! outputs of those queries fit into 1/2 of the budget. The shares add up to more than 1, so the budget can be exceeded
+//! in the worst case.
 
 use super::limits::{CONNECTIONS_MAX, OUTPUT_BYTES_MAX, SOCKETS_MAX, UNREAD_BYTES_MIN};
 use super::outcome::{Cause, Failure};
@@ -24,26 +23,28 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-/// The number of copies of a request in memory: as JSON, in the machine's encoding, and in the cluster client's frame.
-/// A response has as many copies.
+/// The number of copies of a request in memory: as JSON, in the state machine's encoding, and in the network frame for
+/// the cluster. A response has the same three forms.
 const COPIES: usize = 3;
 
 pub(super) struct Capacity {
     budget: Budget,
     /// Limits the number of client connections.
     pub(super) slots: Arc<ConnectionSlots>,
-    /// The thread that converts large requests, responses and events.
+    /// The thread that converts large requests, responses and events between JSON and the state machine's encoding.
     pub(super) worker: BodyWorker,
     /// Finds out which nodes are full, to explain a refusal for lack of space.
     pub(super) full_nodes: FullNodes,
     pub(super) pool: MemoryPool,
-    /// The permits for POSTs that are queries, or `Take` commands of the built-in queue. A WebSocket also needs one to
-    /// fetch the large items of a `Take`. A permit is released before the response is sent, so a slow reader cannot
-    /// hold one.
+    /// The permits for queries that came by POST. A permit is released before the response is sent, so a slow reader
+    /// cannot hold one.
+    ///
+    /// The command `Take` of the built-in queue uses these permits too, because its large items are fetched with
+    /// queries. By POST, each `Take` needs a permit. By WebSocket, it needs one only if it has such items.
     pub(super) posted_queries: Semaphore,
-    /// The permits for the queries that WebSockets run in addition to their first.
+    /// The permits for WebSocket queries. A WebSocket needs one for a query if it already has a query in flight.
     pub(super) socket_queries: Arc<Semaphore>,
-    /// Has one permit for each further WebSocket that may be opened.
+    /// Limits the number of WebSockets. Each open WebSocket holds one permit.
     sockets: Arc<Semaphore>,
     sockets_max: usize,
     /// The number of event bytes that each WebSocket may leave unread.
@@ -51,6 +52,7 @@ pub(super) struct Capacity {
 }
 
 impl Capacity {
+    /// Divides `budget` as the header describes. `endpoints` has the addresses of nodes, separated by commas.
     pub(super) fn new(budget: Budget, endpoints: &str) -> io::Result<Self> {
         let queries = budget.bytes() / 16 / OUTPUT_BYTES_MAX;
         let sockets_max = SOCKETS_MAX.min(budget.bytes() / 2 / OUTPUT_BYTES_MAX);
@@ -90,7 +92,7 @@ impl Capacity {
         })
     }
 
-    /// Divides the memory for unread events among the WebSockets that are open now.
+    /// Recomputes `unread_bytes_max`, by dividing the memory for unread events among the open WebSockets.
     pub(super) fn divide_events(&self) {
         let each = self.budget.bytes() / 8 / self.socket_count().max(1);
         self.unread_bytes_max

@@ -2,9 +2,10 @@
 //! is not applied again. The repetition must come within `--idempotency-time` of the key's last use. After that, the
 //! key is forgotten.
 //!
-//! The gateway stores nothing about these requests. A hash of the key names a session in the Raft group. That session
-//! stores the first request's output, and a second hash, the request's fingerprint. Gateways of all versions must
-//! therefore compute both hashes in the same way.
+//! The gateway stores nothing about these requests. Instead, each key gets its own client session in the Raft group,
+//! identified by a hash of the key. The session stores the command's output, and the request's *fingerprint*, a hash
+//! that reveals when the key is reused for a different request. Gateways of all versions must compute both hashes in
+//! the same way.
 
 use super::limits::{KEY_BYTES_MAX, KEYED_POSTS_MAX};
 use super::outcome::{Cause, Failure};
@@ -22,18 +23,18 @@ pub(super) const HEADER: &str = "Idempotency-Key";
 /// The hash of an idempotency key, and a fingerprint of the request that carried the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Key {
-    /// The hash of the idempotency key, which names the session.
+    /// The hash of the idempotency key, which identifies the key's session.
     name: u128,
     /// The hash of the command's name and the request's body.
     fingerprint: u64,
 }
 
 impl Key {
-    /// Reads the idempotency key of a command, if it has one.
+    /// Reads the header `Idempotency-Key`, and computes both hashes. Returns `None` if the header is absent.
     ///
-    /// The fingerprint covers the JSON body as it was sent, and not the encoded command. The encoding may differ
-    /// between gateways, for example if the command has an unordered map, or if a newer version of the state machine
-    /// has added a field.
+    /// The fingerprint covers the JSON body as it was sent, and not the encoded command, because two gateways may
+    /// encode the same body differently. That happens if the command contains an unordered map, or if a newer version
+    /// of the state machine has added a field.
     pub(super) fn of(
         headers: &HeaderMap,
         command: &str,
@@ -70,7 +71,8 @@ impl KeyedPosts {
     /// Runs a command in the key's own session. If the group remembers the key with the same request, returns the
     /// earlier output instead.
     ///
-    /// `shared` is the session that the gateway uses for other POSTs. Here it selects the Raft group.
+    /// `shared` is the session for POSTs without a key. The command is not sent in it, but goes to the same Raft group.
+    /// `until` is what the client wants to wait for. Only `Until::Applied` (the level `sequential`) is supported.
     pub(super) async fn call(
         &self,
         shared: &Session<AnyMachine>,

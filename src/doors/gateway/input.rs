@@ -1,5 +1,5 @@
-//! Converts the JSON of a request to the encoded operation for the state machine. Parsed JSON is many times larger than
-//! the JSON text or the encoded operation, so it never outlives these functions.
+//! Converts the JSON of a request to the encoded operation for the state machine. A parsed `Value` needs many times
+//! more memory than the JSON text or the encoded operation. Callers therefore get only the encoded form.
 
 use super::limits::CONTAINERS_MAX;
 use super::outcome::{Cause, Failure};
@@ -18,8 +18,8 @@ pub(super) struct SocketRequest {
     pub(super) parameters: Parameters,
 }
 
-/// Encodes the body of a POST. Also returns its routing key, the field of the input that selects the Raft group, if it
-/// has one.
+/// Encodes the body of a POST as the input of the operation `name`. Returns the encoded input and its *routing key*, if
+/// it has one. The routing key is the field of the input that selects the Raft group.
 pub(super) fn encode_body(
     description: &Description,
     kind: Kind,
@@ -36,7 +36,8 @@ pub(super) fn encode_body(
     ))
 }
 
-/// Parses and encodes a WebSocket message. Also returns the message's id as JSON text, even if the request is invalid.
+/// Parses and encodes a WebSocket message. Returns the message's field `id` as JSON text (`null` if there is none), and
+/// the request. The id is returned even for an invalid request, so that the error response can name it.
 pub(super) fn encode_message(
     description: &Description,
     message: &[u8],
@@ -71,6 +72,8 @@ pub(super) fn encode_message(
     (id, request)
 }
 
+/// Parses JSON, unless it has more than `CONTAINERS_MAX` objects and lists. A text shorter than that limit cannot
+/// exceed it, and is not counted.
 fn parse(text: &[u8]) -> Result<Value, Failure> {
     if text.len() > CONTAINERS_MAX && count_containers(text) > CONTAINERS_MAX {
         return Err(Cause::TooLarge.because(format!(
@@ -80,8 +83,8 @@ fn parse(text: &[u8]) -> Result<Value, Failure> {
     Ok(margay_json::parse(text)?)
 }
 
-/// Counts the objects and lists in JSON text. Stops where the nesting gets too deep, because the parser does not read
-/// past that point either.
+/// Counts the objects and lists in JSON text. Stops at a nesting depth of 255, because the parser rejects the text
+/// before it gets further.
 fn count_containers(text: &[u8]) -> usize {
     let (mut count, mut depth, mut is_in_string, mut is_escaped) = (0, 0_u8, false, false);
     for byte in text {
@@ -98,7 +101,8 @@ fn count_containers(text: &[u8]) -> usize {
     count
 }
 
-/// Extracts the kind, the operation name, the input and the parameters from the fields of a message.
+/// Extracts the kind, the operation name, the input and the parameters from the fields of a message. Fails on an
+/// unknown field. The field `token` is allowed only for a query.
 fn read(mut fields: Map<String, Value>) -> Result<(Kind, String, Value, Parameters), Mistake> {
     let kind = match (fields.get("command"), fields.get("query")) {
         (None, Some(_)) => Kind::Query,

@@ -1,5 +1,7 @@
-//! Looks up and caches the keyspaces that requests name, and routes a request to one of a keyspace's Raft groups. Each
-//! keyspace comes with the *description* of its state machine, which converts between JSON and the machine's encoding.
+//! Looks up and caches the keyspaces that requests name, and routes a request to one of a keyspace's Raft groups.
+//!
+//! A *keyspace* is a named instance of a state machine, whose keys may be spread over several groups. The machine's
+//! *description* converts between JSON and the machine's encoding.
 
 use super::outcome::{Cause, Failure};
 use super::request::Parameters;
@@ -16,7 +18,8 @@ pub(super) struct Keyspaces {
     refuses_wrong_groups: bool,
     /// The cached keyspaces, by name.
     known: Mutex<BTreeMap<String, Arc<ServedKeyspace>>>,
-    /// The descriptions that were already built. They are cached because building one takes longer than a request.
+    /// The descriptions that were already built, by the names of their state machine. They are cached because building
+    /// one takes longer than serving a request.
     descriptions: Mutex<BTreeMap<MachineNames, Arc<Description>>>,
 }
 
@@ -48,9 +51,9 @@ impl Keyspaces {
 
     /// Runs `work` with the keyspace called `name`.
     ///
-    /// The cached entry may be outdated: the name may belong to a new keyspace, even with another machine. If `work`
-    /// fails in a way that this could explain, the keyspace is looked up again. If it has changed, `work` runs a second
-    /// time.
+    /// The cached keyspace may have been deleted, and its name reused, even for another state machine. So if `work`
+    /// fails with `NotFound` or `BadInput`, the name is looked up again. If it belongs to a different keyspace, `work`
+    /// runs a second time.
     pub(super) async fn with<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         name: &str,
@@ -85,8 +88,8 @@ impl Keyspaces {
     /// Asks the cluster for a keyspace, and finds the description of its state machine.
     async fn ask(&self, name: &str) -> Result<Arc<ServedKeyspace>, Failure> {
         let found = match self.client.any_keyspace(name).await {
-            // The client's cluster map still had a deleted keyspace of this name. The refusal has made the client
-            // update its map, so try again.
+            // The refusal comes from a deleted keyspace of this name, which the client still had in its cached map of
+            // the cluster. The client refreshes that map after such a refusal, so try again.
             Err(ClientError::Refused(Refusal::NotFound)) => self.client.any_keyspace(name).await,
             found => found,
         };
@@ -113,8 +116,8 @@ impl Keyspaces {
 }
 
 impl ServedKeyspace {
-    /// Chooses the group for a request, and returns the gateway's shared session in that group. The URL's `key` or
-    /// `group` takes precedence over `routing_key`, which comes from the input.
+    /// Chooses the group for a request, and returns the session that the gateway's requests to that group share. The
+    /// URL parameter `key` or `group` takes precedence over `routing_key`, the key in the operation's input.
     pub(super) fn session(
         &self,
         request: &Parameters,
@@ -142,8 +145,9 @@ impl ServedKeyspace {
         }
     }
 
-    /// Checks that the session's group is the group to which all other clients route `routing_key`. If it is not,
-    /// returns a warning, or fails if the gateway refuses wrong groups.
+    /// Checks that `session` is in the group that owns `routing_key`. The URL may have selected another group, in which
+    /// other clients would not look for that key. On a mismatch, fails if `refuses_wrong_groups` is set, and otherwise
+    /// returns a warning.
     pub(super) fn check_group(
         &self,
         session: &Session<AnyMachine>,
@@ -173,8 +177,8 @@ impl ServedKeyspace {
             .collect()
     }
 
-    /// Returns whether both values stand for the same keyspace. Comparing one group is enough, because group ids are
-    /// never reused.
+    /// Returns whether both values stand for the same keyspace. It compares only the group that owns the empty key,
+    /// which is enough because group ids are never reused.
     fn is_same_keyspace(&self, other: &Self) -> bool {
         self.keyspace.of([]).group() == other.keyspace.of([]).group()
     }

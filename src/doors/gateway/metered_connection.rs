@@ -1,8 +1,10 @@
-//! Wraps the connection of a WebSocket, and reserves memory before the WebSocket's read buffer grows.
+//! Wraps the connection of a WebSocket, and reserves memory from the gateway's pool before the WebSocket's read buffer
+//! grows.
 //!
-//! The read buffer stays as large as the largest message so far, so that size stays reserved until the connection ends.
-//! If the memory pool is exhausted, reading a large message waits. Refusing the message would end the client's session,
-//! and release its locks.
+//! The read buffer never shrinks, so the size of the largest message stays reserved until the connection ends.
+//!
+//! If the pool is exhausted, reading a large message pauses. The message is not refused, because that would end the
+//! client's session and release its locks.
 
 use super::limits::{BODY_BYTES_MAX, SMALL_BYTES_MAX};
 use crate::memory_pool::Reservation;
@@ -40,7 +42,8 @@ impl MeteredConnection {
         }
     }
 
-    /// Records that a complete message of this size has arrived.
+    /// Records that a complete message of this size has arrived, and sets the reservation to the size of the largest
+    /// message so far.
     pub(super) fn on_message(&mut self, bytes: usize) {
         self.largest_bytes = self.largest_bytes.max(bytes);
         self.read_bytes = 0;
@@ -60,8 +63,8 @@ impl AsyncRead for MeteredConnection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // Reserve the maximum message size in one step. Otherwise many partly read messages could deadlock, each
-        // waiting for memory that the others hold.
+        // Once a large message outgrows the buffer, reserve the maximum message size in one step. With smaller steps,
+        // partly read messages could deadlock, each waiting for memory that the others hold.
         while self.read_bytes > SMALL_BYTES_MAX.max(self.largest_bytes)
             && self.reservation.resize(BODY_BYTES_MAX).is_err()
         {

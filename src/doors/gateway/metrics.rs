@@ -9,13 +9,15 @@ use prometheus_client::registry::Registry;
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The counters that are updated while requests run. Gauges are passed to `text` instead.
+/// The counters that are updated while requests run. Gauges are not stored here. The caller of `text` supplies their
+/// current values.
 #[derive(Default)]
 pub(super) struct Metrics {
     requests: Family<[(&'static str, &'static str); 1], Counter>,
 }
 
 impl Metrics {
+    /// Counts a request. Its label is its error code if it failed, and otherwise its status.
     pub(super) fn note(&self, outcome: &Outcome) {
         let label = outcome
             .as_ref()
@@ -23,6 +25,7 @@ impl Metrics {
         self.requests.get_or_create(&[("outcome", label)]).inc();
     }
 
+    /// Renders all metrics. `counts` has the name, the help text and the value of each gauge.
     pub(super) fn text(&self, counts: Vec<(&str, &str, usize)>, is_connected: bool) -> String {
         let mut registry = Registry::with_prefix("margay_gateway");
         registry.register(

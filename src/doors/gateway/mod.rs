@@ -1,12 +1,14 @@
 //! The gateway: a proxy that serves state machines as JSON over HTTP and WebSockets, for programs in any language. It
-//! works for each machine that has a *description*, the schemas that guide the conversion between JSON and the
-//! machine's encoding.
+//! can serve any state machine that has a *description*: the schemas for converting between JSON and the machine's
+//! encoding.
 //!
-//! ```text
-//!   server ── routes ──┬── POST ──────────────────┬── request ── keyspaces ── one cluster client
-//!                      ├── socket (own session) ──┘      │
-//!                      └── openapi                    outcome: applied, refused or unknown
-//! ```
+//! A request passes through these modules:
+//!
+//! * `server` accepts the connection.
+//! * `routes` handles HTTP requests. It hands a WebSocket to `socket`, which gives it its own session in the cluster.
+//! * `request` parses the parameters, and `input` encodes the JSON input.
+//! * `keyspaces` chooses the Raft group. All requests go to the cluster through one client.
+//! * `outcome` turns the result into a JSON response.
 //!
 //! One thread serves all connections. Helper threads do the slow or blocking work, such as TLS handshakes and the
 //! conversion of large bodies and events. Several gateways can serve the same cluster.

@@ -12,14 +12,16 @@ use serde_json::{Map, Value, json};
 /// The number of keyspaces that are looked up concurrently.
 const LOOKUPS_AT_ONCE: usize = 64;
 
-/// The note for a command that acquires something, such as a lock, until its session ends.
+/// The end of a sentence about a command that acquires something, such as a lock, until its session ends. The user of
+/// this text puts the command in front, as the subject.
 pub(super) const HOLDS: &str = "holds something until its session ends, and all POSTs to a gateway share one session: \
                                 send it through the WebSocket /v1/KEYSPACE/session";
 
 const SESSION_NOTE: &str = "A WebSocket that is one session. Send {id, command or query, input, level, token}. The \
                        messages that come back are in `x-messages`.";
 
-/// Builds the document. The parameter `all` has the names of the cluster's keyspaces.
+/// Builds the document for the keyspaces that are named in `all`. A keyspace that cannot be found or accessed is
+/// omitted. After any other failure, it is listed in `x-unavailable-keyspaces`.
 pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
     let (mut paths, mut schemas) = (Map::new(), Map::new());
     let mut unavailable = Vec::new();
@@ -34,7 +36,8 @@ pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
                 }
                 Ok(served) => served,
             };
-            // Yield between keyspaces, because this thread must also keep the sessions alive.
+            // Yield between keyspaces, because this thread also sends the keep-alives of the gateway's sessions in the
+            // cluster.
             tokio::task::yield_now().await;
             paths.extend(paths_of(keyspace, &served));
             for (name, schema) in served.description.definitions() {
@@ -64,6 +67,7 @@ pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
     })
 }
 
+/// Returns the OpenAPI paths of a keyspace: one for each command and query, and one for the WebSocket.
 fn paths_of(keyspace: &str, served: &ServedKeyspace) -> Vec<(String, Value)> {
     let operations = served.description.operations().iter();
     let calls = operations.map(|operation| {
@@ -171,6 +175,7 @@ fn session(keyspace: &str, served: &ServedKeyspace) -> Value {
     })
 }
 
+/// Describes the header parameter `Idempotency-Key`.
 fn idempotency_key() -> Value {
     let about = "Repetitions with this key and the same body are applied once, and get the first output. A key is \
                  remembered for the gateway's --idempotency-time after its last use, ten minutes by default.";
@@ -178,7 +183,7 @@ fn idempotency_key() -> Value {
     json!({"name": idempotency::HEADER, "in": "header", "description": about, "schema": schema})
 }
 
-/// Returns the URL parameters that select a group. Only a keyspace that is spread over several groups has them.
+/// Returns the URL parameters that select a Raft group. Only a keyspace that is spread over several groups has them.
 fn routing_parameters(served: &ServedKeyspace) -> Vec<Value> {
     fn parameter(name: &str, about: &str, schema: Value) -> Value {
         json!({"name": name, "in": "query", "description": about, "schema": schema})
@@ -198,8 +203,9 @@ fn routing_parameters(served: &ServedKeyspace) -> Vec<Value> {
     }
 }
 
-/// Gives the data of an enum's variant its own named schema, if that data is an object with fields or a list. Client
-/// generators fail on unnamed variants.
+/// If `schema` describes an enum, moves the payload of each variant into `schemas` as `NAME.VARIANT`, and leaves a
+/// reference to it. Only payloads that are lists or objects with fields are moved. Client generators fail on unnamed
+/// variants.
 fn name_variants(name: &str, schema: &mut Value, schemas: &mut Map<String, Value>) {
     let variants = schema.get_mut("oneOf").and_then(Value::as_array_mut);
     let fields = variants
@@ -214,8 +220,8 @@ fn name_variants(name: &str, schema: &mut Value, schemas: &mut Map<String, Value
     }
 }
 
-/// Returns the failure responses whose cause passes `is_possible`, by HTTP status. Despite the name, they can include
-/// 202 (applied, but the output is lost) and 504 (outcome unknown).
+/// Returns the OpenAPI responses, keyed by HTTP status, for the causes of failure that pass `is_possible`. These can
+/// include 202 (applied, but the output is lost) and 504 (outcome unknown).
 fn refusals(is_possible: impl Fn(Cause) -> bool) -> Value {
     let possible = Cause::ALL.into_iter().filter(|it| is_possible(*it));
     let reference = |(number, code, _): (u16, &str, &str)| {
@@ -247,7 +253,8 @@ fn failure(cause: Cause) -> Value {
     })
 }
 
-/// Returns a copy of `schema` whose references point to the machine's types under `#/components/schemas`.
+/// Returns a copy of `schema` for use in the OpenAPI document. A reference to `#/$defs/NAME` becomes one to
+/// `#/components/schemas/MACHINE.NAME`, and tuples become lists.
 fn relink_schema(schema: &Value, served: &ServedKeyspace) -> Value {
     let field = |(key, value): (&String, &Value)| {
         let name = value.as_str().and_then(|it| it.strip_prefix("#/$defs/"));
@@ -264,8 +271,8 @@ fn relink_schema(schema: &Value, served: &ServedKeyspace) -> Value {
     }
 }
 
-/// Rewrites the schema of a tuple as a list whose items may have any of the tuple's types, because OpenAPI tools fail
-/// on `prefixItems`.
+/// If `schema` describes a tuple, rewrites it as a list whose items may have any of the tuple's types. OpenAPI tools
+/// fail on `prefixItems`, the keyword for tuples.
 fn with_plain_items(mut schema: Map<String, Value>) -> Value {
     if let Some(Value::Array(types)) = schema.get("prefixItems").cloned() {
         let items = match &types[..] {

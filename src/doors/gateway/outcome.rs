@@ -1,13 +1,13 @@
 //! Turns the result of a command or query into the gateway's JSON response.
 //!
-//! The field `status` tells the client whether it may repeat a command:
+//! The response's field `status` tells the client whether a retry is safe:
 //!
 //! * `applied` (or `answered` for a query): the request has run.
 //! * `refused`: the request had no effect.
 //! * `unknown`: the command may or may not be applied.
 //!
-//! A *take* is the command `Take` of the built-in queue, which leases items to the caller. Its output omits large
-//! items, and the gateway fetches those separately.
+//! `Take` is the command of the built-in queue that leases items to the caller. Its output omits large items, and the
+//! gateway fetches those separately.
 
 use super::limits::SMALL_BYTES_MAX;
 use super::paging::Paging;
@@ -34,14 +34,15 @@ pub(super) type EncodedOutcome = Result<Output, Failure>;
 pub(super) struct Success {
     pub(super) kind: Kind,
     json: String,
-    /// Whether all sessions have received the command's events. Set only for commands of the level `linearizable`.
+    /// Whether the command's events have reached all sessions to which they were published. It is `None` unless the
+    /// command has the consistency level `linearizable`.
     is_received: Option<bool>,
     /// Whether the output comes from an earlier POST with the same idempotency key.
     is_repeated: bool,
     /// The consistency token. A later query that presents it sees at least this state.
     token: Option<Token>,
     warning: Option<String>,
-    /// Covers the memory of `json`.
+    /// The reservation in the memory pool for `json`.
     pub(super) reservation: Reservation,
 }
 
@@ -49,14 +50,15 @@ pub(super) struct Success {
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
     pub(super) cause: Cause,
-    /// The error message, and the field that it concerns. It need not be a mistake of the client.
+    /// The error message, and the field of the request that it concerns. The type `Mistake` is used even if the client
+    /// is not at fault.
     mistake: Mistake,
-    /// Whether the cluster refused the request for lack of space. `name_full_nodes` then adds the names of the full
-    /// nodes to the message.
+    /// Whether the cluster refused the request for lack of space. `name_full_nodes` then replaces the message with one
+    /// that names the full nodes.
     lacks_space: bool,
 }
 
-/// The reason why a request has no output. `facts` explains each variant.
+/// The reason why a request has no output. The method `facts` has a description of each variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     NoOutput,
@@ -115,10 +117,12 @@ impl Cause {
         }
     }
 
+    /// Creates a failure with this cause, and with `reason` as its message.
     pub(super) fn because(self, reason: impl Display) -> Failure {
         self.of(Mistake::new(reason))
     }
 
+    /// Creates a failure with this cause, and with the message and field of `mistake`.
     pub(super) const fn of(self, mistake: Mistake) -> Failure {
         Failure {
             cause: self,
@@ -145,7 +149,8 @@ impl From<Mistake> for Failure {
     }
 }
 
-/// Use this conversion only for a request that is known to have changed nothing.
+/// Use this conversion only for a request that is known to have changed nothing, because the result has the status
+/// `refused`.
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         match &error {
@@ -213,12 +218,13 @@ impl PendingCall {
         }
     }
 
+    /// Returns whether the call is the queue's `Take`, the only command whose output may be incomplete.
     pub(super) fn is_take(&self) -> bool {
         self.kind == Kind::Command && self.paging.is_some()
     }
 
-    /// Refuses a take while the memory pool is over its limit. The items of a take are fetched regardless of that
-    /// limit, so further takes would exceed it even more.
+    /// Refuses a `Take` while the memory pool is over its limit, and lets any other call pass. Once a `Take` is
+    /// applied, its items are fetched even beyond the limit, so it must be stopped before it is sent.
     pub(super) fn admit(self, pool: &MemoryPool) -> Result<Self, Failure> {
         match self.is_take() && pool.is_overdrawn() {
             true => Err(ReserveError::Exhausted.into()),
@@ -226,8 +232,8 @@ impl PendingCall {
         }
     }
 
-    /// Converts the cluster client's result of a command. `wants_receipt` is whether the response must say if all
-    /// sessions have received the command's events.
+    /// Converts `fate`, the result that the cluster client reports for a command. `wants_receipt` says whether the
+    /// response gets the field `received` (see `Success::is_received`).
     pub(super) fn on_fate(
         self,
         fate: Fate<Delivered<Reply>>,
@@ -265,8 +271,8 @@ impl PendingCall {
     }
 }
 
-/// An output in the machine's encoding. A WebSocket puts outputs into order in this form, before it converts them to
-/// JSON.
+/// An output that is still in the state machine's encoding. A WebSocket sorts its outputs by log index before it
+/// converts them to JSON.
 pub(super) struct Output {
     call: PendingCall,
     reply: Reply,
@@ -285,13 +291,16 @@ impl Output {
         self.reply.index.number()
     }
 
+    /// Returns whether this is the output of a `Take` that omits large items.
     pub(super) fn lacks_items(&self) -> bool {
         let paging = self.call.paging.as_ref();
         paging.is_some_and(|it| it.lacks_items(&self.reply.bytes))
     }
 
-    /// Converts the output to JSON, on the worker thread if it is large. Omitted items and truncated values are first
-    /// fetched through `shared`, the group's shared session.
+    /// Converts the output to JSON, on the worker thread if it is large. First fetches any omitted queue items and the
+    /// rest of any truncated values, through `shared`, the gateway's shared session in the Raft group.
+    ///
+    /// A command is already applied at this point, so any failure is reported as `Cause::NoOutput`.
     pub(super) async fn into_json(
         self,
         shared: &Session<AnyMachine>,
@@ -325,7 +334,8 @@ impl Output {
             };
             let pay = |more| {
                 match kind == Kind::Command {
-                    // The items are already leased, so failing here would use up one of their delivery attempts.
+                    // Exceed the pool's limit if necessary. The items are already leased, so a failure would waste one
+                    // of their delivery attempts.
                     true => reservation.force(reservation.bytes() + more),
                     false => reservation.grow(more)?,
                 }
@@ -358,7 +368,7 @@ impl Output {
     }
 }
 
-/// If the outcome is a refusal for lack of space, adds the full nodes to its message.
+/// If the outcome is a refusal for lack of space, replaces its message with one that names the full nodes.
 pub(super) async fn name_full_nodes(
     outcome: &mut EncodedOutcome,
     full_nodes: &FullNodes,
@@ -385,8 +395,8 @@ pub(super) fn status_code(outcome: &Outcome) -> StatusCode {
     StatusCode::from_u16(number).expect("the table has only such numbers")
 }
 
-/// Renders the outcome as a JSON object. `before` is inserted at the start of the object, and must be empty or consist
-/// of JSON fields that each end with a comma.
+/// Renders the outcome as a JSON object. `before` has additional fields for the start of the object, each followed by a
+/// comma, such as `"id":7,`. It may be empty.
 pub(super) fn text(before: &str, outcome: &Outcome) -> String {
     let success = match outcome {
         Ok(success) => success,

@@ -1,6 +1,6 @@
-//! Completes the outputs of the built-in state machines. The machine `queue` omits large items from its output, and
-//! `kv` returns only the beginning of a long value. The Rust client fetches the rest automatically. This file does the
-//! same for callers that use JSON.
+//! Completes the outputs of two built-in state machines. `queue` omits large items from its output, and `kv` returns
+//! only the beginning of a long value. The Rust client fetches the rest automatically. This file does the same for
+//! callers that use JSON.
 
 use margay_client::Reply;
 use margay_json::{Description, Kind, Operation};
@@ -12,16 +12,18 @@ use margay_types::OperationId;
 type TakeOutput = Result<Taken, queue::Refused>;
 type KvOutput<T> = Result<T, kv::Refused>;
 
-/// A call to a built-in state machine whose output may omit large queue items or truncate long values. `complete`
-/// fetches the missing bytes.
+/// The state that is needed to complete the output of one call to a built-in state machine. Such an output may omit
+/// large queue items or truncate long values. `complete` fetches the missing bytes.
 #[derive(Debug)]
 pub struct Paging {
     paged: PagedOperation,
-    /// The query that fetches the missing bytes.
+    /// The id of the query that fetches the missing bytes.
     rest: OperationId,
     input: Vec<u8>,
 }
 
+/// The operations whose output may be incomplete. `Take` belongs to `queue`, and the others to `kv`. Those that end in
+/// `As` also name a caller, whose rights `kv` checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PagedOperation {
     Take,
@@ -32,8 +34,8 @@ enum PagedOperation {
 }
 
 impl Paging {
-    /// Returns the paging for a call of `operation` with this encoded input. Returns `None` if the operation's output
-    /// is always complete.
+    /// Prepares to complete the output of a call of `operation` with this encoded input. Returns `None` if the
+    /// operation is not one whose output this type completes.
     #[must_use]
     pub fn of(description: &Description, operation: &Operation, input: &[u8]) -> Option<Self> {
         let (paged, rest) = match (description.name()?, operation.name()) {
@@ -52,8 +54,8 @@ impl Paging {
         })
     }
 
-    /// Returns whether `output` comes from a queue's `Take` and omits items. The omitted items have up to about 1 MiB
-    /// in total.
+    /// Returns whether `output` comes from a queue's `Take` and omits items. Fetching those can need about 1 MiB of
+    /// memory.
     pub(super) fn lacks_items(&self, output: &[u8]) -> bool {
         let lacks = |taken: Taken| taken.items.iter().any(|it| it.is_left_out);
         self.paged == PagedOperation::Take
@@ -62,12 +64,13 @@ impl Paging {
 
     /// Fetches the bytes that `output` lacks, and returns the complete encoded output.
     ///
-    /// `ask` must send a linearizable query to the group that produced the output. `reserve` is called with the size of
-    /// each fetched item or value, and may fail to stop the output from growing.
+    /// * `ask` must send a linearizable query to the Raft group that produced the output.
+    /// * `reserve` is called with the size of each item or value that is added. It may fail to enforce a memory limit.
+    /// * `gone` turns a message into an error. It is called if the missing bytes cannot be obtained, for example
+    ///   because an item's lease has ended.
     ///
     /// # Errors
-    /// Returns the errors of `ask` and `reserve`. If the bytes are no longer available, returns the error that `gone`
-    /// builds from the reason.
+    /// Returns the errors of `ask`, `reserve` and `gone`.
     pub async fn complete<E, F: Future<Output = Result<Reply, E>>>(
         &self,
         output: Vec<u8>,
@@ -110,8 +113,8 @@ impl Paging {
         })
     }
 
-    /// Decodes the output of a `kv` query. Returns the page, the caller named in the query, and a length limit. Values
-    /// above that limit are left truncated, as the query requested.
+    /// Decodes the output of a `kv` query. Returns the page, the caller that the query named, and the maximum length of
+    /// a value to complete. A `Changes` query can set that limit in order to get only the beginning of longer values.
     fn page_of<'a>(&'a self, output: &'a [u8]) -> Option<(AnyPage<'a>, Option<Caller<'a>>, u64)> {
         let (caller, changes) = match self.paged {
             PagedOperation::Take | PagedOperation::Range => (None, None),

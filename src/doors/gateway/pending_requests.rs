@@ -11,8 +11,8 @@ use std::task::Poll;
 /// The id of a request as JSON text, the size of its message, and its outcome.
 pub(super) type Answer = (String, usize, EncodedOutcome);
 
-/// The position of an answer in the order of the log. At the same index, the command's answer comes first, then the
-/// command's events, and then the answers to queries.
+/// The position of an answer in the order of the log. For one log index, the client gets the command's answer first,
+/// then the events that the command published, and then the answers to queries.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct AnswerPosition {
     /// The log index of the command, or of the state on which the query ran.
@@ -62,10 +62,12 @@ impl PendingRequests {
         self.queries.push(query);
     }
 
-    /// Waits for at least one answer, and returns all available answers in order.
+    /// Waits for at least one answer, and returns the available answers, sorted by position. Commands are answered in
+    /// the order in which they were added. For that purpose, a failed command gets the position of the command before
+    /// it.
     ///
-    /// This polls the futures directly. A stream of futures may return `Pending` for fairness although an answer is
-    /// ready, which would let a later event overtake that answer.
+    /// The futures are polled directly. A stream such as `FuturesUnordered` may return `Pending` for fairness although
+    /// an answer is ready, and a later event could then overtake that answer.
     pub(super) async fn ready(&mut self) -> Vec<(AnswerPosition, Answer)> {
         poll_fn(|context| {
             let (mut answers, mut position) = (Vec::new(), AnswerPosition::default());

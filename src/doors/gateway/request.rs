@@ -1,5 +1,5 @@
-//! The parameters of a gateway request, other than its input. They come from the URL, or from the fields of a WebSocket
-//! message.
+//! The parameters of a gateway request, such as its consistency level. They come from the URL, or from the fields of a
+//! WebSocket message. The input of the command or query is not a parameter.
 
 use super::idempotency::Key;
 use super::outcome::Failure;
@@ -10,7 +10,7 @@ use margay_types::OperationId;
 use percent_encoding::percent_decode_str;
 
 /// The consistency levels of commands, by name. The first is the default. Both wait until the command is applied.
-/// `linearizable` also waits until the sessions have received the command's events.
+/// `linearizable` also waits until the events that the command published have reached the clients' sessions.
 pub(super) const COMMAND_LEVELS: [(&str, Until); 2] = [
     ("sequential", Until::Applied),
     ("linearizable", Until::Received),
@@ -32,9 +32,10 @@ pub(super) struct Parameters {
     pub(super) group: Option<String>,
     /// The name of the consistency level.
     pub(super) level: Option<String>,
-    /// The consistency token of an earlier answer.
+    /// The consistency token from an earlier answer, which identifies the state that this earlier answer saw.
     pub(super) token: Option<String>,
-    /// The value of the header `Idempotency-Key`, as a hash. Only a command that is sent by POST can have one.
+    /// The hashes of the header `Idempotency-Key` and of the request. Only a command that is sent by POST can have
+    /// them.
     pub(super) idempotency: Option<Key>,
 }
 
@@ -64,7 +65,7 @@ impl Parameters {
         Ok(parameters)
     }
 
-    /// Returns the requested one of `levels`, or the first if the request names none.
+    /// Looks up the request's consistency level in `levels`. Returns the first entry if the request names no level.
     pub(super) fn level<T: Copy>(&self, levels: &[(&str, T)]) -> Result<T, Mistake> {
         let name = self.level.as_deref().unwrap_or(levels[0].0);
         let level = levels.iter().find(|it| it.0 == name).map(|it| it.1);
@@ -73,7 +74,8 @@ impl Parameters {
     }
 
     /// Runs a query at the requested consistency level. If the request has the token of an earlier answer, the query
-    /// sees at least the state of that answer. That guarantee ends with a forced recovery of the Raft group.
+    /// sees at least the state of that answer, unless an operator has since forced the Raft group to continue without
+    /// its quorum.
     pub(super) async fn query(
         &self,
         client: &Client,

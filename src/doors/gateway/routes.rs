@@ -38,13 +38,16 @@ use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body
 type Request = hyper::Request<Incoming>;
 type Response = hyper::Response<Full<Bytes>>;
 
-/// The slot through which a request handler passes an accepted WebSocket to the task that owns the connection.
+/// The place where a request handler leaves an accepted WebSocket. The task that owns the connection takes it from
+/// there when HTTP has ended.
 pub(super) type Upgrade = Mutex<Option<(OnUpgrade, Socket)>>;
 
-/// How long a state machine waits by default until slow sessions have received a command's events.
+/// A state machine's default limit for waiting until clients have received a command's events. It is added to the
+/// timeout of a command that waits for that.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 const JSON: &str = "application/json";
+/// The error message for an unknown path.
 const PATHS: &str = "no such path; there are POST /v1/KEYSPACE/commands/NAME, POST /v1/KEYSPACE/queries/NAME, \
                      GET /v1/KEYSPACE/session, GET /openapi.json, GET /health and GET /metrics";
 
@@ -57,11 +60,12 @@ pub(super) struct Routes {
     pub(super) hosts: OnceLock<HostRule>,
     /// Sends the commands that have an `Idempotency-Key`.
     keyed: KeyedPosts,
-    /// The cached `/openapi.json`, with the version of the cluster map and the time at which it was built.
+    /// The cached `/openapi.json`: the version of the cluster map from which it was built, the time of the build in
+    /// nanoseconds, and the text.
     document: tokio::sync::Mutex<Option<(Index, u64, Bytes)>>,
 }
 
-/// The body of a response, whose memory stays reserved until the connection drops it.
+/// The body of a response, together with its memory reservation. Both are released when the connection drops the body.
 struct ReservedText {
     text: String,
     _reservation: Option<Reservation>,
@@ -104,6 +108,8 @@ impl Routes {
         }
     }
 
+    /// Answers an HTTP request. Checks the headers `Host` and `Origin` first, and adds the CORS headers for an allowed
+    /// origin.
     pub(super) async fn respond(
         &self,
         request: Request,
@@ -126,8 +132,8 @@ impl Routes {
                 "the gateway is asked by a foreign name; unless that is your proxy, add --refuse-other-hosts"
             );
         }
-        // Browsers send `Origin` with each POST and WebSocket request. Without this check, any web page could call a
-        // gateway in its visitor's network.
+        // Browsers send `Origin` with each POST and WebSocket request. If any origin were allowed, any web page could
+        // call a gateway in its visitor's network.
         let Some(origin) = request.headers().get(header::ORIGIN).cloned() else {
             return self
                 .route(request, caller, upgrade)
@@ -186,8 +192,8 @@ impl Routes {
         let keyspaces = &self.keyspaces;
         match route {
             Route::Call(keyspace, kind, name) => {
-                // By POST, every command needs `write`. Only a WebSocket accepts the commands that a machine allows
-                // for readers, such as a subscription to events.
+                // A command sent by POST always needs the role `write`. A state machine may allow some commands for the
+                // role `read`, such as subscribing to events, but that exception applies only on a WebSocket.
                 let role = if kind == Kind::Query {
                     Role::Read
                 } else {
@@ -232,7 +238,7 @@ impl Routes {
         )
     }
 
-    /// Returns `/openapi.json`. Callers that ask at about the same time share one document.
+    /// Returns `/openapi.json`. The document is cached briefly, and concurrent callers wait for a single build.
     async fn document(&self) -> Result<Bytes, Failure> {
         let map = self.keyspaces.client.driver().refresh_map().await?;
         let mut last = self.document.lock().await;
@@ -282,8 +288,9 @@ impl Routes {
         let session = served.session(parameters, key.as_deref())?;
         let warning = served.check_group(&session, key.as_deref())?;
         let pending = PendingCall::new(description, operation, &bytes, warning);
-        // `Take`, the command that leases items from a queue, waits for its permit before it is sent. Otherwise the
-        // wait would use up the lease. After the wait, `admit` checks whether earlier takes have exhausted the memory.
+        // `Take`, the command that leases items from a queue, needs a query permit to fetch its large items. Get the
+        // permit first, so that the wait does not use up the lease. Earlier `Take`s may exhaust the memory pool during
+        // the wait, so `admit` comes after it.
         let _permit = match pending.is_take() {
             true => Some(
                 self.capacity
@@ -296,8 +303,8 @@ impl Routes {
         let client = &self.keyspaces.client;
         let output = if kind == Kind::Query {
             if parameters.level(&QUERY_LEVELS)? < QueryLevel::BoundedLinearizable {
-                // At these levels, the query runs outside any session. Give it the shared session's consistency token,
-                // so that it cannot see an older state than that session has seen.
+                // A POST's query runs outside any session, so at these weak levels it could miss earlier POSTs. Require
+                // at least the state that the shared session has seen.
                 Box::pin(async { client.at_least(&session.token().await?).await }).await?;
             }
             let _permit = self
@@ -322,8 +329,8 @@ impl Routes {
         Box::pin(output.into_json(&session, worker, session.token().await.ok())).await
     }
 
-    /// Sends a command that has no idempotency key. `shared` is the session that the gateway's POSTs to this group
-    /// share.
+    /// Sends a command that has no idempotency key. `shared` is the session that the gateway's POSTs to this Raft group
+    /// share. `until` says whether to wait only until the command is applied, or also until its events are received.
     async fn run_command(
         &self,
         shared: &Session<AnyMachine>,
@@ -333,8 +340,8 @@ impl Routes {
     ) -> Result<Fate<Delivered<Reply>>, Failure> {
         let (client, limit) = (&self.keyspaces.client, self.settings.timeout);
         if client.state() == ClientState::Suspended {
-            // Wait for a connection first. Once the session has the command, a timeout could only be reported as
-            // `unknown`.
+            // No node is connected, so wait before handing the command to the session. A timeout here is a clear
+            // refusal. Afterwards, it could only be reported as `unknown`.
             let reached = timeout(limit, client.changed(ClientState::Suspended));
             Box::pin(reached).await.map_err(|_| no_node_failure())?;
         }
@@ -382,9 +389,11 @@ impl Routes {
         Ok(response)
     }
 
-    /// Reads the body of a request. A refused body is still read up to `DRAINED_BYTES_MAX`. It is not read at all if
-    /// its announced size exceeds that limit, or if it is too large and the client waits for `100 Continue` before
-    /// sending it.
+    /// Reads the body of a request. A refused body is still read and discarded, up to `DRAINED_BYTES_MAX`, so that the
+    /// client gets the error. In two cases the body is refused without reading it:
+    ///
+    /// * Its announced size exceeds `DRAINED_BYTES_MAX`.
+    /// * Its announced size exceeds `BODY_BYTES_MAX`, and the client waits for `100 Continue` before sending it.
     async fn read_body(&self, request: &mut Request) -> Result<(Bytes, Reservation), Failure> {
         let too_large =
             || Cause::TooLarge.because(format!("a body has at most {BODY_BYTES_MAX} bytes"));
@@ -419,8 +428,8 @@ impl Routes {
     }
 }
 
-/// Returns the parameters of a POST. The `Idempotency-Key` of a query is ignored, because a query changes nothing and
-/// some libraries send a key with every POST.
+/// Returns the parameters of a POST. Only a query may have `token`. The `Idempotency-Key` of a query is ignored,
+/// because a query changes nothing and some libraries send a key with every POST.
 fn parameters_of(
     request: &Request,
     kind: Kind,
@@ -490,12 +499,13 @@ fn response_of(outcome: Outcome) -> Response {
     )
 }
 
+/// Returns the error response for `failure`.
 fn refusal(failure: Failure) -> Response {
     response_of(Err(failure))
 }
 
-/// Answers a CORS preflight request from an allowed origin. Its pages may send any header, such as those for a proxy or
-/// for tracing.
+/// Answers a CORS preflight request from an allowed origin. Allows all headers that the browser asks for, such as those
+/// for a proxy or for tracing.
 fn preflight(request: &Request) -> Response {
     let mut response = Response::default();
     *response.status_mut() = StatusCode::NO_CONTENT;

@@ -25,7 +25,8 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// A proxy that serves state machines as JSON over HTTP and WebSockets, and that is connected to its cluster.
+/// A gateway that is connected to its cluster. A gateway is a proxy that serves state machines as JSON over HTTP and
+/// WebSockets.
 pub struct Gateway {
     routes: Arc<Routes>,
     runtime: Runtime,
@@ -42,7 +43,7 @@ impl Gateway {
     /// Connects to the cluster. Blocks, so it must not be called in a Tokio task.
     ///
     /// # Errors
-    /// Fails like the client's `connect`, for example with `NotReached` if no node responds in time.
+    /// Fails if the connection cannot be made, for example with `ClientError::NotReached` if no node responds in time.
     pub fn connect(settings: Settings) -> Result<Self, ClientError> {
         let (addresses, limit) = (&settings.addresses, settings.timeout);
         let failed = |error: io::Error| ClientError::NotReached {
@@ -130,18 +131,20 @@ impl Gateway {
             }
             accepting.abort();
             stop.send_replace(true);
-            // A WebSocket client may rely on its locks for one session timeout, so allow at least that long before the
-            // sessions are closed.
+            // Closing a session releases its locks, on which a WebSocket client may rely for up to one session timeout.
+            // So give the connections at least that long to end.
             let promised = Duration::from_millis(SESSION_TIMEOUT_MS.into());
             let drain_timeout = routes.settings.timeout.max(promised) + 2 * LINGER;
             let _ = timeout(drain_timeout, slots.drain()).await;
-            // A session whose close is not confirmed expires through its timeout.
+            // Ignore a failure, because a session that is not closed expires through its timeout.
             let _ = routes.keyspaces.client.within(LINGER).close().await;
             Ok(())
         })
     }
 }
 
+/// Serves one TCP connection, after the TLS handshake if TLS is configured. The result only allows early returns with
+/// `?`.
 async fn serve_connection(
     socket: TcpStream,
     handshakes: Option<Arc<Handshakes>>,
@@ -170,6 +173,7 @@ async fn serve_connection(
     .await
 }
 
+/// Serves HTTP on a connection. If a request upgrades it to a WebSocket, goes on to serve that.
 async fn serve_http(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     tls: Option<(Arc<Handshakes>, VerifiedClient)>,

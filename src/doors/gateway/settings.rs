@@ -14,23 +14,24 @@ pub struct Settings {
     pub addresses: String,
     /// The name of the cluster. If it is set, the gateway skips the nodes of other clusters.
     pub cluster: Option<String>,
-    /// The state machines that the gateway can call.
+    /// The state machines that the gateway can call, with the schemas for converting their operations to and from JSON.
     pub catalog: Catalog,
-    /// How long a request waits for the cluster. The commands of a WebSocket instead wait for as long as their session
-    /// is open.
+    /// How long a request waits for the cluster. A command sent through a WebSocket has no timeout, and waits for as
+    /// long as the WebSocket's session is open.
     pub timeout: Duration,
-    /// How long a WebSocket client may fail to answer pings or to read. After that, the WebSocket and its session are
-    /// closed.
+    /// How long a WebSocket client may go without answering pings, or without reading. After that, the WebSocket and
+    /// its session are closed.
     pub silence_max: Duration,
     /// The origins whose pages may call the gateway from a browser, such as `https://example.com`.
     pub origins: Vec<String>,
-    /// The TLS certificate that the gateway presents to its clients. If it comes with trusted authorities, the clients
-    /// need certificates too. Connections to the cluster use the TLS configuration of the process instead.
+    /// The TLS certificate that the gateway presents to its clients. If the store also has trusted certificate
+    /// authorities, clients must present certificates too. Connections to the cluster do not use this setting, but the
+    /// process-wide TLS configuration.
     pub tls: Option<Arc<margay_tls::Store>>,
-    /// The cluster's role grants. If they are set, each caller gets only the rights that the cluster grants to the name
-    /// in its certificate.
+    /// The roles that the cluster grants. If this is set, each caller gets only the rights that the cluster grants to
+    /// the name in its certificate.
     pub roles: Option<Arc<crate::Roles>>,
-    /// Whether health probes are also answered in plain HTTP on a port that uses TLS.
+    /// Whether a port that uses TLS also answers `/health` in plain HTTP, for health probes.
     pub has_open_probes: bool,
     /// Whether a request is refused if its `Host` header names a host other than `localhost`, a subdomain of
     /// `localhost` or an IP address.
@@ -38,13 +39,15 @@ pub struct Settings {
     /// The memory budget that all callers share. The gateway derives its limits from it. In the worst case, the total
     /// memory use can exceed the budget.
     pub budget: Budget,
-    /// Whether a POST is refused if its command acquires something, such as a lock, until its session ends. Ordinary
-    /// POSTs to a group share one session, which does not end when a caller goes away.
+    /// Whether to refuse a POST whose command acquires something, such as a lock, until its session ends. POSTs share a
+    /// long-lived session, so the lock would not be released when the caller goes away.
     pub refuses_holding_posts: bool,
-    /// Whether a request is refused if its URL selects another group than the key in its input does. Otherwise the
-    /// response only has a warning.
+    /// Whether to refuse a request that selects the wrong Raft group. That is a request whose URL selects one group,
+    /// while the key in its input belongs to another. If this is false, the request runs and its response has a
+    /// warning.
     pub refuses_wrong_groups: bool,
-    /// How long a group remembers an `Idempotency-Key` after its last use. The range is one second to ten minutes.
+    /// How long a Raft group remembers an `Idempotency-Key` after its last use. The value is clamped to the range from
+    /// one second to ten minutes.
     pub idempotency_time: Duration,
 }
 

@@ -1,11 +1,13 @@
-//! Serves one WebSocket of the gateway. Each WebSocket has its own session in the cluster.
+//! Serves one WebSocket of the gateway (the JSON proxy). Each WebSocket has its own session in a Raft group of the
+//! cluster.
 //!
-//! Commands are applied in the order of their messages. They have no deadline, because a command that timed out would
-//! leave a gap in that order. Answers and events are sent in the order of the Raft log.
+//! Commands are applied in the order of their messages. They have no deadline, because the commands after one that
+//! timed out could be applied without it. Successful answers and the state machine's events are sent in the order of
+//! the Raft log.
 //!
-//! The socket is closed when its session ends, and the session is closed when the socket ends. There is one exception.
-//! A client that has not sent a close frame may still rely on its locks for one session timeout after its last command,
-//! so its session stays open until then.
+//! The socket is closed when its session ends. The session is normally closed when the socket ends, which releases its
+//! locks. But a client that has not sent a close frame may still believe that it holds them. Its session then stays
+//! open for one session timeout after its last command.
 
 use super::caller::Caller;
 use super::capacity::Capacity;
@@ -40,11 +42,11 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{self, CloseFrame, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-/// The number of timed pings that are sent within `silence_max`, the time for which a client may be silent.
+/// The number of periodic pings that are sent within `silence_max`, the time for which a client may be silent.
 const PINGS_PER_SILENCE: u32 = 4;
 
-/// An extra ping is sent after every `MESSAGES_PER_PING` messages. A timed ping queues behind all unread messages, so a
-/// client that is working through a long backlog would otherwise seem silent.
+/// An extra ping is sent with every `MESSAGES_PER_PING` messages. A periodic ping queues behind all unread messages.
+/// Without the extra pings, a client that is working through a long backlog would send no pongs, and seem silent.
 const MESSAGES_PER_PING: u64 = 8;
 
 /// A timeout that is long enough to mean no deadline.
@@ -56,8 +58,8 @@ pub(super) struct Socket {
     keyspace: String,
     served: Arc<ServedKeyspace>,
     session: OwnSession<AnyMachine>,
-    /// The session that the gateway shares among its requests to this Raft group. Its reads do not wait for this
-    /// socket's commands or events, as reads in `session` do.
+    /// The session that the gateway shares among its requests to this Raft group. It is used to fetch the rest of an
+    /// incomplete output, because a read in `session` would wait for this socket's commands and events.
     shared: Session<AnyMachine>,
     events: Events<Event>,
     _slot: Arc<OwnedSemaphorePermit>,
@@ -83,8 +85,8 @@ struct SocketLoop {
     is_flushed: bool,
     /// The number of messages sent so far, without the extra pings.
     sent_count: u64,
-    /// The time until which the client may rely on what its session holds, such as locks. It is `None` until the client
-    /// sends a command that acquires something, and again after the client's close frame.
+    /// The time until which the client may rely on what its session holds, such as locks. It is first set by a command
+    /// that acquires something, and each later command extends it. The client's close frame clears it.
     held_until_ns: Option<u64>,
 }
 
@@ -98,8 +100,8 @@ impl Socket {
         let shared = served.session(parameters, None)?;
         let session = shared.open().await?;
         let events = session.events().await?;
-        // Getting the first consistency token needs a request to a replica. Do that now, because later it would delay
-        // answers and events.
+        // Getting the session's first consistency token needs a round trip to the cluster. Do that now, so that it does
+        // not delay the first answer and the events behind it.
         let _ = session.token().await;
         Ok(Self {
             served,
@@ -119,6 +121,8 @@ impl Socket {
             .expect("it was found")
     }
 
+    /// Serves the upgraded connection until it ends. `stopping` signals that the gateway shuts down. `distrusted`
+    /// completes when the client's certificate is no longer trusted.
     pub(super) async fn serve(
         self,
         connection: Upgraded,
@@ -166,6 +170,8 @@ impl Socket {
 }
 
 impl SocketLoop {
+    /// Handles messages, answers and events until the socket must be closed, and returns the reason as its error. Time
+    /// does not count as the client's silence while the gateway itself has stopped reading.
     async fn run(
         &mut self,
         mut stopping: watch::Receiver<bool>,
@@ -175,7 +181,7 @@ impl SocketLoop {
         self.send_json(json!({"type": "opened", "session": session}))
             .await?;
         let (mut ticks, mut silent_ticks) = (interval(self.silence_max / PINGS_PER_SILENCE), 0);
-        // Do not make up for missed ticks, because a pause of the gateway must not count as silence of the client.
+        // Do not fire missed ticks in a burst, because a stall of the gateway must not count as silence of the client.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let has_capacity = self.unanswered.len() < UNANSWERED_MAX
@@ -250,7 +256,8 @@ impl SocketLoop {
         }
     }
 
-    /// Checks that a request belongs to this socket's group, and reserves memory for its message.
+    /// Checks that a request's key belongs to this socket's Raft group. Depending on the settings, a mismatch is an
+    /// error or a warning. Then reserves `size` bytes for the request's message.
     fn admit(&mut self, request: &SocketRequest, size: usize) -> Result<PendingCall, Failure> {
         let Socket { served, shared, .. } = &self.socket;
         let warning = served.check_group(shared, request.routing_key.as_deref())?;
@@ -265,8 +272,8 @@ impl SocketLoop {
         Ok(pending)
     }
 
-    /// Starts a query. A socket may always have one query in flight. A further query needs a permit, and waits for
-    /// earlier answers while no permit is free.
+    /// Starts a query. A socket may always have one query in flight. Each further query needs a permit from a pool that
+    /// all sockets share. While none is free, this function waits for earlier answers and sends them.
     async fn begin_query(
         &mut self,
         (id, size): (String, usize),
@@ -336,6 +343,8 @@ impl SocketLoop {
         Ok(())
     }
 
+    /// Forwards an event to the client. If the session has ended, sends the remaining answers and returns the reason
+    /// for closing.
     async fn on_event(
         &mut self,
         event: Option<Result<Event, EventError>>,
@@ -353,8 +362,8 @@ impl SocketLoop {
         let lost = |reason: String| json!({"type": "lost", "reason": reason});
         let json_message = match event {
             Ok(event) => {
-                // Convert a large event on the worker thread. If a hundred sockets converted it here, they would delay
-                // the keep-alives of all sessions.
+                // Convert a large event on the worker thread. If a hundred sockets each converted it on this thread,
+                // they would delay the keep-alives of all sessions.
                 let (description, is_large) = (
                     Arc::clone(&self.socket.served.description),
                     event.0.len() > SMALL_BYTES_MAX,
@@ -377,8 +386,8 @@ impl SocketLoop {
         self.send_json(json_message).await
     }
 
-    /// Sends the answers that still arrive for the commands in flight, before the socket is closed. Gives up when no
-    /// answer arrives for `LINGER`. The outcome of the remaining commands stays unknown to the client.
+    /// Before the socket is closed, waits for the commands in flight and sends their answers. Gives up when no answer
+    /// arrives for `LINGER`. The client then never learns the outcome of the remaining commands.
     async fn answer_all(&mut self) -> Result<(), CloseReason> {
         while self.unanswered.has_commands()
             && let Ok(answers) = timeout(LINGER, self.unanswered.ready()).await
@@ -395,7 +404,7 @@ impl SocketLoop {
     ) -> Result<(), CloseReason> {
         let token = self.socket.session.token().await.ok();
         for (position, (id, size, mut outcome)) in answers {
-            // Waiting here is safe, because no other answer or event can be sent meanwhile.
+            // This may wait, but cannot reorder messages, because only this task sends answers and events.
             outcome::name_full_nodes(&mut outcome, &self.capacity.full_nodes, &self.client).await;
             while (self.socket.events.unread_index())
                 .is_some_and(|it| position.comes_after(it.number()))
@@ -408,6 +417,8 @@ impl SocketLoop {
         Ok(())
     }
 
+    /// Converts an outcome to JSON and queues it. Releases the `size` bytes that were reserved for the request's
+    /// message.
     async fn answer(
         &mut self,
         (id, size, outcome): Answer,
@@ -457,8 +468,8 @@ impl SocketLoop {
         (CloseCode::Policy, reason)
     }
 
-    /// Closes the WebSocket and its session. Tries to notify the client first, because the end of the session passes
-    /// its locks to other clients.
+    /// Closes the WebSocket, and then its session. The client is notified first, if possible, because closing the
+    /// session passes its locks to other clients. If `held_until_ns` is set, the session stays open until that time.
     async fn end(self, (code, reason): CloseReason) {
         let (mut stream, session) = (self.stream, self.socket.session.id());
         if !matches!(

@@ -1,7 +1,11 @@
 //! Tracks which nodes run a door (an etcd proxy) for the same keyspace as this door, and at which URLs. These nodes are
 //! reported to etcd's clients as the members of the cluster.
 //!
-//! A node that does not respond stays in the list. If it were left out, all members would seem healthy.
+//! The nodes are taken from the *cluster map*, which lists Margay's nodes and Raft groups. Each node is asked for the
+//! URL of its door. A door stays in the list while its node does not respond. Otherwise a client would see only healthy
+//! members during an outage.
+//!
+//! The parameter `own` is the node that runs this door.
 
 use margay_client::operator::{Deadline, Line, OperatorError, ask_cluster};
 use margay_types::{GroupId, NodeId};
@@ -19,18 +23,22 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct DoorList {
     map: Map,
     keyspace: String,
-    /// The last response of each node: the URL of its door, or `None` if it has no door for `keyspace`.
+    /// The last response of each node: the URL of its door, or `None` if it has no door for `keyspace`. A node that has
+    /// never responded has no entry.
     door_urls: BTreeMap<NodeId, Option<String>>,
 }
 
-/// The address of a node, and whether the cluster map assigns it a replica of the group that was asked about.
+/// The node on which to look for a replica of a Raft group.
 pub(super) struct ReplicaLocation {
     pub(super) node: NodeId,
     pub(super) address: String,
+    /// Whether the cluster map assigns a replica of the group to this node.
     pub(super) is_member: bool,
 }
 
 impl DoorList {
+    /// Fetches the cluster map from `endpoints`, and asks every node for its door. Fails if the map is unavailable, or
+    /// if the node `own` does not report a door for `keyspace`.
     pub(super) fn read(own: NodeId, endpoints: &[String], keyspace: &str) -> Result<Self, String> {
         let map = ask_cluster(endpoints, &MapRequest, Deadline::after(MAP_TIMEOUT));
         let mut list = Self {
@@ -46,6 +54,7 @@ impl DoorList {
         }
     }
 
+    /// Fetches the cluster map and the door URLs again. Keeps the old values where a request fails.
     pub(super) fn refresh(&mut self, own: NodeId, endpoints: &[String]) {
         let own = self.map.node(own).map(|it| it.address.clone());
         let asked: Vec<String> = own.into_iter().chain(endpoints.iter().cloned()).collect();
@@ -56,6 +65,7 @@ impl DoorList {
         self.ask_nodes();
     }
 
+    /// Asks all nodes in parallel for their door URLs, and records the responses.
     fn ask_nodes(&mut self) {
         let deadline = Deadline::after(NODE_TIMEOUT);
         let keyspace = &self.keyspace;
@@ -81,7 +91,7 @@ impl DoorList {
         })
     }
 
-    /// Returns the nodes that are members of `group` but are not among [`Self::doors`].
+    /// Returns the nodes that should have a replica of `group` but are not among [`Self::doors`].
     pub(super) fn unlisted(&self, own: NodeId, group: GroupId) -> Vec<ReplicaLocation> {
         let members = self.map.group(group).into_iter().flat_map(|it| &it.members);
         let unlisted = members.filter(|node| !self.doors(own).any(|it| it.0 == **node));
@@ -90,8 +100,12 @@ impl DoorList {
             .collect()
     }
 
-    /// Returns the doors to list for the clients of this door: each with its node, the node's host name, and its URL.
-    /// Another node's door is left out if its URL is a loopback address although that node's own address is not.
+    /// Returns the doors to show to this door's clients, as tuples of node, host name and URL.
+    ///
+    /// * The URL of a node that has never responded is guessed.
+    /// * A URL with an empty host, such as `https://:2379`, gets the host of its node.
+    /// * Another node's door is left out if only the door, and not the node, has a loopback address. Remote clients
+    ///   cannot reach such a door.
     pub(super) fn doors(&self, own: NodeId) -> impl Iterator<Item = (NodeId, &str, String)> {
         let model = self.map.node(own).zip(self.door_urls.get(&own));
         self.map.nodes.iter().filter_map(move |node| {
@@ -108,7 +122,8 @@ impl DoorList {
     }
 }
 
-/// Asks a node for the URL of its door. Returns `None` if it has no door, or one that serves another keyspace.
+/// Asks the node at `address` for the URL of its door. Returns `None` if the node has no door, or if it reports that
+/// its door serves another keyspace.
 fn door_url(
     address: &str,
     keyspace: &str,
@@ -121,7 +136,8 @@ fn door_url(
             let has_same_store = state.door_keyspace.as_deref() == Some(keyspace);
             Ok(state.services.door_url.filter(|_| has_same_store))
         }
-        // A node of version 0.1.2 does not report the keyspace of its door, and earlier versions run no door.
+        // Fall back to the older request. Version 0.1.2 answers it, but does not report its door's keyspace. Earlier
+        // versions refuse it too, and run no door.
         Err(error) if is_too_old(&error) => match line.ask(&ServicesRequest::default(), deadline) {
             Err(error) if is_too_old(&error) => Ok(None),
             services => Ok(services?.door_url),
@@ -130,16 +146,18 @@ fn door_url(
     }
 }
 
-/// Guesses the door URL of a node that has never responded, assuming that the node is configured like this one. Several
-/// nodes may share a host, so the door's port is assumed to have the same offset from the node's port. The URL has no
-/// host; the caller fills it in.
+/// Guesses the door URL of the node at `address`, assuming that it is configured like this door's node. The returned
+/// URL has an empty host, which the caller fills in.
+///
+/// Several nodes may share a host, so the guess keeps the distance between the ports. For example, if this node has
+/// port 7400 and its door 2379, a node with port 7401 gets 2380.
 fn guess_url(own_url: &str, own_address: &str, address: &str) -> String {
     let (scheme, _) = own_url.split_once("://").unwrap_or_default();
     let port = (split(own_url).1).wrapping_add(split(address).1.wrapping_sub(split(own_address).1));
     format!("{scheme}://:{port}")
 }
 
-/// Splits an address or a URL into its host and its port.
+/// Splits an address or a URL into its host and its port. The port defaults to 443.
 fn split(address: &str) -> (&str, u16) {
     let address = address.rsplit("://").next().unwrap_or(address);
     let parts = address.rsplit_once(':');

@@ -1,9 +1,11 @@
-//! Presents Margay's nodes as the members of an etcd cluster. This applies to a door (an etcd proxy) that is run by a
-//! node. The members are the nodes that run a door for the same *store* (the `kv` keyspace).
+//! Presents Margay's nodes as the members of an etcd cluster.
 //!
-//! Scripts for etcd restart one member after the other, and wait in between until all members are healthy. A door can
-//! serve while its own node's replica of the store is down or behind, so such a script could destroy the quorum. If its
-//! node should have a replica, a door therefore reports the health of that replica as its own.
+//! A *door* is an etcd proxy, and its *store* is the replicated keyspace that it serves. This module is used if the
+//! door runs inside a node. The members are then the nodes that run a door for the same store.
+//!
+//! Scripts for etcd restart one member after the other, and wait in between until all members are healthy. But a door
+//! can serve while the replica on its own node is down or behind. If the door then claimed to be healthy, such a script
+//! could destroy the quorum. So a door reports the health of that replica as its own, if its node is assigned one.
 
 mod door_list;
 mod replica_monitor;
@@ -21,7 +23,9 @@ use std::thread;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
+/// The pause between two polls of a replica's health.
 const REPLICA_PAUSE: Duration = Duration::from_millis(250);
+/// The pause between two refreshes of the member list.
 const LIST_PAUSE: Duration = Duration::from_secs(2);
 
 /// The door's view of its own node and of the other members.
@@ -32,10 +36,13 @@ pub(super) struct Members {
 
 struct MembersState {
     list: DoorList,
+    /// The result of the last poll of the replica on this door's node.
     replica: ReplicaView,
-    /// The health problem of a replica whose node is not in the member list. `None` if all such replicas are healthy.
+    /// A health problem of the *unlisted* replicas, which are those on nodes outside the member list. It is `None` if
+    /// they are all healthy.
     unlisted_problem: Option<String>,
-    /// The Raft group of the store, and an index that the group's leader has recently applied.
+    /// The Raft group of the store, and a log index that the group's leader has recently applied. The index is `None`
+    /// until `note_index` is called.
     store: (GroupId, Option<Index>),
 }
 
@@ -121,8 +128,8 @@ impl Members {
         self.state().replica.problem.clone()
     }
 
-    /// Returns why this node's replica is unhealthy. If it is healthy, returns the problem of a replica on a node
-    /// outside the member list. A client that checks all listed members would otherwise miss that replica.
+    /// Returns the health problem of this node's replica, or else that of an unlisted replica. A client that checks all
+    /// listed members would otherwise miss the unlisted replicas.
     pub(super) fn any_health_problem(&self) -> Option<String> {
         self.health_problem()
             .or_else(|| self.state().unlisted_problem.clone())
@@ -132,6 +139,7 @@ impl Members {
         self.state().replica.clone()
     }
 
+    /// Returns whether this node is reported as a learner. That is so if it is not a voter, even if it has no replica.
     pub(super) fn is_learner(&self) -> bool {
         !self.state().is_voter(self.own)
     }
@@ -144,6 +152,7 @@ impl Members {
         reported.or_else(hint).map(id_of)
     }
 
+    /// Returns etcd's member list.
     pub(super) fn all(&self) -> Vec<Member> {
         let state = self.state();
         let member = |(node, name, url): (NodeId, &str, String)| Member {
@@ -185,8 +194,10 @@ impl Members {
 }
 
 impl MembersState {
-    /// Returns whether `node` is a voter of the store's group. Prefers the status of the own replica to the cluster
-    /// map, because only a replica knows which members are still catching up.
+    /// Returns whether `node` is a voter of the store's group.
+    ///
+    /// Uses the configuration that this node's replica has reported. Without such a report, uses the cluster map
+    /// (Margay's list of nodes and groups), which does not tell voters from replicas that are still catching up.
     fn is_voter(&self, node: NodeId) -> bool {
         match &self.replica.status {
             Some(own) => (own.members.iter())
@@ -196,7 +207,7 @@ impl MembersState {
     }
 }
 
-/// Returns the member id of the door with this URL. All doors compute the same id.
+/// Returns the member id of a standalone door with this URL. All doors compute the same id.
 pub(super) fn member_id(url: &str) -> u64 {
     xxh3_64(url.as_bytes()).max(1)
 }

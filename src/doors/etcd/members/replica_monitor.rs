@@ -1,5 +1,5 @@
-//! Polls a node to find out whether its replica of the `kv` keyspace is healthy and keeps up with the leader. The etcd
-//! proxy reports the result as the health of an etcd member.
+//! Polls a node to find out whether its replica is healthy and keeps up with the leader. The replica belongs to the
+//! Raft group that holds the etcd proxy's data. The proxy reports the result as the health of an etcd member.
 
 use super::door_list::ReplicaLocation;
 use margay_client::clock::now_ns;
@@ -13,20 +13,22 @@ use std::time::Duration;
 const LAG_NS_MAX: u64 = 3_000_000_000;
 const STATUS_TIMEOUT: Duration = Duration::from_nanos(LAG_NS_MAX);
 
-/// The codes of the health problems that make a replica unhealthy:
+/// The codes of the problems in a node's health report that make its replica unhealthy:
 ///
-/// * 204: it forgot what it acknowledged.
-/// * 205: its log has diverged.
+/// * 204: the replica has lost data that it acknowledged.
+/// * 205: its log has diverged from that of another replica.
 /// * 210: it is damaged.
 /// * 217: it is behind, for example while its state machine is being rebuilt.
 /// * 235: it has left its group.
 const UNHEALTHY_CODES: [u16; 5] = [204, 205, 210, 217, 235];
+/// The code with which a node reports that it is stopping. Its replica then counts as unhealthy too.
 const NODE_STOPPING: u16 = 218;
 
 /// The result of one poll of a replica.
 #[derive(Clone)]
 pub(in crate::etcd) struct ReplicaView {
     pub(in crate::etcd) status: Option<GroupStatus>,
+    /// How often the monitor has seen a new leader, including the first leader.
     pub(in crate::etcd) leader_changes: u64,
     /// Why the replica is unhealthy, or `None` if it is healthy.
     pub(super) problem: Option<String>,
@@ -42,6 +44,7 @@ impl Default for ReplicaView {
     }
 }
 
+/// Polls one node, and keeps the state that is needed between polls.
 #[derive(Default)]
 pub(super) struct ReplicaMonitor {
     /// The connection to the node.
@@ -53,7 +56,8 @@ pub(super) struct ReplicaMonitor {
 }
 
 impl ReplicaMonitor {
-    /// Asks the node for the status of its replica, and evaluates it. `leaders_index` is an index that the group's
+    /// Asks the node at `location` for the status of its replica of `group`, and decides whether the replica is
+    /// healthy. `location` is `None` if the node is not in the cluster. `leaders_index` is an index that the group's
     /// leader has recently applied.
     pub(super) fn poll(
         &mut self,
@@ -122,13 +126,17 @@ impl ReplicaMonitor {
 /// Tracks whether a replica keeps up with its leader.
 #[derive(Default)]
 struct Progress {
-    /// An index of the leader that the replica has not reached yet, and the time at which it became the target.
+    /// An index that the leader has applied and that the replica must reach next, with the time in nanoseconds at which
+    /// this target was set.
     target: Option<(Index, u64)>,
     is_current: bool,
 }
 
 impl Progress {
-    /// Records that the replica has reached the index `reached`. Returns whether the replica keeps up.
+    /// Records that the replica has reached the index `reached`, and returns whether the replica keeps up.
+    ///
+    /// A replica starts to keep up when it reaches a target within `LAG_NS_MAX`. It stops keeping up when a target
+    /// takes longer.
     fn note(&mut self, reached: Index, leaders_index: Option<Index>, now_ns: u64) -> bool {
         self.target = self.target.or(leaders_index.map(|it| (it, now_ns)));
         if let Some((index, since_ns)) = self.target {
@@ -154,12 +162,12 @@ mod tests {
                 second * 1_000_000_000,
             )
         };
-        // A long replay, after which the leader is further.
+        // The replica needs 9 seconds for its first target, and the leader advances meanwhile.
         assert_eq!(
             [at(0, 1, 100), at(9, 100, 200), at(10, 150, 210)],
             [false; 3]
         );
-        // Under load it is never level.
+        // Under load, the replica always lacks some entries, but no target is overdue.
         assert_eq!(
             [at(11, 210, 220), at(12, 220, 230), at(15, 225, 260)],
             [true; 3]

@@ -1,5 +1,8 @@
 //! The messages of etcd's `Auth` service. The `Stored*` messages are the records of users, roles and leases in etcd's
 //! snapshot files.
+//!
+//! A field is declared as `tag name: Type = (protobuf encoding)`. `as "..."` gives its name in JSON, and `[...]` lists
+//! the values of an enum.
 
 use super::json::{Json, is_name_of};
 use super::messages::{ResponseHeader, messages};

@@ -1,11 +1,13 @@
 //! Overwrites the `:authority` header of incoming requests before the HTTP/2 library parses it.
 //!
-//! etcd's Go clients up to 3.5.0 put a URL or a list of endpoints into that header. etcd accepts this, but the library
-//! resets the stream. The proxy does not use the value. So if the value is longer than `UNCHANGED_BYTES_MAX`, each of
-//! its bytes is replaced by the encoding of `X`.
+//! etcd's Go clients up to 3.5.0 put a URL or a list of endpoints into that header. etcd accepts such a value, but the
+//! library resets the stream. The etcd proxy does not use the value, so this module overwrites it with `X` characters
+//! if it is longer than `UNCHANGED_BYTES_MAX`. The header is recognised only if its name is given as an index into
+//! HPACK's static table.
 //!
-//! All lengths on the wire stay the same, and the decoded value does not get longer. That matters for HPACK's dynamic
-//! table: with a larger entry, the server could evict an entry that the client still refers to.
+//! The value is overwritten in place, one `X` for each byte, so all lengths on the wire stay the same. The decoded
+//! value must not get longer. A longer value would take more space in the server's HPACK dynamic table, and could evict
+//! an entry that the client still refers to.
 
 use super::pacing::{Pacing, Throttle};
 use crate::etcd::limits::READ_BYTES_MAX;
@@ -16,9 +18,11 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+// The HTTP/2 frame types that the scanner looks for.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const CONTINUATION: u8 = 9;
+// The HTTP/2 frame flags that the scanner looks for.
 const END_STREAM: u8 = 0x01;
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
@@ -29,8 +33,10 @@ const AUTHORITY: usize = 1;
 /// The Huffman code of `X`, which has exactly eight bits.
 const HUFFMAN_X: u8 = 0xfc;
 
-/// A value up to this length is left unchanged. It cannot be a URL, and its Huffman encoding may have more bytes than
-/// the value has characters, as for `[::1]`. Overwriting would then make the decoded value longer.
+/// A value of up to this many bytes is left unchanged, because it is too short to be an endpoint's URL.
+///
+/// Overwriting it could even make the decoded value longer. For example, `[::1]` has five characters, but its Huffman
+/// encoding has six bytes, which would become six `X` characters.
 const UNCHANGED_BYTES_MAX: usize = 8;
 
 /// The counters of the bytes received and sent on all connections.
@@ -40,8 +46,8 @@ pub(in crate::etcd) struct Traffic {
     pub(in crate::etcd) sent: Counter,
 }
 
-/// A socket wrapper that overwrites the authority of each request. Because it sees all traffic anyway, it also counts
-/// frames and bytes, and paces the reads.
+/// A socket wrapper that overwrites the authority of each request. It sees all traffic anyway, so it has two more jobs:
+/// it counts the bytes for the metrics, and it delays reads when `Pacing` asks for that.
 pub(in crate::etcd) struct AuthorityRewriter<S> {
     socket: S,
     frames: FrameScanner,
@@ -132,9 +138,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for AuthorityRewriter<S> {
 /// Parses the HTTP/2 frames from a client just far enough to find their header blocks.
 #[derive(Default)]
 struct FrameScanner {
+    /// The number of bytes of the connection that were compared with `PREFACE`.
     preface_bytes: usize,
+    /// Whether the connection does not start with `PREFACE`, and thus is not HTTP/2.
     is_other_protocol: bool,
-    /// The number of data frames that did not end their stream. `Pacing` resets it.
+    /// The number of `DATA` frames without `END_STREAM` since `Pacing` last reset this counter.
     data_frames: usize,
     /// The frame header that is being read.
     head: [u8; 9],
@@ -142,16 +150,18 @@ struct FrameScanner {
     head_bytes: usize,
     /// Whether the next byte is the length of the frame's padding.
     is_padded: bool,
-    /// The bytes left to skip before the frame's header block.
+    /// The number of bytes left to skip before the frame's header block. They hold the stream's priority.
     before: usize,
-    /// The bytes left in the frame's header block.
+    /// The number of bytes left in the frame's header block.
     block: usize,
-    /// The bytes left to skip until the next frame.
+    /// The number of bytes left to skip before the next frame: the padding after a header block, or the payload of a
+    /// frame that has no header block.
     after: usize,
     field: Field,
 }
 
 impl FrameScanner {
+    /// Parses the next bytes of the connection, and overwrites any authority in them.
     fn scan(&mut self, bytes: &mut [u8]) {
         let mut at = 0;
         while let Some(byte) = bytes.get_mut(at).filter(|_| !self.is_other_protocol) {
@@ -177,6 +187,7 @@ impl FrameScanner {
         }
     }
 
+    /// Adds a byte to the frame header. When the header is complete, computes the sizes of the parts of the payload.
     fn on_head(&mut self, byte: u8) {
         self.head[self.head_bytes] = byte;
         self.head_bytes = (self.head_bytes + 1) % self.head.len();
@@ -203,10 +214,14 @@ impl FrameScanner {
 enum Meaning {
     /// The index of a complete header field, or a new table size. No string follows.
     Standalone,
+    /// The table index of a header field's name, or 0 if the name follows as a string.
     NameIndex,
+    /// The length of a string. Holds the kind of the string, and the byte that represents `X` in its encoding.
     Length(Text, u8),
 }
 
+/// The kind of a string in a header block. `Authority` is a value that gets overwritten, and `Value` is any other
+/// value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Text {
     Name,
@@ -219,14 +234,19 @@ enum Text {
 enum Field {
     #[default]
     Start,
-    /// Inside a multi-byte integer. Holds the value so far, and the weight of the next seven bits.
+    /// Inside a multi-byte integer. Holds its meaning, its value so far, and the factor for its next seven bits.
     InNumber(Meaning, usize, usize),
+    /// Before the length of a string.
     Before(Text),
-    /// Inside a string. Holds the byte with which an authority is overwritten, and the number of bytes left.
+    /// Inside a string. Holds its kind, the byte that represents `X` in its encoding, and the number of bytes left.
     InText(Text, u8, usize),
 }
 
 impl Field {
+    /// Consumes `byte`, and returns the next state. Overwrites `byte` if it is part of an authority.
+    ///
+    /// The high bits of a field's first byte select its representation (RFC 7541, section 6). The high bit of a
+    /// string's first byte says whether it is Huffman-coded. The bits in `mask` hold the start of an integer.
     fn next(self, byte: &mut u8) -> Self {
         let (meaning, mask) = match (self, *byte) {
             (Self::Start, 0x80..) => (Meaning::Standalone, 0x7f),
@@ -255,6 +275,7 @@ impl Field {
         }
     }
 
+    /// Returns the state that follows a complete integer.
     const fn after(meaning: Meaning, number: usize) -> Self {
         match (meaning, number) {
             (Meaning::Standalone, _) => Self::Start,
@@ -268,6 +289,7 @@ impl Field {
         }
     }
 
+    /// Returns the state for a string with `left` bytes to go. If none are left, returns the state after the string.
     const fn in_text(text: Text, filler: u8, left: usize) -> Self {
         match (text, left) {
             (Text::Name, 0) => Self::Before(Text::Value),
@@ -286,7 +308,8 @@ mod tests {
         [&length[1..], &[kind, flags, 0, 0, 0, 1], payload].concat()
     }
 
-    /// Everything but the two authorities is made of bytes that would begin one.
+    /// Returns the bytes of a connection with two long authorities: `plain`, and the Huffman-coded `coded`. The filler
+    /// is 0x41, which a parser that has lost its position would take for the start of an authority.
     fn conversation(plain: &[u8; 13], coded: &[u8; 10]) -> Vec<u8> {
         let block = [
             &[0x3f, 0xe1, 0x1f, 0x83, 0xff, 0x41][..],

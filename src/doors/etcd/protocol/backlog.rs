@@ -1,15 +1,17 @@
 //! Buffers the *backlog* of a gRPC stream: the requests that a client has sent and that the etcd proxy has not
-//! processed yet.
+//! processed yet. Watch streams and lease renewal streams have a backlog.
 //!
 //! The HTTP/2 library closes a connection that has about 2,000 small unread frames, long before its flow control window
-//! is full. So a task takes each frame immediately, and keeps only its bytes. That reopens the window, and disables
-//! HTTP/2's backpressure. Instead, a long backlog of watch requests makes the connection pause its reads (see
-//! `pacing`).
+//! is full. To prevent that, a task reads each frame immediately, and appends its payload to the backlog.
 //!
-//! A backlog of lease renewals causes no such pause. A pause also delays the client's window updates, and thus the
-//! responses, and a client that gets no responses sends all its renewals again.
+//! Reading a frame reopens the window, so flow control does not slow the client down. Two other mechanisms limit a
+//! backlog:
 //!
-//! Either kind of stream is ended when its backlog is too long. The client's next stream starts without a backlog.
+//! * A long backlog of watch requests makes the connection pause its reads (see `pacing`).
+//! * A stream of either kind is ended if its backlog exceeds `BACKLOG_BYTES_MAX`.
+//!
+//! Pausing would make a backlog of lease renewals worse. It delays the client's window updates, and thus the responses.
+//! A client that gets no responses sends all its renewals again.
 
 use super::pacing::Throttle;
 use crate::etcd::failure::{Failure, GONE, Result, TOO_FAR_AHEAD};
@@ -28,16 +30,18 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
-/// The size up to which frames are merged into one piece. It is well below the message size limit of any stream,
-/// because the reader appends a whole piece to an incomplete message in its buffer.
+/// Small frames are merged into *pieces* of up to this size. The consumer appends a whole piece to its buffer, which
+/// may already hold an incomplete message. This size is therefore well below the limit of that buffer.
 const PIECE_BYTES: usize = SMALL_BYTES_MAX / 2;
 
-/// If a client has sent nothing for this long after its stream has ended, it is assumed to have noticed the end.
+/// After a backlog has failed, further frames are discarded until the client has been silent for this long. The client
+/// is then assumed to have noticed the end of the stream.
 const LINGER: Duration = Duration::from_secs(2);
 
 /// The consumer's handle to a backlog. Dropping it stops the task from buffering more frames.
 pub(super) struct Backlog {
     shared: Arc<Shared>,
+    /// Never used to send. Dropping it notifies the task.
     _wanted: oneshot::Sender<()>,
 }
 
@@ -48,17 +52,19 @@ struct Shared {
 
 struct Queue {
     pieces: VecDeque<Vec<u8>>,
-    /// The memory reserved for `pieces`, which equals their total size.
+    /// The memory reserved for `pieces`. Its size is the total length of the pieces.
     reservation: Reservation,
-    /// The time at which the first piece reached the front of the queue.
+    /// The time since which the oldest piece has been at the front of the queue.
     moved_ns: u64,
     /// How the stream has ended, or `None` while it is open.
     end: Option<Result<()>>,
 }
 
 impl Backlog {
-    /// Spawns the task that moves the frames of `body` into a new backlog. Must be called on the connection's thread,
-    /// so that the task runs whenever the connection yields.
+    /// Spawns the task that moves the frames of `body` into a new backlog. With a `throttle`, a long backlog pauses the
+    /// connection.
+    ///
+    /// Must be called on the connection's thread, so that the task runs whenever the connection yields.
     pub(super) fn start(mut body: Incoming, pool: MemoryPool, throttle: Option<Throttle>) -> Self {
         let shared = Arc::new(Shared {
             queue: Mutex::new(Queue::new(pool.reserve())),
@@ -75,7 +81,8 @@ impl Backlog {
             };
             filled.queue().fail(failure);
             filled.changed.notify_one();
-            // Keep reading for a while. Frames that arrive for a dropped body would count as unread forever.
+            // Keep reading for a while. If `body` were dropped now, frames that still arrive would count toward the
+            // library's limit of unread frames forever.
             let discard =
                 async { while let Ok(Some(Ok(_))) = timeout(LINGER, body.frame()).await {} };
             let _ = timeout(STALL_TIMEOUT, discard).await;
@@ -102,6 +109,7 @@ impl Shared {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Moves the frames of `body` into the queue until the client has finished sending.
     async fn fill(&self, body: &mut Incoming, throttle: Option<&Throttle>) -> Result<()> {
         while let Some(frame) = body.frame().await {
             let data = frame.map_err(|_| GONE)?.into_data().unwrap_or_default();
@@ -116,7 +124,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Completes when another stream lacks memory while this backlog holds memory and is not being consumed.
+    /// Completes when this backlog must give up its memory: another stream lacks memory in `pool`, and this backlog is
+    /// stalled.
     async fn await_eviction(&self, pool: &MemoryPool) {
         loop {
             pool.await_contention().await;
@@ -159,6 +168,7 @@ impl Queue {
         Ok(self.reservation.bytes())
     }
 
+    /// Returns the next result for `Backlog::next`, or `None` if the queue is empty and the stream is still open.
     fn pop(&mut self) -> Option<Result<Option<Bytes>>> {
         let Some(piece) = self.pieces.pop_front() else {
             return self.end.clone().map(|end| end.map(|()| None));
@@ -169,13 +179,14 @@ impl Queue {
         Some(Ok(Some(piece.into())))
     }
 
+    /// Returns whether the backlog is large and its oldest piece has not been consumed for some time.
     fn is_stalled(&self) -> bool {
         self.reservation.bytes() > SMALL_BYTES_MAX
             && Duration::from_nanos(now_ns() - self.moved_ns) > CONTENDED_STALL_TIMEOUT
     }
 
-    /// Ends the backlog with a failure. Frees the memory immediately, because the call may never end if the client
-    /// reads nothing.
+    /// Ends the backlog with a failure, and frees its memory. Freeing cannot wait for the end of the call, because the
+    /// call may never end if the client reads no responses.
     fn fail(&mut self, failure: Failure) {
         self.pieces = VecDeque::new();
         self.reservation.force(0);

@@ -1,7 +1,8 @@
-//! Combines the data that a connection produces in one poll of its task into as few socket writes as possible.
+//! Combines a connection's output into as few socket writes as possible.
 //!
-//! The HTTP/2 library flushes after each response that is larger than a kilobyte, which costs a system call each time.
-//! This wrapper ignores those flushes, and flushes when the library has nothing more to do.
+//! The HTTP/2 library flushes after each response that is larger than a kilobyte, and each flush costs a system call.
+//! `CoalescingSocket` buffers the output and ignores those flushes. Instead, `coalesce_writes` flushes once after each
+//! poll of the future that serves the connection.
 
 use crate::etcd::limits::{LARGE_WRITE_BUFFER_BYTES, LARGE_WRITE_BUFFERS_MAX, WRITE_BUFFER_BYTES};
 use std::future::poll_fn;
@@ -23,6 +24,7 @@ struct WriteBuffer<S> {
     bytes: Vec<u8>,
     /// The number of bytes at the start of `bytes` that were already written to the socket.
     written: usize,
+    /// A permit from `LARGE_BUFFERS`. While it is held, `bytes` may grow to `LARGE_WRITE_BUFFER_BYTES`.
     large_permit: Option<SemaphorePermit<'static>>,
 }
 
@@ -45,6 +47,7 @@ impl<S: AsyncWrite + Unpin> WriteBuffer<S> {
         Poll::Ready(Ok(bytes.len().min(space)))
     }
 
+    /// Writes all buffered bytes to the socket.
     fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.written < self.bytes.len() {
             match ready!(
@@ -68,8 +71,8 @@ impl<S: AsyncWrite + Unpin> WriteBuffer<S> {
     }
 }
 
-/// Runs `serve` on a buffered socket, and flushes the buffer after each poll of that future. Returns `None` if a flush
-/// fails before `serve` has finished.
+/// Calls `serve` with a buffered socket, and runs the future that it returns. Flushes the buffer after each poll of
+/// that future. Returns the future's output, or `None` if a flush fails before the future has finished.
 pub(in crate::etcd) async fn coalesce_writes<S: AsyncWrite + Unpin, F: Future>(
     socket: S,
     serve: impl FnOnce(CoalescingSocket<S>) -> F,
@@ -93,6 +96,7 @@ pub(in crate::etcd) async fn coalesce_writes<S: AsyncWrite + Unpin, F: Future>(
 }
 
 impl<S> CoalescingSocket<S> {
+    /// Locks the write buffer, which owns the underlying socket.
     fn socket(&self) -> MutexGuard<'_, WriteBuffer<S>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -117,11 +121,13 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingSocket<S> {
         self.socket().poll_write(context, bytes)
     }
 
+    /// Does nothing, because `coalesce_writes` does the flushing.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }
 
-    /// Writes all buffered bytes, and then shuts the socket down. A connection that ends normally ends with this call.
+    /// Writes all buffered bytes, and then shuts the socket down. The library calls this when a connection ends
+    /// normally, so the last responses are not lost.
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.socket().poll_drain(context))?;
         Pin::new(&mut self.socket().socket).poll_shutdown(context)
@@ -134,7 +140,7 @@ mod tests {
     use tokio::io::AsyncWriteExt;
     use tokio::task::yield_now;
 
-    /// Notes the size of each write.
+    /// A socket that records the size of each write.
     struct Writes<'a>(&'a Mutex<Vec<usize>>);
 
     impl AsyncWrite for Writes<'_> {

@@ -1,4 +1,4 @@
-//! The two encodings in which the proxy exchanges etcd's messages: gRPC and JSON.
+//! The two encodings in which the etcd proxy exchanges messages with its clients: gRPC and JSON.
 
 use super::json::Json;
 use crate::etcd::failure::{Code, Failure};
@@ -12,16 +12,16 @@ impl<T: prost::Message + Json + 'static> Message for T {}
 /// The encoding of a call's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::etcd) enum Encoding {
-    /// Each message is protobuf, preceded by a compression flag and a four-byte length. Trailers report how the call
-    /// ended.
+    /// Each message is protobuf, preceded by a compression flag and a four-byte length. HTTP trailers carry the final
+    /// status of the call.
     Grpc,
-    /// The messages are JSON objects that follow each other.
+    /// Each message is a JSON object, without a length prefix.
     Json,
 }
 
 impl Encoding {
-    /// Returns how many copies of a message are in memory at once while it is converted between this encoding and the
-    /// cluster's.
+    /// Returns the factor by which a message's size is multiplied when memory is reserved for it. A message can be in
+    /// memory in several forms at once: as received, decoded, and encoded again.
     pub(in crate::etcd) const fn copies(self) -> usize {
         match self {
             Self::Grpc => 3,

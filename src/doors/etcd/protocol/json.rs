@@ -1,22 +1,28 @@
-//! Converts messages to and from the JSON of etcd's gRPC gateway. Bytes are in base64, 64-bit numbers are strings,
-//! enums are given by name, and fields with default values are omitted.
+//! Converts messages to and from the JSON that etcd's gRPC gateway uses:
+//!
+//! * Byte strings are in base64.
+//! * 64-bit integers are written as strings.
+//! * An enum value is written as its name.
+//! * A field that has its default value is omitted.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use bytes::Bytes;
 use serde_json::Value;
 
-/// A field or message that has a JSON form. If reading fails, the error says what was expected.
+/// A field or message that has a JSON form. `write` converts it to JSON, and `read` converts it back. An error of
+/// `read` says what was expected.
 pub(in crate::etcd) trait Json: Default + PartialEq {
     fn write(&self) -> Value;
     fn read(value: &Value) -> Result<Self, String>;
 
-    /// Writes the value like `write`. An enum is written as its entry in the given list of names.
+    /// Like `write`, but writes an enum value as its name. The slice has the names of the enum's values, in the order
+    /// of their numbers. It is empty if the field is not an enum.
     fn write_named(&self, _: &[&str]) -> Value {
         self.write()
     }
 
-    /// Reads a value like `read`. An enum may also be given as an entry in the given list of names.
+    /// Like `read`, but also accepts an enum value by its name. The slice has the same meaning as in `write_named`.
     fn read_named(value: &Value, _: &[&str]) -> Result<Self, String> {
         Self::read(value)
     }
@@ -33,12 +39,13 @@ pub(super) fn is_name_of(given: &str, field: &str) -> bool {
     normalized(given).eq(normalized(field))
 }
 
+/// Parses an integer from a JSON number or string.
 fn number<T: std::str::FromStr>(value: &Value) -> Result<T, String> {
     let text = value
         .as_str()
         .map_or_else(|| value.to_string(), str::to_owned);
-    // Some encoders write every number as a float with 14 digits. Reject a larger float, because it may have been
-    // rounded.
+    // Some encoders write every number as a float with 14 significant digits, so accept a float that has an integer
+    // value. From 1e14 on, such a float may have been rounded, and is rejected.
     let float = || text.parse::<f64>().ok().filter(|it| it.abs() < 1e14);
     let whole = text
         .parse()
@@ -115,7 +122,8 @@ impl Json for Bytes {
     }
 
     fn read(value: &Value) -> Result<Self, String> {
-        // Also accept the URL-safe alphabet, and the line breaks that the program `base64` writes.
+        // Convert to the standard alphabet without padding. This also accepts the URL-safe alphabet, and the line
+        // breaks that the program `base64` writes.
         let standard = |byte: u8| match byte {
             b'-' => Some(b'+'),
             b'_' => Some(b'/'),

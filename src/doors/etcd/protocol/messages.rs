@@ -1,7 +1,7 @@
-//! The messages of etcd's API, with only the fields that the proxy reads or writes.
+//! The messages of etcd's API, with only the fields that the etcd proxy reads or writes.
 //!
-//! A protobuf `oneof` is declared as separate fields, and messages with the same layout share a type. Neither changes
-//! the bytes on the wire.
+//! The declarations simplify etcd's `.proto` files in two ways that keep them compatible on the wire. The alternatives
+//! of a `oneof` are separate fields, and messages with the same layout share a type.
 
 use super::json::{Json, is_name_of};
 use bytes::{Buf, BufMut, Bytes};
@@ -9,8 +9,11 @@ use prost::encoding::{DecodeContext, WireType};
 use prost::{DecodeError, Message};
 use serde_json::{Map, Value};
 
-/// Declares protobuf messages and their JSON conversion. Each field lists its tag, its name, its JSON name if that
-/// differs, its type and its protobuf encoding. An enum field also lists the names of its values.
+/// Declares protobuf messages and their JSON conversion. A field is declared as `tag name as "jsonName": Type =
+/// (protobuf encoding) [ENUM_VALUES];`. The JSON name and the enum values are optional.
+///
+/// In the expansion, `[$($json,)? stringify!($field)][0]` selects the JSON name if there is one, and otherwise the name
+/// of the field.
 macro_rules! messages {
     ($($message:ident {
         $($tag:tt $field:ident $(as $json:literal)?: $type:ty = ($($encoding:tt)*) $([$($name:ident),*])?;)*
@@ -294,7 +297,8 @@ messages! {
     }
 }
 
-/// An encoded [`Event`]. An event is encoded once, and each response that carries it only copies the bytes.
+/// An [`Event`] in its protobuf encoding. A gRPC response only copies these bytes, so an event that goes to many
+/// watchers need not be encoded for each of them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::etcd) struct EncodedEvent(Bytes);
 

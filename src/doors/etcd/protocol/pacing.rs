@@ -1,12 +1,13 @@
-//! Decides when an HTTP/2 connection may continue to read from its socket.
+//! Decides when an HTTP/2 connection may continue to read from its socket. Reading is interrupted for two reasons.
 //!
-//! The HTTP/2 library would read all available data before any call could consume its frames. So the connection yields
-//! to other tasks after a number of frames.
+//! First, the HTTP/2 library would read all available frames before any call could consume them. So the connection
+//! yields to other tasks after `FRAMES_PER_TURN` data frames.
 //!
-//! The connection also pauses while one of its watch streams has a long backlog of unprocessed requests. The stream
-//! *charges* the bytes that it adds to that backlog, and the pause is proportional to them. The connection does not
-//! wait until the backlog is processed. That could deadlock, because the stream may need a window update that the
-//! client has sent after the requests.
+//! Second, a watch stream may build up a long backlog of unprocessed requests. The stream then *charges* each further
+//! byte to the connection's `Throttle`, and the connection pauses for a time that is proportional to the charged bytes.
+//!
+//! Pausing until the backlog is processed could deadlock. To make progress, the stream may need a window update from
+//! the client, and that update may still be unread in the socket.
 
 use crate::etcd::limits::{BACKLOG_BYTE_TIME, FRAMES_PER_TURN};
 use std::pin::Pin;
@@ -16,11 +17,11 @@ use std::task::{Context, Poll, ready};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
-/// The minimum number of charged bytes that cause a pause. Fewer are not worth a timer, which takes at least a
-/// millisecond.
+/// The connection pauses only once this many bytes are charged. Fewer bytes are not worth a timer, which takes at least
+/// a millisecond.
 const PAUSE_BYTES_MIN: usize = 1 << 10;
 
-/// A handle with which the streams of a connection slow down its reads.
+/// Counts the bytes that a connection's streams have charged since its last timed pause began.
 #[derive(Clone, Default)]
 pub(in crate::etcd) struct Throttle(Arc<AtomicUsize>);
 
@@ -45,8 +46,8 @@ impl Pacing {
         }
     }
 
-    /// Returns `Ready` when the connection may read again. `frames` counts the data frames that were read since the
-    /// last yield and did not end their stream.
+    /// Returns `Ready` when the connection may read again. `frames` counts the data frames since the last yield, except
+    /// for the last frame of each stream. The caller increments it, and this function resets it when it yields.
     pub(super) fn poll_ready(&mut self, frames: &mut usize, context: &mut Context<'_>) -> Poll<()> {
         if self.pause.is_none() && self.throttle.0.load(Relaxed) >= PAUSE_BYTES_MIN {
             let bytes = u32::try_from(self.throttle.0.swap(0, Relaxed)).unwrap_or(u32::MAX);
@@ -54,8 +55,8 @@ impl Pacing {
         } else if self.pause.is_none() && *frames >= FRAMES_PER_TURN {
             *frames = 0;
             let spawned = tokio::spawn(yield_now());
-            // Wait for a separate task. A plain yield would end too early if the library polled again before it returns
-            // to the scheduler.
+            // Yield by waiting for another task. Awaiting `yield_now` directly would not be enough: it completes at its
+            // second poll, and the library may poll twice without returning to the scheduler.
             self.pause = Some(Box::pin(async { drop(spawned.await) }));
         }
         if let Some(pause) = &mut self.pause {

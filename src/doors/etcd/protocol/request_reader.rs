@@ -16,9 +16,11 @@ use hyper::body::Incoming;
 use serde_json::Value;
 use std::any::Any;
 
-/// The source of a request's bytes: the HTTP body itself, or a backlog into which another task reads ahead.
+/// The source of a request's bytes.
 enum Source {
+    /// The HTTP body, which is read only when more bytes are needed.
     Direct(Incoming),
+    /// A queue that another task fills from the HTTP body as soon as frames arrive.
     Queued(Backlog),
 }
 
@@ -42,7 +44,7 @@ pub(in crate::etcd) struct RequestReader {
     limits: RequestLimits,
     buffer: BytesMut,
     scanner: JsonScanner,
-    /// The maximum size of an incomplete message in the buffer of a streaming call.
+    /// The maximum size of an incomplete message in `buffer`. Only `next` enforces it.
     buffer_bytes_max: usize,
     reservation: Reservation,
 }
@@ -84,14 +86,14 @@ impl RequestReader {
         }
     }
 
-    /// Limits the size of an incomplete message in the buffer. This bounds the cost of decoding, which `next` does on
-    /// the current thread.
+    /// Limits the size of an incomplete message in the buffer. `next` decodes on the current thread, and this limit
+    /// bounds how long that takes.
     pub(in crate::etcd) const fn set_buffer_limit(&mut self, bytes_max: usize) {
         self.buffer_bytes_max = bytes_max;
     }
 
-    /// Starts to buffer the frames of this stream even while no message is requested. Their memory is reserved in
-    /// `pool`.
+    /// Starts a task that reads the body's frames as soon as they arrive, and queues them for `next`. The queue's
+    /// memory is reserved in `pool`. With a `throttle`, a long queue slows down the connection.
     pub(in crate::etcd) fn read_ahead(&mut self, pool: &MemoryPool, throttle: Option<Throttle>) {
         if let Some(Source::Direct(body)) = self.body.take_if(|it| matches!(it, Source::Direct(_)))
         {
@@ -99,6 +101,7 @@ impl RequestReader {
         }
     }
 
+    /// Appends the next bytes of the body to the buffer, or sets `body` to `None` at its end.
     async fn receive(&mut self) -> Result<()> {
         let Some(body) = &mut self.body else {
             return Ok(());
@@ -108,8 +111,8 @@ impl RequestReader {
             None => self.body = None,
             Some(data) => {
                 match self.reservation.grow(data.len()) {
-                    // Fail with the gRPC code `Unavailable`. Only that code makes a client resume the other watchers of
-                    // the stream.
+                    // `TOO_FAR_AHEAD` has the gRPC code `Unavailable`. A watch stream carries many watches, and a
+                    // client resumes them on a new stream only after that code.
                     Err(ReserveError::Exhausted) if is_stream => return Err(TOO_FAR_AHEAD),
                     grown => grown?,
                 }
@@ -119,8 +122,8 @@ impl RequestReader {
         Ok(())
     }
 
-    /// Discards the rest of a JSON body, up to the size limit. A client that is still sending would otherwise miss the
-    /// error response.
+    /// Discards the buffer. For JSON, also reads and discards the rest of the body, up to the size limit. A client that
+    /// is still sending would otherwise miss the error response.
     async fn drain(&mut self) {
         let mut read_bytes = std::mem::take(&mut self.buffer).len();
         self.reservation.force(0);
@@ -133,8 +136,11 @@ impl RequestReader {
         }
     }
 
-    /// Reads the single message of a call. An empty body yields the default message. Decoding starts only when the
-    /// whole body has arrived, so a client that withholds the last byte ties up no more memory than it has sent.
+    /// Reads the single message of a call. An empty body yields the default message. A large message is decoded on the
+    /// thread of `worker`.
+    ///
+    /// Decoding starts only when the whole body has arrived. A decoded message can be much larger than its bytes, and a
+    /// client could otherwise tie up that memory by withholding the last byte.
     pub(in crate::etcd) async fn read_unary<M: Message>(
         &mut self,
         worker: &BodyWorker,
@@ -173,8 +179,8 @@ impl RequestReader {
         Ok(message)
     }
 
-    /// Waits for the next message, and returns it with the messages that are already buffered, up to `count` in total.
-    /// Returns an empty list when the client has finished sending.
+    /// Waits for the next message, and returns it together with further messages that are already buffered, up to
+    /// `count` in total. Returns an empty list when the client has finished sending.
     pub(in crate::etcd) async fn next_batch<M: Message>(&mut self, count: usize) -> Result<Vec<M>> {
         let mut messages = Vec::from_iter(self.next().await?);
         while messages.len() < count
@@ -193,8 +199,8 @@ impl RequestReader {
             &mut self.scanner,
             &mut self.buffer,
         )?;
-        // Copy the remaining bytes. Otherwise they would keep the large message's allocation alive for as long as the
-        // stream is open.
+        // After a large message, copy the remaining bytes to a new buffer. Otherwise they would keep the large
+        // allocation alive for as long as the stream is open.
         if had_bytes - self.buffer.len() > SMALL_BYTES_MAX {
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
@@ -202,8 +208,9 @@ impl RequestReader {
     }
 }
 
-/// Removes and decodes the first message in the buffer, if it is complete. Also returns the number of its items: the
-/// values in JSON, or the comparisons and operations of a gRPC transaction.
+/// Removes and decodes the first message in the buffer, if it is complete. Also returns the number of its *items*, from
+/// which the caller can estimate its decoded size. In JSON, each value is an item. In gRPC, only the comparisons and
+/// operations of a transaction are items.
 fn take_message<M: Message>(
     dialect: Encoding,
     limits: RequestLimits,
@@ -235,7 +242,8 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<()> {
     Ok(())
 }
 
-/// Returns the size of the first gRPC message in the buffer, or `None` if its prefix is incomplete.
+/// Returns the size of the first gRPC message in the buffer, not counting its prefix. Returns `None` if the prefix is
+/// incomplete. Fails if the message is compressed or too large.
 fn frame_bytes(buffer: &[u8], limits: RequestLimits) -> Result<Option<usize>> {
     let Some(&[flag, a, b, c, d]) = buffer.first_chunk::<PREFIX_BYTES>() else {
         return Ok(None);
@@ -250,6 +258,7 @@ fn frame_bytes(buffer: &[u8], limits: RequestLimits) -> Result<Option<usize>> {
     check_size(bytes, limits.message_bytes()).map(|()| Some(bytes))
 }
 
+/// Removes the first gRPC message from the buffer, if it is complete, and returns it without its prefix.
 fn take_frame(buffer: &mut BytesMut, limits: RequestLimits) -> Result<Option<Bytes>> {
     let whole = frame_bytes(buffer, limits)?.filter(|bytes| buffer.len() >= PREFIX_BYTES + bytes);
     Ok(whole.map(|bytes| {
@@ -258,8 +267,8 @@ fn take_frame(buffer: &mut BytesMut, limits: RequestLimits) -> Result<Option<Byt
     }))
 }
 
-/// Splits the first `bytes` bytes off the buffer. A shorter remainder is copied, so that a stream does not keep the
-/// allocation of its largest message.
+/// Splits the first `bytes` bytes off the buffer. If fewer bytes remain than were taken, copies them to a new buffer. A
+/// stream would otherwise keep the allocation of its largest message.
 fn take(buffer: &mut BytesMut, bytes: usize) -> Bytes {
     let taken = buffer.split_to(bytes).freeze();
     if buffer.len() < bytes {

@@ -1,10 +1,11 @@
 //! Writes the response messages and the final status of an etcd call, in gRPC or JSON.
 //!
-//! A client that stops reading must not hold on to the memory of a large message. Such a message is therefore copied to
-//! the connection in small pieces, so that the rest can be dropped at any time.
+//! A client that stops reading must not tie up the memory of a large message. A message that is larger than
+//! `SMALL_BYTES_MAX` is therefore copied to the connection in small pieces. If the client stalls, the unsent part can
+//! be dropped.
 //!
-//! A JSON stream is the exception, because it must hand each message to the connection in one piece. If its client
-//! stalls, the memory is reclaimed by closing the connection.
+//! A JSON stream is the exception, because it must hand each message to the connection in one piece. The memory of such
+//! a message can be reclaimed from a stalled client only by closing the connection.
 
 use super::dialect::{Encoding, Message, PREFIX_BYTES};
 use super::messages::RangeResponse;
@@ -36,11 +37,12 @@ const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 /// A message that is larger than this is encoded on another thread, so that it does not delay other calls.
 const INLINE_ENCODE_BYTES_MAX: usize = 1 << 20;
 
-/// The maximum size of a frame that combines small messages. It is small because an unread stream holds a few such
-/// frames, which no memory reservation covers.
+/// The maximum size of a frame that combines small messages. The limit is low because no memory reservation covers
+/// these frames, and a stream whose client does not read holds a few of them.
 const QUEUED_BYTES_MAX: usize = 8 << 10;
 
-/// A large message of a JSON stream gets one `CONTENDED_STALL_TIMEOUT` for each block of this size.
+/// Scales the stall timeout for a large message of a JSON stream. The client gets `CONTENDED_STALL_TIMEOUT` for every
+/// this many bytes of the message.
 const BYTES_PER_STALL_TIMEOUT: usize = 4 << 20;
 
 /// The body of a response.
@@ -50,15 +52,15 @@ pub(in crate::etcd) struct Body {
     data: Option<Bytes>,
     /// Whether the gRPC trailers of a successful call follow `data`.
     has_trailers: bool,
-    /// The frames of a body that is sent incrementally. The item `None` ends the body. If the sender is dropped without
-    /// it, the body fails, so that the client does not mistake it for complete.
+    /// The frames of a body that is sent incrementally. The sender ends the body by sending `None`. If the sender is
+    /// dropped before that, the body fails, so that the client does not take a truncated body for a complete one.
     rest: Option<Receiver<Option<Frame<Bytes>>>>,
     call_guard: Option<CallGuard>,
 }
 
 impl Body {
-    /// Ties the body to its connection. The connection counts as busy until the body is dropped, and `data` counts as
-    /// unread until it is sent.
+    /// Accounts for the body on its connection. `call_guard` marks the connection as busy until the body is dropped.
+    /// `unread` tracks `data` until it is sent.
     pub(in crate::etcd) fn attach(&mut self, call_guard: CallGuard, unread: &UnreadCounter) {
         self.data = self.data.take().map(|it| unread.track(it));
         self.call_guard = Some(call_guard);
@@ -121,7 +123,7 @@ pub(in crate::etcd) fn plain(
     response(status, content_type, body)
 }
 
-/// Builds the response of a call that failed before its first message.
+/// Builds the response of a call that failed before it sent any message.
 pub(in crate::etcd) fn refusal(dialect: Encoding, failure: &Failure) -> Response<Body> {
     if dialect == Encoding::Json {
         let mut body = error(failure);
@@ -138,7 +140,8 @@ pub(in crate::etcd) fn refusal(dialect: Encoding, failure: &Failure) -> Response
     response
 }
 
-/// Builds the response of a unary call. `reservation` covers the memory of `message`.
+/// Builds the response of a unary call. `reservation` covers the memory of `message`. A large message is sent by a
+/// separate task, which keeps the reservation until sending ends.
 pub(in crate::etcd) fn answer<M: Message>(
     dialect: Encoding,
     message: M,
@@ -164,8 +167,8 @@ pub(in crate::etcd) fn answer<M: Message>(
     }
 }
 
-/// Builds the response of a streaming call, and the writer for its messages. `pool` is the pool in which the caller
-/// reserves their memory. Notifying `hang_up` closes the call's connection.
+/// Builds the response of a streaming call, and the writer for its messages. The caller reserves memory for the
+/// messages in `pool`. The writer notifies `hang_up` if the call's connection must be closed.
 pub(in crate::etcd) fn stream(
     dialect: Encoding,
     pool: &MemoryPool,
@@ -174,6 +177,8 @@ pub(in crate::etcd) fn stream(
     open(dialect, pool, Some(hang_up))
 }
 
+/// Builds a response whose body is sent incrementally, and the writer that fills it. `hang_up` is `None` for a unary
+/// call.
 fn open(
     dialect: Encoding,
     pool: &MemoryPool,
@@ -213,7 +218,7 @@ pub(in crate::etcd) struct ResponseWriter {
     queued: Vec<u8>,
 }
 
-/// A buffer that signals, by dropping `_held`, when the connection has released it.
+/// A buffer whose release can be awaited. When the connection drops the buffer, dropping `_held` wakes the receiver.
 struct TrackedBytes {
     bytes: Vec<u8>,
     _held: oneshot::Sender<()>,
@@ -226,8 +231,11 @@ impl AsRef<[u8]> for TrackedBytes {
 }
 
 impl ResponseWriter {
-    /// Sends a message, and waits until all of it is queued for the connection. In a JSON stream, also waits until the
-    /// connection has released a large message. The wait has no timeout if the message is small.
+    /// Sends a message, and waits until all of it is handed to the connection. For a large message of a JSON stream,
+    /// also waits until the connection has dropped the message.
+    ///
+    /// Sending a large message can fail if the client stalls (see `with_stall_timeout`). Sending a small message has no
+    /// timeout.
     pub(in crate::etcd) async fn send<M: Message>(&mut self, mut message: M) -> Result<()> {
         self.flush().await?;
         let (dialect, is_stream, bytes) =
@@ -248,7 +256,7 @@ impl ResponseWriter {
             false => encoded(),
         };
         match dialect {
-            // Some JSON clients treat each HTTP chunk of a stream as one message.
+            // Some JSON clients treat each HTTP chunk of a stream as one message, so the message must not be split.
             Encoding::Json if is_stream => self.send_whole(encoded).await?,
             Encoding::Json | Encoding::Grpc => self.send_in_pieces(&encoded).await?,
         }
@@ -256,8 +264,8 @@ impl ResponseWriter {
         Ok(())
     }
 
-    /// Sends a message, but lets small gRPC messages wait for `flush` so that they share a frame. Each frame costs a
-    /// wakeup of the connection's task and a write.
+    /// Queues a small gRPC message until the next `flush`, so that several messages share a frame. Each frame costs a
+    /// write and a wakeup of the connection's task. Sends a larger message or a JSON message immediately.
     pub(in crate::etcd) async fn queue<M: Message>(&mut self, message: M) -> Result<()> {
         let bytes = message.encoded_len();
         if self.dialect == Encoding::Json || bytes > QUEUED_BYTES_MAX {
@@ -271,7 +279,8 @@ impl ResponseWriter {
         Ok(())
     }
 
-    /// Sends the queued messages. Call this before waiting for anything else.
+    /// Sends the queued messages. After `queue`, call this before waiting for more work, or the client would not get
+    /// them.
     pub(in crate::etcd) async fn flush(&mut self) -> Result<()> {
         match self.take_queued() {
             Some(frame) => self.send_frame(frame).await,
@@ -284,8 +293,11 @@ impl ResponseWriter {
         (!self.queued.is_empty()).then(|| Frame::data(std::mem::take(&mut self.queued).into()))
     }
 
-    /// Encodes and sends a range response one key at a time. A range may contain most of the keyspace, so it is not
-    /// encoded as a whole. Protobuf allows fields in any order, so the keys can follow the other fields.
+    /// Encodes and sends a range response one key-value pair at a time. `bytes` is its total encoded size. A range may
+    /// contain most of the keyspace, and encoding it at once would need a second copy in memory.
+    ///
+    /// Protobuf allows fields in any order. So the pairs are sent after the other fields of the response, and each
+    /// value after the other fields of its pair.
     async fn send_pair_by_pair(&mut self, mut range: RangeResponse, bytes: usize) -> Result<()> {
         const KVS_TAG: u32 = 2;
         const VALUE_TAG: u32 = 5;
@@ -335,6 +347,7 @@ impl ResponseWriter {
             .await
     }
 
+    /// Sends `bytes` as a single frame, and waits until the connection has dropped them.
     async fn send_whole(&self, bytes: Vec<u8>) -> Result<()> {
         let pieces = u32::try_from(bytes.len().div_ceil(BYTES_PER_STALL_TIMEOUT))
             .expect("answers have a limit");
@@ -348,10 +361,12 @@ impl ResponseWriter {
         .await
     }
 
-    /// Waits for `sent`, but fails if the client stalls:
+    /// Waits for the future `sent`, but fails if the client stalls. There are two timeouts:
     ///
-    /// * After `pieces` times `CONTENDED_STALL_TIMEOUT`, it fails as soon as another call lacks memory in the pool.
-    /// * A unary call also fails after `STALL_TIMEOUT`.
+    /// * The first is `CONTENDED_STALL_TIMEOUT` multiplied by `pieces`. Once it has passed, the wait fails as soon as
+    ///   another call lacks memory in the pool.
+    /// * The second is `STALL_TIMEOUT`, after which the wait fails regardless of memory. It applies only to unary
+    ///   calls.
     async fn with_stall_timeout(
         &self,
         pieces: u32,
@@ -378,7 +393,8 @@ impl ResponseWriter {
     /// Ends the response with the call's final status. If a message was only partly sent, aborts the response instead.
     pub(in crate::etcd) async fn end(mut self, result: Result<()>) {
         if self.is_in_message {
-            // The connection may still hold the whole message, so close it to free that memory.
+            // In a JSON stream, the connection may still hold the whole message. Close the connection to free that
+            // memory.
             if let (Encoding::Json, Some(hang_up)) = (self.dialect, self.hang_up) {
                 hang_up.notify_one();
             }
@@ -419,6 +435,7 @@ fn encode<M: Message>(dialect: Encoding, message: &M, is_stream: bool) -> Vec<u8
     }
 }
 
+/// Appends the tag and the length that precede a protobuf field of `bytes` bytes.
 fn begin_field(tag: u32, bytes: usize, out: &mut Vec<u8>) {
     encode_key(tag, WireType::LengthDelimited, out);
     encode_varint(bytes as u64, out);
@@ -465,7 +482,7 @@ mod tests {
     use crate::etcd::protocol::messages::KeyValue;
     use http_body_util::BodyExt;
 
-    /// A room, and a message with the share that fills it.
+    /// Returns a memory pool, a large message, and a reservation for the message that fills the whole pool.
     fn large() -> (MemoryPool, KeyValue, Reservation) {
         let pool = MemoryPool::new(500_000);
         let mut reservation = pool.reserve();

@@ -1,7 +1,8 @@
-//! Decodes a gRPC `TxnRequest` by hand, instead of with `prost`.
+//! Decodes a gRPC `TxnRequest` by hand, instead of with the code that `prost` derives.
 //!
-//! Two bytes on the wire can decode to a comparison of over a hundred bytes, so comparisons and operations are counted
-//! and limited during decoding. This decoder also allows deeper nesting than `prost` does.
+//! An empty comparison takes two bytes on the wire, but over a hundred bytes in memory. A small request could thus
+//! exhaust the memory. This decoder prevents that: it counts comparisons and operations while it decodes, and stops at
+//! the limit. It also allows deeper nesting than `prost` does.
 
 use super::dialect::malformed;
 use super::messages::{Compare, RequestOp, TxnRequest};
@@ -11,7 +12,8 @@ use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 
-/// Decodes a transaction at nesting level `depth`, and adds the number of its comparisons and operations to `items`.
+/// Decodes a transaction at nesting level `depth`, which is 0 at the top. Adds the number of its comparisons and
+/// operations to `items`, including the nested ones.
 pub(super) fn decode(
     mut bytes: Bytes,
     limits: RequestLimits,
@@ -36,7 +38,8 @@ pub(super) fn decode(
             .len()
             .max(txn.success.len())
             .max(txn.failure.len());
-        // Check the branch length only at the top level. For a nested transaction, etcd reports other errors first.
+        // Check the lengths of the three lists only at the top level. If a nested transaction is too long, etcd reports
+        // the request's other errors first, so that check must wait until the request is validated.
         if (depth == 0 && longest > limits.operations) || *items > limits.items() {
             return Err(TOO_MANY_OPERATIONS);
         }
@@ -64,8 +67,8 @@ fn decode_operation(
     Ok(op)
 }
 
-/// Returns the tag and the contents of the next length-delimited field. Skips other fields, because `TxnRequest` and
-/// `RequestOp` define none.
+/// Returns the tag and the contents of the next length-delimited field. Skips fields of other wire types, because all
+/// known fields of `TxnRequest` and `RequestOp` are length-delimited.
 fn next_field(bytes: &mut Bytes) -> Result<Option<(u32, Bytes)>> {
     while !bytes.is_empty() {
         let (tag, kind) = decode_key(bytes).map_err(malformed)?;

@@ -1,13 +1,16 @@
-//! Counts the bytes of small responses that clients have not read yet. Small responses need no memory reservation, but
-//! one connection can accumulate thousands of them.
+//! Counts the bytes of small responses that clients have not read yet, so that new calls can be refused if there are
+//! too many.
+//!
+//! A large response reserves its memory in a pool, but a small one does not. Without this count, a client that reads
+//! nothing could pile up thousands of small responses on each connection.
 
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// Responses below this size are not counted, because they take no more memory than their HTTP/2 stream does.
+/// Responses below this size are not counted, because they take no more memory than the state of their HTTP/2 stream.
 const COUNTED_BYTES_MIN: usize = 1 << 10;
-/// The number of bytes that a connection may always leave unread, regardless of the other connections.
+/// A connection with at most this many unread bytes passes `allows_call`, however much the other connections have.
 const OWN_BYTES_MAX: usize = 64 << 10;
 
 /// The counters of unread bytes for one connection and for all connections together.
@@ -35,12 +38,14 @@ impl UnreadCounter {
         self.all.load(Relaxed)
     }
 
-    /// Returns whether this connection may start another unary call. It may if it has little unread data itself, or if
-    /// all connections together have at most `all_bytes_max`.
+    /// Returns whether this connection may start another unary call. It is refused only if it has more than
+    /// `OWN_BYTES_MAX` unread bytes, and the total of all connections also exceeds `all_bytes_max`.
     pub(in crate::etcd) fn allows_call(&self, all_bytes_max: usize) -> bool {
         self.own.load(Relaxed) <= OWN_BYTES_MAX || self.all_bytes() <= all_bytes_max
     }
 
+    /// Wraps `bytes` so that they count as unread until the returned buffer is dropped. Returns a buffer below
+    /// `COUNTED_BYTES_MIN` unchanged.
     pub(super) fn track(&self, bytes: Bytes) -> Bytes {
         if bytes.len() < COUNTED_BYTES_MIN {
             return bytes;

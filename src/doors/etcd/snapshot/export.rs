@@ -1,11 +1,15 @@
-//! Streams the store (the `kv` keyspace) to a client as an etcd snapshot, while writes continue.
+//! Streams the *store* (the keyspace behind the etcd proxy) to a client as an etcd snapshot, while writes continue. The
+//! snapshot is a bbolt database file, whose tables are called *buckets*.
 //!
-//! The file's layout depends on the size of every entry. To avoid keeping all values in memory or on disk, the proxy
-//! reads the store's history twice. The first pass collects the key and the size of each version. The second pass
-//! fetches the values in the order of the file.
+//! The file's layout depends on the size of every entry. To avoid keeping all values in memory or on disk, the export
+//! reads the store's history twice. The first pass collects the key and the size of each version of each key. The
+//! second pass fetches the values in the order of the file.
 //!
-//! Meanwhile the history is *pinned*, so that it stays readable after a compaction. A nearly full store ignores pins,
-//! and a compaction can then make the export fail. Without a leader, there is no pin: see the module `stale`.
+//! The export *pins* the history, which keeps it readable even if it is compacted. A compaction can still make the
+//! export fail in two cases:
+//!
+//! * The store is nearly full, and therefore ignores pins.
+//! * The store has no leader, so no pin can be set (see the module `stale`).
 
 use super::schema::{
     ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, META, ROLES,
@@ -37,26 +41,26 @@ use std::collections::BTreeMap;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// A value up to this size is kept from the first pass, because a separate query for it would cost more.
+/// The first pass keeps values up to this size in memory, because a separate query for such a value would cost more.
 const KEPT_VALUE_BYTES_MAX: u32 = 64;
 
 /// The maximum number of values that are fetched concurrently.
 const VALUES_AT_ONCE: usize = 256;
-/// A batch of concurrently fetched values ends when it reaches this size.
+/// A batch of concurrently fetched values is complete once it has this many bytes.
 const BYTES_AT_ONCE: usize = 4 << 20;
 
 /// The number of file bytes in one response message. Such a message is small enough to need no memory reservation.
 const BLOB_BYTES: usize = SMALL_BYTES_MAX - 1_024;
 
-/// The maximum number of attempts to read the users and roles without a concurrent change.
+/// The maximum number of attempts to read the users and roles. An attempt fails if they change meanwhile.
 const ACCOUNT_ATTEMPTS: usize = 5;
 
 /// A version of a key.
 struct KeyVersion {
     position: Position,
     is_deletion: bool,
-    /// The range of [`Listing::heads`] that holds the encoded `KeyValue`. The value is left out if `missing_bytes` is
-    /// not 0.
+    /// Where the version's encoded `KeyValue` is in [`Listing::heads`]. That encoding lacks the value if
+    /// `missing_bytes` is not 0.
     head: std::ops::Range<usize>,
     /// The length of the value if the second pass must fetch it, and otherwise 0.
     missing_bytes: u32,
@@ -72,21 +76,22 @@ impl KeyVersion {
     }
 }
 
-/// All key versions that go into the snapshot.
+/// The result of the first pass: all key versions that go into the snapshot.
 #[derive(Default)]
 struct Listing {
     versions: Vec<KeyVersion>,
-    /// The encoded `KeyValue` of each version, back to back, without the long values.
+    /// The encoded `KeyValue` of each version, back to back. Values above `KEPT_VALUE_BYTES_MAX` are left out.
     heads: Vec<u8>,
 }
 
+/// Answers etcd's `Snapshot` call.
 pub(in crate::etcd) async fn send(
     access: StoreAccess<'_>,
     writer: &mut ResponseWriter,
 ) -> Result<()> {
     access.require_version_3().await?;
     let (store, sessions) = (access.store, access.store.sessions());
-    // The pin lasts as long as this session, which is closed when it is dropped.
+    // The pin belongs to this session. Dropping the session closes it, and releases the pin.
     let session;
     let (source, revision, from) = if store.situation().is_some() {
         session = sessions.reads.open().await?;
@@ -121,14 +126,15 @@ struct Export<'a> {
     source: ReadSource<'a>,
     /// The revision that the snapshot shows.
     revision: u64,
-    /// The position of the first change in the store's remaining history.
+    /// The position of the oldest change that the store's history still has.
     from: Position,
     reservation: Reservation,
 }
 
 impl Export<'_> {
     async fn send(&mut self, writer: &mut ResponseWriter) -> Result<()> {
-        // Read leases and accounts first, because the store keeps no history of them.
+        // The store keeps no history of leases, users and roles. Read them first, so that they are as close as possible
+        // to the snapshot's revision.
         let leases = lease::all(
             StoreAccess::as_owner(self.store),
             self.source,
@@ -186,12 +192,16 @@ impl Export<'_> {
         file.finish().await
     }
 
-    /// Lists the keys as they were at the start of the history, and all later changes up to the snapshot's revision. If
-    /// a key's lease has ended since that revision, adds the lease to `leases` with the minimum TTL.
+    /// Runs the first pass. Lists the keys as they were at the start of the history, and then all changes up to the
+    /// snapshot's revision.
+    ///
+    /// `leases` maps lease ids to TTLs. It was read after that revision, so it may lack the lease of a listed key. Such
+    /// a lease is added with the minimum TTL.
     async fn list(&mut self, leases: &mut BTreeMap<i64, u64>) -> Result<Listing> {
         let (owner, source) = (StoreAccess::as_owner(self.store), self.source);
         let (revision, from, mut listing) = (self.revision, self.from, Listing::default());
-        // The keys whose lease is missing from `leases`, each with that lease. Only a key's latest version counts.
+        // Maps a key to its lease if that lease is missing from `leases`. A later version of the key replaces or
+        // removes the entry.
         let mut unknown: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
         let mut add = |pair: &Pair<'_>, reservation: &mut Reservation| {
             match pair.lease == 0 || leases.contains_key(&pair.lease) {
@@ -241,6 +251,8 @@ impl Export<'_> {
             .await
     }
 
+    /// Returns the file entry for a version, and fetches its value if the first pass has left it out. For that fetch,
+    /// `Pair::deleted` only serves to build a pair with an empty value.
     async fn read(&self, version: &KeyVersion, head: &[u8]) -> Result<Entry> {
         let key = key_of(version.position, version.is_deletion);
         if version.missing_bytes == 0 {
@@ -253,7 +265,10 @@ impl Export<'_> {
         Ok((key, known.encode_to_vec()))
     }
 
-    /// Returns the buckets for users, roles and the authentication settings, all from the same state of the accounts.
+    /// Returns the buckets for users, roles and the authentication settings.
+    ///
+    /// They take several queries to read. The read is repeated if a user or role disappears meanwhile, or if
+    /// `rights_epoch` changes. That number increases with each change that may take a right away.
     async fn read_accounts(&mut self) -> Result<Buckets> {
         for _ in 0..ACCOUNT_ATTEMPTS {
             let before = self.source.ask(&Overview).await?.value()?;
@@ -330,8 +345,9 @@ impl Export<'_> {
 }
 
 impl Listing {
+    /// Adds a version of a key. A pair with `version` 0 is a deletion.
     fn add(&mut self, pair: &Pair<'_>, reservation: &mut Reservation) -> Result<()> {
-        // Only Margay's own clients can put the empty key. etcd's clients cannot see it.
+        // Skip the empty key, which etcd does not allow. Only Margay's own clients can create it.
         if pair.key.is_empty() {
             return Ok(());
         }
@@ -362,16 +378,16 @@ impl Listing {
     }
 }
 
-/// Adds the compacted revision, and the empty buckets (tables) that etcd's tools expect. The tools fill in the list of
-/// members themselves.
+/// Adds the bucket `meta`, which holds the compacted revision. Also adds the empty buckets that etcd's tools expect.
+/// The buckets for members can stay empty, because the tools fill them in during a restore.
 fn add_meta(buckets: &mut Buckets, revision: u64, from: Position) {
     let compacted = key_of(Position::new(from.revision.min(revision), 0), false);
     let compactions = COMPACTIONS.into_iter().filter(|_| from.revision > 0);
     let mut meta: BTreeMap<Vec<u8>, Vec<u8>> = compactions
         .map(|it| (it.into(), compacted.clone()))
         .collect();
-    // A term without a storage version marks the file as etcd 3.5's. Later versions upgrade such a file, and 3.4 can
-    // read it.
+    // A file that has `term` but no `storageVersion` counts as written by etcd 3.5. Later versions upgrade such a file,
+    // and 3.4 can read it too.
     meta.extend(["consistent_index", "term"].map(|it| (it.into(), 1_u64.to_be_bytes().to_vec())));
     buckets.insert(META, meta);
     buckets
@@ -415,7 +431,7 @@ impl FileSender<'_> {
         self.send(blob).await
     }
 
-    /// Sends one message. The timeout prevents a client that stops reading from keeping the history pinned.
+    /// Sends one message. Without the timeout, a client that stops reading could keep the history pinned forever.
     async fn send(&mut self, blob: Vec<u8>) -> Result<()> {
         let (remaining_bytes, version) = (self.left_bytes as u64, VERSION.to_owned());
         let response = SnapshotResponse {

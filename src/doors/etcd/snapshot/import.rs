@@ -1,5 +1,7 @@
-//! Builds the state of a `kv` keyspace from a snapshot of etcd 3.4 to 3.7, or from the file `db` of a stopped etcd
-//! member.
+//! Builds the state of a Margay keyspace (the state machine `kv`) from the data of etcd 3.4 to 3.7.
+//!
+//! The input is either a snapshot, or the file `db` of a stopped etcd member. Both are bbolt databases, whose tables
+//! are called *buckets*. Only a snapshot ends with a SHA-256.
 
 use super::member_log::AppliedIndex;
 use super::reader::{Reader, Result, SnapshotError, damaged};
@@ -20,26 +22,27 @@ use std::io::{Read, Seek};
 /// The newest storage version of etcd that can be imported.
 const STORAGE_VERSION_MAX: (u64, u64) = (3, 7);
 
-/// etcd's number for the alarm that the data of its members differs.
+/// etcd's number for the alarm `CORRUPT`, which it raises if its members have different data.
 const CORRUPT: i32 = 2;
 
-/// The highest revision that can be imported. Restores continue above the old revision, so enough numbers must remain.
+/// The highest revision that can be imported. A restore can make the revision jump upward, so there must be room above
+/// it.
 const REVISION_MAX: u64 = 1 << 62;
 
-/// The keyspace's size limit is twice the size of the data, rounded up to a multiple of this. It is at least the
-/// default limit.
+/// The size limit of an imported keyspace is twice the size of its data, rounded up to a multiple of this constant. If
+/// the default limit is higher, the default is used.
 const LIMIT_STEP_BYTES: u64 = 1 << 30;
 
 /// An opened etcd snapshot, or the file `db` of an etcd member. If the file has a hash, the hash has been verified.
 pub struct SnapshotFile<F> {
     reader: Reader<F>,
-    /// The record that locates each bucket (bbolt's table of keys and values), by the bucket's name.
+    /// Maps each bucket's name to the record that locates the bucket in the file.
     buckets: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The entries of the bucket `meta`.
     meta: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The SHA-256 that was computed over the file's pages.
     hash: [u8; HASH_BYTES],
-    /// Whether the file ends with a hash of its own.
+    /// Whether the file ends with a stored SHA-256.
     has_hash: bool,
 }
 
@@ -68,9 +71,9 @@ pub struct ImportedSnapshot {
     pub bytes: u64,
     /// The size limit that was chosen for the keyspace.
     pub bytes_max: u64,
-    /// Whether the file has a hash. The `db` of a member has none, so corruption may go unnoticed.
+    /// Whether the file ends with a SHA-256. The file `db` of a member does not, so corruption in it may go unnoticed.
     pub has_hash: bool,
-    /// Whether etcd had raised the alarm `CORRUPT`, which means that the data of its members differed.
+    /// Whether etcd had raised the alarm `CORRUPT`, which means that its members had different data.
     pub was_corrupt: bool,
 }
 
@@ -149,8 +152,8 @@ impl<F: Read + Seek> SnapshotFile<F> {
         Ok(opened)
     }
 
-    /// Returns the index up to which a member had applied its log to this `db` file. Returns `None` for a snapshot,
-    /// which has no log.
+    /// For a member's file `db`, returns the index up to which the member had applied its Raft log. Returns `None` for
+    /// a snapshot, which comes without a log.
     #[must_use]
     pub fn applied(&self) -> Option<AppliedIndex> {
         let index = self
@@ -165,10 +168,12 @@ impl<F: Read + Seek> SnapshotFile<F> {
 
     /// Builds the state of the keyspace in memory. The same file always gives the same state.
     ///
-    /// If `keeps_revision` is false, the state has no history, and its revision is raised when it is restored.
+    /// If `keeps_revision` is true, the keyspace continues at etcd's revision, with etcd's history. Otherwise the
+    /// history is dropped, and the keyspace jumps to a far higher revision when it is restored.
     ///
     /// # Errors
-    /// Fails if the file cannot be read, is damaged, or contains data that a keyspace cannot hold.
+    /// Fails if the file cannot be read, is damaged, comes from a newer etcd, or contains data that a keyspace cannot
+    /// hold.
     pub fn import(mut self, keeps_revision: bool) -> Result<ImportedSnapshot> {
         let compacted = self.compacted()?;
         let mut import = Import::new(compacted, keeps_revision);
@@ -240,6 +245,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
         })
     }
 
+    /// Counts the etcd members that are not learners.
     fn voters(&mut self) -> Result<usize> {
         let is_learner = |member: &[u8]| {
             serde_json::from_slice(member)
@@ -249,7 +255,8 @@ impl<F: Read + Seek> SnapshotFile<F> {
         Ok(members.values().filter(|it| !is_learner(it)).count())
     }
 
-    /// Returns the compacted revision. Fails if the file's storage version is unknown.
+    /// Returns the compacted revision. Also checks the file's storage version, and fails if it is too new or
+    /// unreadable.
     fn compacted(&self) -> Result<u64> {
         let meta = &self.meta;
         if let Some(version) = meta
@@ -313,6 +320,8 @@ impl<F: Read + Seek> SnapshotFile<F> {
     }
 }
 
+/// Imports one entry of the bucket `key`, which is a put or a deletion. `revision_key` is the entry's key in the
+/// bucket, and `stored` has the key that clients see.
 fn add_change(import: &mut Import, revision_key: &[u8], stored: &KeyValue) -> Result<()> {
     let (revision, is_deletion) =
         parse_key(revision_key).ok_or_else(|| damaged("the revision of a key cannot be read"))?;
@@ -339,10 +348,10 @@ fn add_change(import: &mut Import, revision_key: &[u8], stored: &KeyValue) -> Re
     })
 }
 
-/// Imports a role. Older versions of etcd accept two kinds of permissions that need special treatment:
+/// Imports a role. Older versions of etcd may have stored permissions that need special treatment:
 ///
-/// * Several permissions for the same range are merged into one.
-/// * A permission that allows nothing, for example because its start key is empty, is skipped.
+/// * There may be several permissions for the same range. They are merged into one.
+/// * A permission may allow nothing, for example because its start key is empty. It is skipped.
 pub(super) fn add_role(import: &mut Import, role: &StoredRole) -> Result<()> {
     let unfit =
         |why| SnapshotError::Unfit(format!("the role {:?} cannot be taken: {why}", role.name));
@@ -389,7 +398,8 @@ fn add_user(import: &mut Import, user: &StoredUser) -> Result<()> {
     })
 }
 
-/// Treats the denial `harmless` as success. It is used to skip grants that allowed nothing in etcd either.
+/// Returns `result`, but turns the error `harmless` into success. This skips grants that had no effect in etcd either,
+/// such as the grant of a role that does not exist.
 fn ignore_denial(
     harmless: Denial,
     result: std::result::Result<(), Refused>,

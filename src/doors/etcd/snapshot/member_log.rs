@@ -1,7 +1,8 @@
-//! Reads the write-ahead log of a stopped etcd member, to find the data that its file `db` lacks.
+//! Reads the write-ahead log of a stopped etcd member, to find out whether an import of its database file `db` would
+//! lose data. Two kinds of data can be missing from `db`:
 //!
-//! etcd acknowledges a write once the write is in its log, and updates `db` up to 100 ms later. Keys of API version 2
-//! never reach `db`. An import of `db` alone would lose both.
+//! * Recent writes. etcd acknowledges a write once it is in the log, and updates `db` up to 100 ms later.
+//! * Keys of etcd's API version 2, which are never stored in `db`. Their paths start with `/1/`.
 //!
 //! A log file is a sequence of protobuf records. Each record is preceded by eight bytes: seven for its length, and one
 //! for the size of its padding.
@@ -12,7 +13,9 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
+/// The kind of a record that holds a Raft log entry.
 const ENTRY: i64 = 2;
+/// The kind of a record that holds Raft's hard state: the term, the vote and the commit index.
 const HARD_STATE: i64 = 3;
 
 #[derive(Message)]
@@ -23,7 +26,7 @@ struct Record {
     data: Vec<u8>,
 }
 
-/// A log entry. A hard state record is decoded with this type too, and then `index` is its commit index.
+/// A log entry. This type also decodes a hard state record, whose commit index has the same tag as `index`.
 #[derive(Message)]
 struct Entry {
     #[prost(uint64, tag = "3")]
@@ -32,15 +35,18 @@ struct Entry {
     data: Vec<u8>,
 }
 
-/// The fields of an etcd request that distinguish writes from other requests.
+/// The fields of a logged etcd request that distinguish writes from other requests. API versions 2 and 3 use different
+/// messages, and this type decodes both.
 #[derive(Message)]
 struct Request {
-    /// The key's path in a request of API version 2. In version 3, this field holds a range request, which is a read.
+    /// In version 2, the path of the key. Version 3 uses the same tag for a range request, so there its presence marks
+    /// a read.
     #[prost(bytes = "vec", optional, tag = "3")]
     path: Option<Vec<u8>>,
     /// The request header, which only API version 3 has.
     #[prost(bytes = "vec", optional, tag = "100")]
     header: Option<Vec<u8>>,
+    /// Present if the request is a login, which does not count as a write.
     #[prost(bytes = "vec", optional, tag = "1012")]
     login: Option<Vec<u8>>,
 }
@@ -49,7 +55,8 @@ struct Request {
 #[derive(Clone, Copy, Debug)]
 pub struct AppliedIndex {
     pub(super) index: u64,
-    /// Whether the index covers all applied entries. Before etcd 3.5, it advances only when a key changes.
+    /// Whether `index` is the last applied entry. Before etcd 3.5, `db` records only the last entry that changed a key,
+    /// so later entries may have been applied too.
     pub(super) is_exact: bool,
 }
 
@@ -59,20 +66,20 @@ pub struct AppliedIndex {
 pub struct MemberLog {
     /// The number of writes that etcd may have acknowledged, and that `db` lacks.
     pub missing_writes: usize,
-    /// The number of committed writes that `db` may or may not lack. It is 0 unless the member ran etcd 3.4, which does
-    /// not record exactly what it has applied.
+    /// The number of committed writes for which it is unknown whether `db` has them. Such writes exist only before etcd
+    /// 3.5, when `db` recorded only the last entry that changed a key.
     ///
-    /// If the member stopped cleanly, these writes changed no key, and nothing is lost. A killed member leaves a
-    /// temporary log file, and its writes then count as `missing_writes`. So doubtful writes are lost only if the
-    /// member was killed and that file was removed.
+    /// They are counted here only if the member seems to have stopped cleanly, because it left no temporary log file.
+    /// After a clean stop, these writes changed no key, and nothing is lost. They may be lost if the member was in fact
+    /// killed and the temporary file was deleted afterwards.
     pub doubtful_writes: usize,
-    /// Whether clients have used API version 2.
+    /// Whether the member's log or its newest `.snap` file mentions keys of API version 2.
     pub has_v2_keys: bool,
 }
 
 impl MemberLog {
-    /// Reads the log that belongs to `db`, which is the path of a file `member/snap/db`. Returns `None` if there is no
-    /// log in `member/wal`.
+    /// Reads the log of the member whose database is at `db`, a path that ends in `member/snap/db`. `applied` is the
+    /// index that this database records. Returns `None` if there is no log in `member/wal`.
     ///
     /// # Errors
     /// Fails if a file or directory cannot be read.
@@ -90,8 +97,8 @@ impl MemberLog {
                 match (record.kind, Entry::decode(&record.data[..])) {
                     (HARD_STATE, Ok(state)) => commit = state.index,
                     (ENTRY, Ok(entry)) => {
-                        // An entry with a repeated index comes from a later leader, and replaces the entries from that
-                        // index on.
+                        // If this index has occurred before, a later leader has overwritten the log from here on.
+                        // Forget the writes that it replaced.
                         writes.split_off(&entry.index);
                         let is_write = log.note_request(&entry.data);
                         writes.extend(
@@ -102,8 +109,8 @@ impl MemberLog {
                 }
             }
         }
-        // A clean stop deletes the preallocated `.tmp` log file. If it exists, the member was killed, and the recorded
-        // commit index may be outdated too.
+        // A clean stop deletes the preallocated `.tmp` log file. If that file exists, the member was killed. The
+        // recorded commit index may then be outdated, so writes beyond it count as missing too.
         match files_in(&wal, "tmp")?.is_empty() {
             false => log.missing_writes = writes.len(),
             true if applied.is_exact => log.missing_writes = writes.range(..=commit).count(),
@@ -116,7 +123,8 @@ impl MemberLog {
         Ok(Some(log))
     }
 
-    /// Records whether a logged request uses keys of API version 2. Returns whether the request may change `db`.
+    /// Returns whether a logged request may change `db`. Also sets `has_v2_keys` if the request uses a key of API
+    /// version 2.
     fn note_request(&mut self, bytes: &[u8]) -> bool {
         let Request {
             path,

@@ -1,7 +1,9 @@
-//! Reads the buckets (named key-value trees) of a file in the format of bbolt, etcd's database.
+//! Reads the buckets (named key-value trees) of a file in the format of bbolt, etcd's database. The module `pages`
+//! describes the format, including the field offsets that this file uses.
 //!
 //! The existing libraries for this format map the file into memory and trust its contents. This reader does not trust
-//! the file. It visits no page twice, so its time and memory are bounded by the file's size.
+//! the file. It fails if a tree leads to a page that was already read, so its time and memory are bounded by the file's
+//! size.
 
 use super::pages::{
     BRANCH, BUCKET_BYTES, ELEMENT_BYTES, HEADER_BYTES, IS_BUCKET, LEAF, MAGIC, META_BYTES, VERSION,
@@ -23,7 +25,8 @@ pub enum SnapshotError {
     CutShort(u64, u64),
     /// The file is corrupt. Holds a description of the damage.
     Damaged(String),
-    /// The file is intact, but contains data that a keyspace cannot hold.
+    /// The file is intact, but cannot be imported: it comes from a newer etcd, or has data that a keyspace cannot hold.
+    /// Holds the reason.
     Unfit(String),
 }
 
@@ -58,10 +61,11 @@ pub(super) fn damaged(why: impl Into<String>) -> SnapshotError {
 /// A callback that receives the flags, the key and the value of each leaf element of a tree.
 type Visitor<'a> = dyn FnMut(u32, &[u8], &[u8]) -> Result<()> + 'a;
 
-/// The flags, the key and the value of an element.
+/// The flags, the key and the value of a leaf element.
 type Entry<'a> = (u32, &'a [u8], &'a [u8]);
 
-/// The contents of a meta page.
+/// The contents of a meta page. The first two pages of a file are meta pages, and the one with the higher `transaction`
+/// is current.
 struct Meta {
     page_bytes: u64,
     root: u64,
@@ -79,8 +83,8 @@ pub(super) struct Reader<F> {
 impl<F: Read + Seek> Reader<F> {
     pub(super) fn open(mut file: F, file_bytes: u64) -> Result<Self> {
         let first = read_meta(&mut file, 0, file_bytes)?.ok_or(SnapshotError::NoSnapshot)?;
-        // Both meta pages must be intact. If the damaged page were the newer one, its transaction would be lost
-        // silently.
+        // Require both meta pages to be intact. Falling back to the intact page could silently lose the last
+        // transaction, because the damaged page may be the newer one.
         let second = read_meta(&mut file, first.page_bytes, file_bytes)?
             .filter(|it| it.page_bytes == first.page_bytes);
         let second = second.ok_or_else(|| damaged("its second page is damaged"))?;
@@ -112,7 +116,7 @@ impl<F: Read + Seek> Reader<F> {
         &mut self.file
     }
 
-    /// Returns the record of each bucket, by the bucket's name. Pass such a record to `walk` to read the bucket.
+    /// Maps each bucket's name to the record that locates the bucket. Pass such a record to `walk` to read the bucket.
     pub(super) fn buckets(&mut self) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
         let mut all = BTreeMap::new();
         self.walk(&self.meta.root.to_le_bytes(), &mut |flags, name, value| {
@@ -122,7 +126,8 @@ impl<F: Read + Seek> Reader<F> {
         Ok(all)
     }
 
-    /// Calls `visit` for each entry of a bucket, in the order of the keys.
+    /// Calls `visit` for each entry of a bucket, in the order of the keys. `bucket` is a record from `buckets`. A
+    /// bucket that has pages of its own can be walked only once.
     pub(super) fn walk(&mut self, bucket: &[u8], visit: &mut Visitor<'_>) -> Result<()> {
         let mut last = Vec::new();
         let visit: &mut Visitor<'_> = &mut |flags, key, value| {
@@ -156,7 +161,7 @@ impl<F: Read + Seek> Reader<F> {
         Ok(())
     }
 
-    /// Reads a page together with its overflow pages.
+    /// Reads a page together with its overflow pages, which directly follow it and hold the data that does not fit.
     fn read_page(&mut self, page: u64) -> Result<Vec<u8>> {
         self.mark_as_read(page)?;
         let (page_bytes, mut bytes) = (self.meta.page_bytes, Vec::new());
@@ -176,6 +181,7 @@ impl<F: Read + Seek> Reader<F> {
         Ok(bytes)
     }
 
+    /// Marks a tree page as read. Fails if it was already read, is a meta page, or lies beyond the last page.
     fn mark_as_read(&mut self, page: u64) -> Result<()> {
         let is_read = usize::try_from(page)
             .ok()
@@ -226,6 +232,7 @@ fn elements(page: &[u8], kind: u16) -> Option<impl Iterator<Item = usize> + use<
     Some((0..count).map(|it| HEADER_BYTES + it * ELEMENT_BYTES))
 }
 
+/// Returns the child pages of a branch page, or `None` if `page` is not a valid branch page.
 fn children(page: &[u8]) -> Option<Vec<u64>> {
     let children: Option<Vec<u64>> = elements(page, BRANCH)?
         .map(|at| number::<8>(page, at + 8))
@@ -233,8 +240,8 @@ fn children(page: &[u8]) -> Option<Vec<u64>> {
     children.filter(|it| !it.is_empty())
 }
 
-/// Returns the entries of a leaf page, or `None` if it is malformed. Each entry must start after the end of the
-/// previous entry, so that no byte is used twice.
+/// Returns the entries of a leaf page, or `None` if it is malformed. Entries must not overlap, because a small page
+/// could otherwise yield a huge amount of data.
 fn leaf_entries(page: &[u8]) -> Option<Vec<Entry<'_>>> {
     let mut end = 0;
     let entry = |at: usize| {
@@ -259,6 +266,7 @@ fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<u64> {
     )
 }
 
+/// Like `number`, but returns a `usize`.
 fn length<const N: usize>(bytes: &[u8], at: usize) -> Option<usize> {
     usize::try_from(number::<N>(bytes, at)?).ok()
 }

@@ -2,15 +2,20 @@
 //!
 //! | bucket | key | value |
 //! | --- | --- | --- |
-//! | `key` | revision, `_`, index of the change in the revision, and `t` for a deletion | a `KeyValue` |
-//! | `meta` | `finishedCompactRev`, `scheduledCompactRev` | a revision, encoded like a key of the bucket `key` |
-//! | `lease` | lease id | id, TTL and remaining TTL |
-//! | `members` | member id | the member, as JSON |
-//! | `auth` | `authEnabled`, `authRevision` | one byte, a number |
-//! | `authUsers`, `authRoles` | name | the user, the role |
+//! | `key` | a revision key (see below) | a `KeyValue` |
+//! | `meta` | `finishedCompactRev` or `scheduledCompactRev` | a revision key |
+//! | `lease` | a lease id | the lease's id, TTL and remaining TTL |
+//! | `members` | a member id | the member, as JSON |
+//! | `auth` | `authEnabled` | one byte, 0 or 1 |
+//! | `auth` | `authRevision` | a number |
+//! | `authUsers` | a user name | the user |
+//! | `authRoles` | a role name | the role |
 //!
-//! Numbers in keys have eight bytes and are big-endian. The values in the buckets `key`, `lease`, `authUsers` and
-//! `authRoles` are protobuf messages.
+//! A *revision key* identifies one change. It consists of the revision, the character `_`, and the index of the change
+//! within the revision. For a deletion, the character `t` follows.
+//!
+//! Revisions, indexes and lease ids in keys have eight bytes and are big-endian. The values in the buckets `key`,
+//! `lease`, `authUsers` and `authRoles` are protobuf messages.
 
 use margay_resources::kv::Position;
 
@@ -23,7 +28,7 @@ pub(super) const ROLES: &str = "authRoles";
 pub(super) const MEMBERS: &str = "members";
 pub(super) const ALARMS: &str = "alarm";
 
-/// The keys in the bucket `meta` that hold a compacted revision. A compaction that is only scheduled counts too.
+/// The keys in the bucket `meta` that hold the revisions of the last finished and the last scheduled compaction.
 pub(super) const COMPACTIONS: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
 pub(super) const AUTH_ENABLED: &str = "authEnabled";
 pub(super) const AUTH_REVISION: &str = "authRevision";
@@ -31,7 +36,7 @@ pub(super) const AUTH_REVISION: &str = "authRevision";
 /// The size of the SHA-256 at the end of a snapshot.
 pub(super) const HASH_BYTES: usize = 32;
 
-/// Returns the key under which a change is stored in the bucket `key`.
+/// Returns the revision key of the change at `position`.
 pub(super) fn key_of(position: Position, is_deletion: bool) -> Vec<u8> {
     let mark: &[u8] = if is_deletion { b"t" } else { b"" };
     [
@@ -43,7 +48,7 @@ pub(super) fn key_of(position: Position, is_deletion: bool) -> Vec<u8> {
     .concat()
 }
 
-/// Parses a key of the bucket `key`. Returns the revision, and whether the change is a deletion.
+/// Parses a revision key. Returns the revision, and whether the change is a deletion.
 pub(super) fn parse_key(key: &[u8]) -> Option<(u64, bool)> {
     let (revision, rest) = key.split_first_chunk()?;
     let revision = u64::try_from(i64::from_be_bytes(*revision)).ok()?;

@@ -1,15 +1,16 @@
-//! The steps of a snapshot export that differ when the keyspace has no leader, and the data comes from an arbitrary
-//! replica.
+//! The steps of a snapshot export that are different while the keyspace has no leader. The data then comes from any one
+//! replica, and may be stale.
 //!
-//! Without a leader, no command can pin the history against compaction, and no new command can compact it. If a leader
-//! returns during the export, a compaction can make the export fail.
+//! A normal export first sends a command that protects the history from compaction. Without a leader, that command
+//! cannot run, but neither can a new compaction. The export is thus at risk only if a leader returns before it ends. A
+//! compaction can then make it fail.
 
 use crate::etcd::failure::{Code, Failure, Result};
 use crate::etcd::store_access::{ReadSource, StoreAccess};
 use margay_resources::kv::{As, Authorize, Changes, Denial, Keys, Position, Refused, Salt, Status};
 
-/// Checks that the caller may take a stale snapshot. Returns the replica's revision, and the position of the first
-/// change in its history.
+/// Checks that stale snapshots are allowed, and that the caller has root's rights. Returns the replica's revision, and
+/// the position of the oldest change that its history still has.
 pub(super) async fn begin(
     access: StoreAccess<'_>,
     replica: ReadSource<'_>,
@@ -24,8 +25,9 @@ pub(super) async fn begin(
         .await?
         .value()??;
     let standing = replica.ask(&Status).await?.value()?;
-    // The changes of the compacted revision itself may be gone, if there were many. Check whether they can still be
-    // read.
+    // Find out where the history starts. A compaction normally keeps the changes of the revision up to which it
+    // compacts, but may drop them if there are many. So try to read them, and start after that revision if they are
+    // gone.
     let mut changes = Changes::new(Keys::One(&[]), Position::new(standing.compacted, 0));
     changes.through = standing.compacted;
     let from = match replica.ask(&As(access.caller, changes)).await?.value()? {
@@ -40,8 +42,10 @@ pub(super) async fn begin(
     Ok((revision, from))
 }
 
-/// Returns `None` if the user has no password, and fails otherwise. `kv` reveals a password hash only through a
-/// command, to hide it from clients that may only read. Without a leader, no command can run.
+/// Stands in for reading a user's password hash. Returns `None` if the user has no password, and fails otherwise.
+///
+/// The hash itself is unavailable without a leader. The keyspace reveals it only through a command, so that clients
+/// with read-only access cannot get it.
 pub(super) async fn password_of(replica: ReadSource<'_>, user: &str) -> Result<Option<Vec<u8>>> {
     let why = "passwords cannot be read without a leader: first run `margay recover`, or save a stopped node with \
                `margay backup create --data`";

@@ -1,15 +1,15 @@
 //! Writes a file in the format of bbolt, etcd's database, from its first byte to its last. The file can thus be sent
-//! while it is generated.
+//! while it is generated. The module `pages` describes the format.
 //!
-//! One bucket (key-value tree) is too large to hold in memory, and is encoded leaf by leaf. The other buckets are
-//! small.
+//! One bucket (key-value tree) may be too large to hold in memory, and is encoded leaf by leaf. The other buckets are
+//! small. The file has three parts:
 //!
-//! ```text
-//!   head: two meta pages, empty free list │ leaves of the large bucket │ tail: its branches, all other buckets
-//! ```
+//! 1. The *head*: two meta pages and an empty free list.
+//! 2. The leaf pages of the large bucket.
+//! 3. The *tail*: the branch pages of the large bucket, the small buckets, and the root tree that lists all buckets.
 //!
-//! The head contains the page number of the root, so the layout must be planned first. Planning needs only the keys and
-//! the value sizes of the large bucket.
+//! The head contains the page number of the root tree, so the whole layout must be planned first. Planning needs the
+//! keys and the value sizes of the large bucket, but not its values.
 
 use super::pages::{
     BRANCH, ELEMENT_BYTES, FREE_LIST, HEADER_BYTES, IS_BUCKET, LEAF, MAGIC, META, VERSION, checksum,
@@ -119,7 +119,7 @@ impl Tail {
         self.first_page + self.bytes.len() / PAGE_BYTES
     }
 
-    /// Appends a tree with these entries, and returns the number of its root page.
+    /// Appends a tree with these entries, and returns the number of its root page. Each leaf element gets `flags`.
     fn add_tree(&mut self, flags: u32, entries: &[Entry]) -> usize {
         let mut children = Vec::new();
         for (part, _) in split(entries.iter().map(|(key, value)| key.len() + value.len())) {
@@ -149,9 +149,11 @@ impl Tail {
     }
 }
 
-/// Distributes entries with these sizes over tree nodes. Returns the index range and the size in bytes of each node,
-/// and always at least one node. If there are several nodes, each has at least two entries, because bbolt relies on
-/// that for branches.
+/// Divides a sequence of entries with the given sizes into tree nodes. Returns each node's range of entry indexes and
+/// its size in bytes. There is at least one node, even without entries.
+///
+/// If there are several nodes, each has at least two entries, even if it then exceeds a page. bbolt requires a branch
+/// to have at least two children.
 fn split(sizes: impl ExactSizeIterator<Item = usize>) -> Vec<(Range<usize>, usize)> {
     let (count, mut nodes, mut node) = (sizes.len(), Vec::new(), (0..0, HEADER_BYTES));
     for (index, bytes) in sizes.map(|it| ELEMENT_BYTES + it).enumerate() {
@@ -199,7 +201,8 @@ fn branch(page: usize, children: &[(Vec<u8>, usize)]) -> Vec<u8> {
     encode_page(page, BRANCH, children.len(), &[&elements, &data])
 }
 
-/// Encodes a meta page. Its transaction id equals its page number, as in a new bbolt file.
+/// Encodes a meta page. After `root` come the root tree's sequence (0), the page of the free list (2), the page count
+/// and the transaction id. The transaction id equals `page`, as in a new bbolt file.
 fn meta(page: usize, root: usize, page_count: usize) -> Vec<u8> {
     let mut meta = [
         MAGIC.to_le_bytes(),
@@ -216,7 +219,8 @@ fn meta(page: usize, root: usize, page_count: usize) -> Vec<u8> {
     encode_page(page, META, 0, &[&meta, &checksum(&meta).to_le_bytes()])
 }
 
-/// Encodes a page from a header and `parts`, padded with zeros to a multiple of the page size.
+/// Encodes a page header for `count` elements, followed by `parts`. Pads the result with zeros to a multiple of the
+/// page size. Any pages after the first are overflow pages.
 fn encode_page(page: usize, kind: u16, count: usize, parts: &[&[u8]]) -> Vec<u8> {
     let pages =
         (HEADER_BYTES + parts.iter().map(|it| it.len()).sum::<usize>()).div_ceil(PAGE_BYTES);

@@ -4,11 +4,13 @@ use crate::etcd::protocol::messages::{self, EncodedEvent, KeyValue};
 use bytes::Bytes;
 use prost::Message;
 
+/// etcd's event type for a put.
 const PUT: i32 = 0;
+/// etcd's event type for a deletion.
 const DELETE: i32 = 1;
 
-/// The kind of a placeholder event. It stands for a change to an unwatched key whose value would have needed a further
-/// request to fetch. It has only the key and the revision, and is never sent to a client.
+/// The kind of a placeholder event, which has only a key and a revision and is never sent to a client. It replaces a
+/// change with a long value that is not needed, so that the value does not have to be fetched.
 pub(super) const OMITTED: i32 = -1;
 
 #[derive(Clone)]
@@ -19,13 +21,13 @@ pub(super) struct Event {
     /// The length of the new or the previous value, whichever is longer. It is `usize::MAX` for a placeholder.
     pub(super) value_bytes: usize,
     encoded: EncodedEvent,
-    /// The offset in `encoded` at which the key's previous version begins. That is the last field, so it can be cut
-    /// off.
+    /// The offset in `encoded` of the field `prev_kv`. That field comes last, so truncating at this offset removes it.
     previous_at: usize,
 }
 
 impl Event {
-    /// Creates the event for a change. A `pair` with version 0 stands for a deletion.
+    /// Creates the event for a change. `pair` and `previous` are the key's state after and before the change. If
+    /// `pair.version` is 0, the key was deleted.
     pub(super) fn new(pair: KeyValue, previous: Option<KeyValue>) -> Self {
         let kind = if pair.version == 0 { DELETE } else { PUT };
         // Copy the key, so that the event does not keep the whole response from the store in memory.
@@ -52,6 +54,7 @@ impl Event {
         }
     }
 
+    /// Creates a placeholder event (see `OMITTED`).
     pub(super) fn omitted(key: &[u8], revision: u64) -> Self {
         Self {
             kind: OMITTED,
@@ -68,7 +71,7 @@ impl Event {
         size_of::<Self>() + self.key.len() + self.encoded.encoded_len()
     }
 
-    /// Returns the encoded event. `has_previous` says whether to keep the key's previous version in it.
+    /// Returns the encoded event. It includes the field `prev_kv` only if `has_previous` is true.
     pub(super) fn into_encoded(self, has_previous: bool) -> EncodedEvent {
         match has_previous {
             true => self.encoded,

@@ -12,8 +12,8 @@ use std::ops::RangeInclusive;
 
 /// The maximum size of the cache. Beyond it, the oldest scans are dropped.
 const BYTES_MAX: usize = 1 << 20;
-/// The size that each scan counts in addition to its contents. It limits the number of scans, which are searched
-/// linearly.
+/// A fixed charge that is added to the size of each scan. It limits the number of cached scans, because lookups go
+/// through all of them.
 const SCAN_OVERHEAD_BYTES: usize = 2 << 10;
 
 #[derive(Default)]
@@ -22,17 +22,19 @@ pub(super) struct HistoryCache {
     bytes: usize,
 }
 
-/// All events of one key range in a range of revisions, before any watcher's filters are applied.
+/// The result of one read of the history: all events of one key range in a range of revisions. No watcher's filters
+/// have been applied.
 struct CachedScan {
     request: WatchCreateRequest,
     revisions: RangeInclusive<u64>,
     events: Vec<Event>,
-    /// The size that the scan counts in the cache. It is at most `SMALL_BYTES_MAX`, so the events need no memory
-    /// reservation.
+    /// The size that is charged to the cache for this scan. It is at most `SMALL_BYTES_MAX`, the amount that a watcher
+    /// may hold without drawing on the shared memory pool.
     bytes: usize,
 }
 
 impl CachedScan {
+    /// Returns whether `request` has the same key range and the same `prev_kv` option as this scan.
     fn is_for(&self, request: &WatchCreateRequest) -> bool {
         let own = &self.request;
         own.key == request.key
@@ -42,8 +44,8 @@ impl CachedScan {
 }
 
 impl HistoryCache {
-    /// Looks for a scan that contains the first revision of `wanted`. Returns its events within `wanted`, and the
-    /// revision through which they are complete.
+    /// Looks for a scan that matches `request` and contains the first revision of `wanted`. Returns the scan's events
+    /// within `wanted`, and the last revision of `wanted` that the scan covers.
     pub(super) fn find(
         &self,
         request: &WatchCreateRequest,
@@ -66,8 +68,10 @@ impl HistoryCache {
         ))
     }
 
-    /// Caches the result of a scan, unless it is large. Delivering many events costs as much as reading them again, so
-    /// caching them gains little.
+    /// Caches the result of a scan. Appends it to a matching scan that ends just before `revisions`, if there is room.
+    ///
+    /// A large result is not cached. That would gain little, because delivering many events costs as much as reading
+    /// them again.
     pub(super) fn note(
         &mut self,
         request: &WatchCreateRequest,

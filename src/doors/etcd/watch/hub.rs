@@ -1,8 +1,8 @@
 //! Fetches the changes of the store (the `kv` keyspace) once for all watchers of the etcd proxy.
 //!
 //! The hub polls the store, and appends the changes to the *ring*, the buffer of recent events. The ring's *head* is
-//! the newest revision that it has. The hub also reads the store's history for watchers that need older events than the
-//! ring has.
+//! its newest revision. A watcher is *behind the ring* if it needs events that the ring does not have. For such a
+//! watcher, the hub reads the store's history.
 
 use super::event::Event;
 use super::history_cache::HistoryCache;
@@ -28,28 +28,32 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::sleep;
 
-/// The polling interval while nothing changes, for nodes of an older version that do not support long polling.
+/// The pause after a poll that returned at once and found nothing new. It prevents a busy loop with nodes of an older
+/// version, which do not support long polling.
 const POLL: Duration = Duration::from_millis(5);
 
 /// The pause before a failed operation is retried.
 pub(in crate::etcd) const RETRY: Duration = Duration::from_millis(100);
 
-/// How many bytes of each value the hub requests if most long values belong to watched keys, as with Kubernetes.
-/// Otherwise it requests only `VALUE_PREFIX_BYTES`. Fetching the rest of a value separately costs two more round trips.
+/// The number of bytes of each value that the hub requests while most long values belong to watched keys, as with
+/// Kubernetes. This avoids two more round trips for the rest of such a value. With other workloads, the hub requests
+/// the smaller `VALUE_PREFIX_BYTES`.
 const WATCHED_PREFIX_BYTES: u32 = 32 << 10;
 
-/// The hub skips a revision that is larger than this plus `PULL_BYTES_PER_WATCHER` for each watcher, or larger than the
-/// memory budget allows. It is then cheaper for each watcher to read its own part of the revision. Watchers of other
-/// keys also need not wait until a huge deletion has been read.
+/// The base of the size limit for one read of changes by the hub. Each watcher adds `PULL_BYTES_PER_WATCHER`, up to a
+/// total of `Hub::pull_bytes_max`.
+///
+/// The hub skips a revision that exceeds the limit, such as a huge deletion. Each watcher then reads only its own keys
+/// of that revision from the store. That is cheaper, and does not delay the watchers of other keys.
 const PULL_BYTES_MIN: usize = 8 << 20;
 const PULL_BYTES_PER_WATCHER: usize = 16 << 10;
 
 pub(in crate::etcd) struct Hub {
-    /// The memory for the events that streams are sending to their clients.
+    /// The memory for the events that watch streams are sending to their clients.
     pub(in crate::etcd) pool: MemoryPool,
     /// Limits how many lagging watchers catch up at once.
     pub(super) catch_ups: Semaphore,
-    /// The memory budget's limit for one read of changes by the hub.
+    /// The maximum size of one read of changes by the hub. It is a share of the proxy's memory budget.
     pull_bytes_max: usize,
     ring: Mutex<Ring>,
     history_cache: Mutex<HistoryCache>,
@@ -87,8 +91,8 @@ impl Hub {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the store's current status. Retries until the store responds, because an error would end all watchers of
-    /// a stream permanently.
+    /// Returns the store's current status. Retries until the store responds, because passing an error to a client's
+    /// watch stream would permanently end all its watchers.
     pub(super) async fn read_situation(&self, store: &Store) -> Situation {
         let read = async {
             loop {
@@ -101,9 +105,8 @@ impl Hub {
         self.situation_reads.get(read).await
     }
 
-    /// Reads events from revision `from` on, for a watcher that is behind the ring. Returns the events, and the
-    /// revision through which they are complete. If the history was compacted, the inner `Err` has the compacted
-    /// revision.
+    /// Reads events from revision `from` on, for a watcher that is behind the ring. Returns the events, and the last
+    /// revision that the read covered. Returns `Ok(Err(revision))` if the history was compacted at that revision.
     pub(super) async fn read_history(
         &self,
         store: &Store,
@@ -111,7 +114,7 @@ impl Hub {
         from: u64,
         reservation: &mut Reservation,
     ) -> Result<std::result::Result<(Vec<Event>, u64), u64>> {
-        // Check the cache only after the wait, because an earlier watcher may have read the same events meanwhile.
+        // Acquire the permit before checking the cache. Another watcher may cache the same events during the wait.
         let _permit = self.catch_ups.acquire().await;
         let wanted = from..=self.ring().head();
         if let Some(found) = self.history_cache().find(request, &wanted) {
@@ -144,7 +147,8 @@ impl Hub {
     ) -> Infallible {
         let from = request.start_revision.cast_unsigned();
         if self.ring().is_behind(from) && !request.key.is_empty() {
-            // An empty pool makes the read fail early if the result is too large to be cached.
+            // With an empty pool, only a small result fits into the reservation. A larger read fails early, which is
+            // fine because its result would not be cached.
             let mut reservation = MemoryPool::new(0).reserve();
             // A failure can be ignored, because the watcher repeats the read.
             let _ = self
@@ -159,7 +163,7 @@ impl Hub {
         self.watcher_added.notify_one();
     }
 
-    /// Returns a future that completes when the hub next updates the ring's head.
+    /// Returns a future that completes after the hub's next read of changes, which may have moved the ring's head.
     pub(super) fn head_moved(&self) -> Notified<'_> {
         self.head_moved.notified()
     }
@@ -169,7 +173,8 @@ impl Hub {
         loop {
             tokio::select! {
                 biased;
-                // All streams end when the store is replaced, and new streams must not get events of the old store.
+                // The proxy has reconnected, possibly to a different store. That ends all watch streams. Forget the old
+                // events, so that new streams do not get them.
                 () = store.replaced() => {
                     self.ring().skip_to(0);
                     *self.history_cache() = HistoryCache::default();
@@ -179,6 +184,7 @@ impl Hub {
         }
     }
 
+    /// Polls the store whenever there are watchers, and retries after failures. Never returns.
     async fn follow_store(&self, store: &Store) {
         loop {
             while self.watcher_count() == 0 {
@@ -190,7 +196,8 @@ impl Hub {
         }
     }
 
-    /// Opens a session, and polls the store in it until no watchers are left.
+    /// Opens a session, and polls the store in it until no watchers are left. Wakes all streams when a user may have
+    /// lost a permission (`rights_changes`), so that they check their watchers again.
     async fn poll_while_watched(&self, store: &Store) -> Result<()> {
         let session = store.sessions().reads.open().await?;
         let (mut value_prefix_bytes, mut seen, mut rights_changes) = (VALUE_PREFIX_BYTES, None, 0);
@@ -216,9 +223,10 @@ impl Hub {
         }
     }
 
-    /// Waits briefly for a log entry after `seen`, and then adds all new changes to the ring. Returns the log index up
-    /// to which the ring is complete. `value_prefix_bytes` is how many bytes of each value to request, and is adjusted
-    /// to the workload.
+    /// Adds all new changes to the ring, and returns the log index up to which the ring is complete.
+    ///
+    /// If `seen` is set, the first query is a long poll: it waits briefly for a log entry after that index.
+    /// `value_prefix_bytes` is the number of bytes to request of each value. This function adjusts it to the workload.
     async fn catch_up(
         &self,
         store: &Store,
@@ -246,8 +254,8 @@ impl Hub {
             )
             .await;
             let mut ring = self.ring();
-            // The first watcher was added during the read, which moved the head. The result no longer continues the
-            // ring.
+            // Adding a watcher to a ring without watchers can move the head. If that happened during the read, the
+            // result does not start right after the head, so read again.
             if ring.head() != head {
                 continue;
             }
@@ -267,7 +275,8 @@ impl Hub {
                     }
                 }
                 Ok(PullResult::Compacted(revision)) => ring.skip_to(revision - 1),
-                // Skip the oversized revision. Most watchers need little of it, and read their part from the store.
+                // Skip the oversized revision. The watchers read their own keys of it from the store, which is usually
+                // little.
                 Err(failure) if failure == TOO_LARGE => ring.skip_to(head + 1),
                 Err(failure) => return Err(failure),
             }
@@ -275,8 +284,9 @@ impl Hub {
     }
 }
 
-/// Chooses how many bytes of each value to request next, by whether most long values in `events` were watched. Returns
-/// `None` if none of the values is long.
+/// Chooses how many bytes of each value to request next: `WATCHED_PREFIX_BYTES` if at least half of the long values in
+/// `events` belong to watched keys, and otherwise `VALUE_PREFIX_BYTES`. Returns `None` if no value is long, that is,
+/// longer than `VALUE_PREFIX_BYTES`.
 fn next_prefix_bytes(events: &[Event], is_watched: impl Fn(&[u8]) -> bool) -> Option<u32> {
     let is_long = |event: &&Event| event.value_bytes > VALUE_PREFIX_BYTES as usize;
     let votes = events

@@ -1,7 +1,7 @@
 //! Finds the watchers of a key without checking all watchers.
 //!
-//! Each watcher is indexed by its *anchor*, a prefix that all keys in its range share. To look up a key, the index goes
-//! through the anchor lengths that are in use, and tries the key's prefix of each length.
+//! Each watcher is indexed by its *anchor*, a prefix that all keys in its range share. A lookup takes each anchor
+//! length that is in use, cuts the key to that length, and looks for an equal anchor.
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +48,8 @@ impl Index {
     }
 }
 
+/// Returns the anchor of an etcd key range. An empty `range_end` means the single key `key`, and `[0]` means that the
+/// range has no upper bound.
 fn anchor(key: &Bytes, range_end: &[u8]) -> Bytes {
     let common = key
         .iter()
@@ -57,7 +59,8 @@ fn anchor(key: &Bytes, range_end: &[u8]) -> Bytes {
     match (key.get(common), &range_end[common..]) {
         _ if range_end.is_empty() => key.clone(),
         _ if range_end == [0] => Bytes::new(),
-        // A range that covers a prefix ends at that prefix with its last byte incremented.
+        // The end is a prefix of `key` with its last byte incremented, as in `pods/`..`pods0`. All keys in the range
+        // then share that last byte too.
         (Some(byte), [end]) if byte.checked_add(1) == Some(*end) => key.slice(..=common),
         _ => key.slice(..common),
     }

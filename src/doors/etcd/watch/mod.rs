@@ -1,15 +1,17 @@
-//! Implements etcd's watches, which deliver the changes of the store (the `kv` keyspace) to clients.
+//! Implements etcd's watches, which deliver the changes of the store (the `kv` keyspace) to clients. A client opens a
+//! *stream*, and creates *watchers* on it, each for a key or a range of keys.
 //!
 //! A query for each watcher would overload the store. So the *hub* fetches all changes once, and puts them into the
-//! *ring*, a buffer of recent events that all watchers share.
+//! *ring*, a buffer of recent events that all watchers share. A watcher that needs events that the ring lacks gets them
+//! with its own query.
 //!
 //! ```text
-//!   store ── Changes ──> hub ──> ring: the newest revisions ──> stream ──> client
-//!     └───── Changes, for a watcher that is behind the ring ──────┘
+//! usually:          store -> hub -> ring -> stream -> client
+//! lagging watcher:  store ----------------> stream -> client
 //! ```
 //!
-//! The hub uses long polling. Its next query is already waiting at the leader, so a change leaves the node at the same
-//! time as the response to its write.
+//! The hub uses long polling: its query waits at the leader until the next log entry is applied. The leader can
+//! therefore send a change to the hub at the same time as it responds to the writer.
 //!
 //! No events are queued for a watcher. The ring only records where the watcher's undelivered events are, and the
 //! watcher's stream fetches them when the client can take more.

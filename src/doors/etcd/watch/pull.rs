@@ -1,5 +1,5 @@
-//! Reads changes from the store (the `kv` keyspace), and converts them to watch events. The store's pages may end
-//! inside a revision, but the result always consists of complete revisions.
+//! Reads changes from the store (the `kv` keyspace), and converts them to watch events. One such read is a *pull*. The
+//! store returns pages that may end inside a revision, but the result of a pull consists of complete revisions.
 
 use super::event::Event;
 use crate::etcd::failure::Result;
@@ -14,13 +14,13 @@ use margay_client::{QueryLevel, Session};
 use margay_resources::kv::{Change, ChangePage, Changes, Follow, Kv, Pair, Refused};
 use margay_types::Index;
 
-/// How many bytes of each value are requested by default when changes are read for all watchers. The rest is fetched
-/// only if the key is watched. If it fetched every value completely, the proxy could not keep up with writers of long
-/// values.
+/// The default number of bytes to request of each value when changes are read for all watchers. A value is *long* if it
+/// exceeds this size. The rest of a long value is fetched only if its key is watched, because the etcd proxy could
+/// otherwise not keep up with writers of long values.
 pub(super) const VALUE_PREFIX_BYTES: u32 = 512;
 
-/// A pull stops before a further revision would make its result larger than this. gRPC clients accept messages of up to
-/// 4 MiB by default.
+/// The size limit for the result of a pull. It is exceeded only to return at least one revision with events. gRPC
+/// clients accept messages of up to 4 MiB by default.
 const PULL_BYTES_MAX: usize = 3 << 20;
 
 /// The maximum number of events whose long values are fetched concurrently.
@@ -28,8 +28,8 @@ const VALUES_AT_ONCE: usize = 64;
 
 /// The result of reading changes from some revision on.
 pub(super) enum PullResult {
-    /// All events up to the revision `through`. At the time of the read, the store was at `revision` and its log at
-    /// `index`.
+    /// All events up to the revision `through`. `revision` and `index` are the store's revision and log index at the
+    /// time of the read.
     Events {
         events: Vec<Event>,
         through: u64,
@@ -40,7 +40,8 @@ pub(super) enum PullResult {
     Compacted(u64),
 }
 
-/// A page of changes. `Followed` needs version 3 of `kv`, and differs from `Plain` in two ways:
+/// The store's response with one page of changes. `Plain` answers the query `Changes`. `Followed` answers the query
+/// `Follow`, which needs version 3 of `kv` (`takes_callers`) and differs in two ways:
 ///
 /// * It has the *rights epoch*, a number that changes when a user may have lost a right.
 /// * As in etcd, a previous value is the key's value before the whole revision.
@@ -68,7 +69,7 @@ impl<'a> ChangesAnswer<'a> {
         })
     }
 
-    /// Decodes the response into the rights epoch and the page.
+    /// Decodes the response into the rights epoch (0 for `Plain`) and the page.
     fn read(&self) -> Result<(u64, std::result::Result<ChangePage<'_>, Refused>)> {
         match self {
             Self::Plain(answer) => Ok((0, answer.value()?)),
@@ -76,6 +77,7 @@ impl<'a> ChangesAnswer<'a> {
         }
     }
 
+    /// Converts a slice of the decoded page to `Bytes` without copying.
     fn slice(&self, part: &[u8]) -> Bytes {
         match self {
             Self::Plain(answer) => answer.slice(part),
@@ -90,8 +92,13 @@ impl<'a> ChangesAnswer<'a> {
     }
 }
 
-/// Reads one page of changes, or as many pages as the first revision needs. The rest of a long value is fetched only if
-/// `is_wanted` returns true for its key. Otherwise the event is a placeholder without values.
+/// Reads one page of changes, or as many pages as the first revision needs. A later revision is left for the next pull
+/// if the page ends inside it.
+///
+/// A change with a long value becomes a placeholder event without values, unless `is_wanted` returns true for its key.
+///
+/// Queries are sequential, so they may see a stale state. If that state lacks the requested revision, the query is
+/// repeated as linearizable.
 pub(super) async fn pull(
     store: &Store,
     session: &Session<Kv>,
@@ -138,7 +145,8 @@ pub(super) async fn pull(
             reservation.grow(bytes)?;
             for (change, is_omitted) in changes {
                 if is_omitted {
-                    // A large revision may have more pages of unwanted values, so request less of each value.
+                    // The following pages of this revision probably have unwanted values too, so request less of each
+                    // value.
                     query.value_bytes_max = VALUE_PREFIX_BYTES;
                 }
                 let is_whole = pairs(change).all(|it| it.value.len() as u64 == it.value_bytes);
@@ -169,11 +177,13 @@ pub(super) async fn pull(
     }
 }
 
+/// Returns the key's previous version, if any, and its new version.
 fn pairs<'a>(change: &'a Change<'_>) -> impl Iterator<Item = &'a Pair<'a>> {
     change.previous.iter().chain([&change.pair])
 }
 
-/// Returns the memory that a change needs. The values of an omitted change do not count.
+/// Returns the memory that a change needs. If `is_omitted`, the change becomes a placeholder, and its values do not
+/// count.
 fn memory_bytes((change, is_omitted): &(&Change<'_>, bool)) -> usize {
     let value_bytes = |it: &Pair<'_>| {
         if *is_omitted {
@@ -187,6 +197,8 @@ fn memory_bytes((change, is_omitted): &(&Change<'_>, bool)) -> usize {
         .sum()
 }
 
+/// Returns a placeholder if `is_omitted`. Otherwise returns the full event, and fetches the rest of any truncated
+/// value.
 async fn event(
     store: &Store,
     source: ReadSource<'_>,

@@ -9,10 +9,14 @@ use futures_util::{StreamExt, stream};
 use margay_resources::kv::{Authorize, Keys};
 use tokio::time::sleep;
 
+/// The maximum number of checks that `find_denied` runs concurrently.
 const CHECKS_AT_ONCE: usize = 256;
 
-/// Asks the keyspace whether the caller may read this range, and retries while it is unavailable or overloaded. Returns
-/// the caller's user if users are enabled. The error is the cancel reason, in etcd's wording.
+/// Asks the store (the `kv` keyspace) whether the caller may read the range from `key` to `end`. Retries while the
+/// store is unavailable or overloaded.
+///
+/// Returns the caller's user name, if there is one. On failure, returns the reason with which to cancel the watcher, in
+/// etcd's wording.
 pub(super) async fn authorize(
     access: StoreAccess<'_>,
     key: &[u8],
@@ -38,8 +42,8 @@ pub(super) async fn authorize(
     }
 }
 
-/// Checks the caller's right for each watcher in `all`, given as its id, key and range end. Returns the id and the
-/// reason for each watcher that is not allowed.
+/// Checks whether the caller may read the keys of each watcher in `all`. A watcher is given as `(id, key, range_end)`.
+/// Returns the id and the cancel reason of each watcher that is denied.
 pub(super) async fn find_denied(
     access: StoreAccess<'_>,
     all: Vec<(i64, Bytes, Bytes)>,

@@ -1,9 +1,12 @@
 //! Buffers the most recent watch events, and tracks which of them each watcher still has to receive.
 //!
 //! All watchers share this buffer, the *ring*, so a slow watcher needs no queue of its own. The *head* is the newest
-//! revision that the ring has. A watcher without pending events has received all its events up to the head, and only
-//! such a watcher may get a progress notification. A watcher that needs older events than the ring has must read them
-//! from the store (the `kv` keyspace).
+//! revision that the ring has. A watcher that needs older events than the ring has must read them from the store (the
+//! `kv` keyspace).
+//!
+//! Watchers are grouped into *streams*, such as one watch call of a client. An event is *pending* for a watcher until
+//! it is delivered. A watcher without pending events is up to date as of the head, and only such a watcher may get a
+//! progress notification.
 
 use super::event::{Event, OMITTED};
 use super::index::{Index, WatcherId};
@@ -19,9 +22,11 @@ use tokio::sync::Notify;
 /// A search for a watcher's events stops at the next revision boundary once it has examined this many events.
 const SCANNED_MAX: usize = 8_192;
 
-/// The maximum number of pending events whose positions are recorded for a watcher. A watcher with more must search the
-/// ring. Without the positions, a revision that concerns thousands of watchers would make each of them scan all its
-/// events.
+/// The maximum number of pending events whose sequence numbers are recorded for a watcher. A watcher with more must
+/// search the ring.
+///
+/// The numbers save that search in the common case. Otherwise a revision that concerns thousands of watchers would be
+/// scanned once for each of them.
 const NOTED_MAX: usize = 8;
 
 pub(super) struct Watcher {
@@ -29,18 +34,19 @@ pub(super) struct Watcher {
     /// The first revision whose events the watcher wants.
     pub(super) start: u64,
     /// The store's compacted revision when the watcher was created. Events of that revision are sent without previous
-    /// values. Their absence tells Kubernetes that its watch started too late.
+    /// values, from which Kubernetes concludes that its watch started too late.
     pub(super) compacted: u64,
 }
 
 impl Watcher {
     pub(super) fn wants(&self, event: &Event) -> bool {
-        // A filter has the same number as the kind of event that it excludes.
+        // etcd's filters `NOPUT` and `NODELETE` have the same numeric values as the event kinds that they exclude.
         !self.request.filters.contains(&event.kind)
             && event.revision >= self.start
             && Keys::of_range(&self.request.key, &self.request.range_end).contains(&event.key)
     }
 
+    /// Returns the size of the watcher's key and range end.
     fn bytes(&self) -> usize {
         self.request.key.len() + self.request.range_end.len()
     }
@@ -55,18 +61,20 @@ struct PendingEvents {
 }
 
 impl PendingEvents {
+    /// Creates an entry without sequence numbers, so that the ring is searched from revision `from` on.
     const fn unknown(from: u64) -> Self {
         Self { from, noted: None }
     }
 
-    /// Records the sequence number of another pending event. Returns whether the numbers of all pending events are
-    /// still known.
+    /// Records the sequence number of another pending event. Beyond `NOTED_MAX` numbers, discards them all. Returns
+    /// whether the numbers are still recorded.
     fn note(&mut self, number: usize) -> bool {
         self.noted.take_if(|it| it.len() == NOTED_MAX);
         self.noted.as_mut().map(|it| it.push(number)).is_some()
     }
 }
 
+/// The watchers of one stream and their pending events, both by watcher id.
 #[derive(Default)]
 struct Stream {
     watchers: BTreeMap<i64, Arc<Watcher>>,
@@ -78,8 +86,8 @@ struct Stream {
 pub(super) enum Delivery {
     /// The watcher's events up to the given revision. The list may be empty.
     Events(Vec<Event>, u64),
-    /// The watcher must read from the store, starting at this revision. The ring lacks the revision or some of its
-    /// values, or the events are too large for the memory pool.
+    /// The watcher must read from the store, starting at this revision. There are three possible causes: the ring lacks
+    /// the revision, an event is a placeholder without values, or the events exceed the whole memory pool.
     Behind(u64),
     /// The events need this many bytes, which the memory pool currently lacks.
     NoMemory(usize),
@@ -91,7 +99,7 @@ pub(super) struct Ring {
     /// The sequence number of the first event in `events`. Events are numbered consecutively.
     oldest_number: usize,
     bytes: usize,
-    /// The oldest complete revision. The ring has all events from `first` through `head`.
+    /// The oldest revision that the ring has completely. The ring has all events from this revision through `head`.
     first: u64,
     head: u64,
     streams: BTreeMap<u64, Stream>,
@@ -99,13 +107,14 @@ pub(super) struct Ring {
     opened: u64,
     /// All watchers, indexed by their keys.
     all: Index,
-    /// The watchers against which new events are matched. Unlike `all`, it omits a watcher that has too many pending
-    /// events to record, so that the rest of a large revision costs nothing for that watcher.
+    /// The watchers against which new events are matched. A watcher is removed when a new event finds it without
+    /// recorded sequence numbers, or exceeds `NOTED_MAX`. It must search the ring anyway, so further matching would be
+    /// wasted. `mark_delivered` adds it back once it has caught up.
     matchable: Index,
     watcher_count: usize,
     /// The total size of the keys and range ends of all watchers.
     watched_bytes: usize,
-    /// A limit from the memory budget. If it is lower, it replaces both `RING_BYTES_MAX` and `WATCHED_BYTES_MAX`.
+    /// A limit derived from the etcd proxy's memory budget. It caps both `RING_BYTES_MAX` and `WATCHED_BYTES_MAX`.
     bytes_max: Option<usize>,
 }
 
@@ -117,6 +126,7 @@ impl Ring {
         }
     }
 
+    /// Returns `usual_bytes`, capped by `bytes_max`.
     fn limit(&self, usual_bytes: usize) -> usize {
         self.bytes_max.map_or(usual_bytes, |it| it.min(usual_bytes))
     }
@@ -140,8 +150,8 @@ impl Ring {
         self.all.candidates(key).next().is_some()
     }
 
-    /// Registers a new stream. Returns its number, and a `Notify` that is signalled when its watchers have pending
-    /// events.
+    /// Registers a new stream. Returns its number, and a `Notify` that is signalled when the stream may have work, such
+    /// as pending events.
     pub(super) fn open(&mut self) -> (u64, Arc<Notify>) {
         self.opened += 1;
         (
@@ -150,6 +160,7 @@ impl Ring {
         )
     }
 
+    /// Removes a stream and all its watchers.
     pub(super) fn close(&mut self, stream: u64) {
         let ids: Vec<i64> = self.watchers(stream).map(|(id, _)| id).collect();
         for id in ids {
@@ -210,6 +221,7 @@ impl Ring {
         true
     }
 
+    /// Removes a watcher, and returns whether it existed.
     pub(super) fn remove(&mut self, (stream, id): WatcherId) -> bool {
         let found = self.streams.get_mut(&stream).and_then(|it| {
             it.pending.remove(&id);
@@ -286,9 +298,11 @@ impl Ring {
         (self.first, self.head) = (revision + 1, revision);
     }
 
-    /// Takes the next delivery for one watcher of a stream, or returns `None` if no watcher has pending events. The
-    /// watchers are served round-robin, starting after the id `last`. `reservation` is resized to cover the returned
-    /// events.
+    /// Picks a watcher of the stream that has pending events, and returns its id, the watcher, and its next step.
+    /// Returns `None` if there is no such watcher. Watchers are picked round-robin, starting after the id `last`.
+    ///
+    /// If the step is `Delivery::Events`, the events are marked as delivered, and `reservation` is resized to cover
+    /// them. To keep a delivery small, it may stop at a revision before the head.
     pub(super) fn take_due(
         &mut self,
         stream: u64,
@@ -332,8 +346,8 @@ impl Ring {
         Some((id, watcher, Delivery::Events(events, through)))
     }
 
-    /// Returns a sequence of events that includes all pending events of a watcher. The ring must contain their
-    /// revisions.
+    /// Returns the events to examine for a watcher: the recorded ones if there is a record, and otherwise all events
+    /// from `pending.from` on. The ring must still contain that revision.
     fn candidates(&self, pending: &PendingEvents) -> impl Iterator<Item = &Event> + use<'_> {
         let start = match pending.noted {
             Some(_) => self.events.len(),

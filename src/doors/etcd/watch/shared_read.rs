@@ -19,7 +19,8 @@ impl<T: Copy> SharedRead<T> {
         }
     }
 
-    /// Returns a shared result if there is a fresh one, and otherwise runs `read`. `read` must do nothing before it is
+    /// Returns the result of a read that started after this call. If another caller has done such a read by the time
+    /// this one gets the lock, `read` is dropped without being polled. `read` must therefore do nothing before it is
     /// polled.
     pub(super) async fn get(&self, read: impl Future<Output = T>) -> T {
         let too_early = self.started.load(SeqCst);

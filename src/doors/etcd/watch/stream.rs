@@ -1,12 +1,13 @@
 //! Serves one watch stream of an etcd client. Creates and cancels the stream's watchers, and sends their events and
 //! progress notifications.
 //!
-//! Events come from the *ring*, the shared buffer of recent events, or from the store (the `kv` keyspace) if a watcher
-//! is further behind.
+//! Events come from the *ring*, the shared buffer of recent events, whose newest revision is its *head*. The *hub*
+//! fills the ring from the store (the `kv` keyspace). A watcher that lags behind the ring reads from the store instead.
 //!
-//! A progress notification is a response without events. A client that reconnects resumes after the revision in that
-//! notification, and would miss any earlier event that it has not received. So a notification is sent only while its
-//! watchers have no pending events, and by the same task that sends their events.
+//! A progress notification is a response without events. A client that reconnects resumes after the revision in the
+//! last notification, so it would miss an earlier event that was still unsent. A notification is therefore sent only
+//! when the watchers that it covers have no pending events. The same task sends events and notifications, which keeps
+//! them in order.
 
 use super::event::Event;
 use super::hub::{Hub, RETRY};
@@ -34,7 +35,8 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 /// The watch id in a response that does not belong to a single watcher.
 const NO_WATCHER: i64 = -1;
 
-/// The maximum number of requests that share one query for the store's status.
+/// The maximum number of client requests that are handled as one batch. A batch needs only one query for the store's
+/// status.
 const REQUESTS_AT_ONCE: usize = 256;
 
 pub(in crate::etcd) async fn serve(
@@ -66,13 +68,14 @@ pub(in crate::etcd) async fn serve(
 struct Stream<'a> {
     store: &'a Store,
     caller: Caller<'a>,
-    /// The caller's user name, once it is known. Rights are rechecked by name, because watchers outlive the caller's
-    /// token.
+    /// The caller's user name, once it is known. Rights are rechecked with this name, because the caller's token may
+    /// expire while the watchers still run.
     user: Option<Credential>,
-    /// The store's rights epoch for which all watchers were last checked. The epoch changes when a user may have lost a
-    /// right.
+    /// The store's *rights epoch* when the watchers' rights were last checked. The store changes this number when a
+    /// user may have lost a right.
     rights_epoch: u64,
-    /// The value of `Store::rights_changes` that this stream has last handled.
+    /// The value of `Store::rights_changes` that this stream has last handled. That counter shows without a query that
+    /// the rights epoch has changed.
     rights_changes: u64,
     hub: &'a Hub,
     writer: &'a mut ResponseWriter,
@@ -80,16 +83,18 @@ struct Stream<'a> {
     is_open: bool,
     /// The number that identifies this stream in the ring.
     number: u64,
-    /// The first id to try for a watcher whose client has chosen none.
+    /// The first id to try when the client creates a watcher without choosing an id.
     next_id: i64,
     /// The id of the watcher that was served last. Watchers are served round-robin.
     last_served: i64,
-    /// The newest revision that this stream knows the store to have. Periodic progress notifications wait until the
-    /// ring has reached it.
+    /// The store's revision when this stream last read its status. Periodic progress notifications are skipped while
+    /// the ring's head is older.
     revision: u64,
-    /// The store's revision at the time of each unanswered progress request. A request is answered when the ring
-    /// reaches its revision. Only the oldest and the newest request are kept. Keeping the oldest prevents new requests
-    /// from delaying the response forever.
+    /// The client's unanswered progress requests, each as the store's revision when it arrived. A request is answered
+    /// when the ring reaches that revision.
+    ///
+    /// Only the oldest and the newest request are kept. If only the newest were kept, frequent requests could delay the
+    /// response forever.
     progress_wanted: VecDeque<u64>,
     /// The watchers that have received events since the last periodic progress notification.
     busy: BTreeSet<i64>,
@@ -139,8 +144,8 @@ impl Stream<'_> {
         let (hub, store) = (self.hub, self.store);
         let now = match &requests[..] {
             [] => return Ok(()),
-            // etcd's client resumes its watchers one at a time. To save a round trip for each, read the history
-            // concurrently with the store's status.
+            // After a reconnect, etcd's client recreates its watchers one at a time. Read this watcher's old events
+            // into the cache while the status is being read. That saves a round trip for each watcher.
             [
                 WatchRequest {
                     create_request: Some(create),
@@ -186,6 +191,7 @@ impl Stream<'_> {
         Ok(now)
     }
 
+    /// Checks the watchers' rights again if the rights epoch has changed since the last call.
     async fn recheck_rights(&mut self) -> Result<()> {
         while self.rights_changes < self.store.rights_changes() {
             self.rights_changes = self.store.rights_changes();
@@ -194,6 +200,7 @@ impl Stream<'_> {
         Ok(())
     }
 
+    /// Cancels the watchers whose keys the caller may no longer read.
     async fn cancel_denied(&mut self) -> Result<()> {
         let access = StoreAccess {
             store: self.store,
@@ -207,8 +214,8 @@ impl Stream<'_> {
             let mut response = self.response(id, self.revision);
             response.cancel_reason.clone_from(&reason);
             self.cancel(id, response).await?;
-            // Some JSON clients ignore a cancellation and would wait forever, so end the stream if it has nothing left
-            // to do.
+            // Some clients of the JSON API ignore a cancellation, and would wait forever. So end the stream with an
+            // error if it has no watchers left and can get no more requests.
             if !self.is_open && self.hub.ring().watchers(self.number).next().is_none() {
                 return Err(Failure::new(Code::PermissionDenied, reason));
             }
@@ -216,6 +223,8 @@ impl Stream<'_> {
         Ok(())
     }
 
+    /// Handles a request to create a watcher, and sends the response. An empty key stands for `[0]`, the smallest key.
+    /// Filters other than 0 (`NOPUT`) and 1 (`NODELETE`) are dropped.
     async fn create(&mut self, mut request: WatchCreateRequest, now: Situation) -> Result<()> {
         // Copy the keys, so that the watcher does not keep the whole request message in memory.
         request.key = Bytes::copy_from_slice(if request.key.is_empty() {
@@ -265,7 +274,8 @@ impl Stream<'_> {
         }
     }
 
-    /// Validates a watcher, and adds it to the ring. Returns its id, or the reason why it was refused.
+    /// Validates a watcher, and adds it to the ring. `revision` is the store's current revision. Returns the watcher's
+    /// id, or the reason why it was refused.
     fn add(&mut self, watcher: Watcher, revision: u64) -> std::result::Result<i64, String> {
         let (request, mut ring) = (&watcher.request, self.hub.ring());
         if request.start_revision < 0 {
@@ -300,6 +310,7 @@ impl Stream<'_> {
         }
     }
 
+    /// Removes a watcher, and queues `response`, marked as cancelled. Does nothing if the watcher does not exist.
     async fn cancel(&mut self, id: i64, mut response: WatchResponse) -> Result<()> {
         if !self.hub.ring().remove((self.number, id)) {
             return Ok(());
@@ -316,6 +327,9 @@ impl Stream<'_> {
     }
 
     /// Serves the next watcher that has pending events. Returns `false` if there is none.
+    ///
+    /// A search of the ring may stop before the head without finding an event. The stream then waits for a catch-up
+    /// permit and yields, so that long searches do not monopolize the thread.
     async fn serve_next(&mut self) -> Result<bool> {
         let (hub, mut reservation) = (self.hub, self.hub.pool.reserve_copies(EVENT_COPIES));
         loop {
@@ -387,6 +401,8 @@ impl Stream<'_> {
         }
     }
 
+    /// Sends `events`, the watcher's events up to the revision `through`, unless the watcher has lost its right to read
+    /// them. Splits a large response into fragments if the client has asked for that.
     async fn deliver(
         &mut self,
         id: i64,
@@ -425,8 +441,8 @@ impl Stream<'_> {
         self.writer.queue(response).await
     }
 
-    /// Answers the progress requests whose revisions the ring has reached. As in etcd, there is no response if a
-    /// watcher of the stream starts at a future revision.
+    /// Answers the progress requests whose revisions the ring has reached, with one notification for the whole stream.
+    /// As in etcd, the requests are dropped without a response if a watcher of the stream starts at a future revision.
     async fn send_progress(&mut self) -> Result<()> {
         let head = {
             let ring = self.hub.ring();
@@ -444,6 +460,8 @@ impl Stream<'_> {
         }
     }
 
+    /// Sends the periodic progress notification to each watcher that has asked for it, is up to date, and has received
+    /// no events in this period.
     async fn notify_quiet_watchers(&mut self) -> Result<()> {
         let busy = std::mem::take(&mut self.busy);
         let (head, quiet): (u64, Vec<i64>) = {

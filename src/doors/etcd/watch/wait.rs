@@ -1,5 +1,5 @@
-//! Lets the etcd proxy itself wait for a change of keys, which locks and elections need. It registers internal watchers
-//! in the *ring*, the buffer of recent events that also serves the clients' watches.
+//! Lets the etcd proxy wait for a change of keys, in order to implement locks and elections. The wait registers
+//! internal watchers in the *ring*, the buffer of recent events that also serves the clients' watches.
 
 use super::hub::Hub;
 use super::pull::{PullResult, pull};
@@ -13,7 +13,7 @@ use margay_resources::kv::Keys;
 use margay_resources::kv::{Changes, Position};
 use tokio::task::consume_budget;
 
-/// Removes a stream and its watchers from the ring when dropped.
+/// Removes the stream (a group of watchers) with this number from the ring when dropped.
 struct StreamGuard<'a>(&'a Hub, u64);
 
 impl Drop for StreamGuard<'_> {
@@ -22,9 +22,11 @@ impl Drop for StreamGuard<'_> {
     }
 }
 
-/// Waits until one of the `ranges` changes after the revision `after`. Returns the revision of that range's first such
-/// change. If the history cannot be read, returns the first revision that could not be checked, even if nothing has
-/// changed.
+/// Waits until a key in one of the `ranges` changes after the revision `after`, and returns the revision of the change.
+/// Each range is `(key, range_end)`. If several ranges have changed, the result is the first change of any one of them.
+///
+/// If the store's history cannot be read, returns the first revision that could not be checked. A result therefore does
+/// not prove that a key has changed.
 pub(in crate::etcd) async fn next_change(
     store: &Store,
     hub: &Hub,

@@ -1,15 +1,17 @@
-//! The state machine for the load generator. For each session, it keeps a command count and a hash chain: each command
-//! is hashed together with the previous hash. It also keeps a total count for all sessions, which grows with the log
-//! index.
+//! The state machine for the load generator. For each client session, it keeps a command count and a hash chain: each
+//! command is hashed together with the previous hash. It also counts the commands of all sessions together.
 //!
-//! The generator computes the same hash chain from the commands that it has sent. So the output of a session's `n`th
-//! command must have the count `n` and the chain's value at that point. The generator therefore notices at once if a
-//! command was lost, duplicated or reordered.
+//! The generator computes the same hash chain from the commands that it has sent. The output of a session's `n`th
+//! command must have the count `n`, and the hash that the generator computed for it. The generator therefore notices at
+//! once if a command was lost, duplicated or reordered.
+//!
+//! The machine has one command and two queries:
 //!
 //! ```text
-//!  Append   sequence u64 | filler          ->  count u64 | hash u64 | total u64
-//!  Mine     (nothing)                      ->  count u64 | hash u64
-//!  Total    (nothing)                      ->  total u64
+//!  operation                       input                 output (u64 each)
+//!  Append                          sequence u64, filler  count, hash, total
+//!  Mine (query for "my" session)   (nothing)             count, hash
+//!  Total (query)                   (nothing)             total
 //! ```
 //!
 //! All encodings have a fixed layout, so that the machine costs almost no time. The state of a session is dropped when

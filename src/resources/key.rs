@@ -1,7 +1,7 @@
-//! A key type for searching the maps. Keys are ordered like their bytes, but short keys are compared inline, eight
-//! bytes at a time.
+//! A byte-string key with a fast comparison, for lookups in ordered maps. Keys are ordered like their bytes, but short
+//! keys are compared inline, eight bytes at a time.
 //!
-//! A search compares a key with about a dozen others. Most keys are so short that a call to `memcmp` would take longer
+//! A lookup compares a key with about a dozen others. Most keys are so short that a call to `memcmp` would take longer
 //! than the inline comparison.
 
 use core::borrow::Borrow;

@@ -21,16 +21,21 @@
 //! # Ok::<(), margay_resources::kv::Refused>(())
 //! ```
 //!
-//! **The output of a transaction contains no values**, so that many commands can be in flight. To get the values that a
-//! transaction has replaced, read them from the history afterwards, at the transaction's [`Position`].
+//! **The output of a transaction contains no values.** This keeps outputs small, so that many commands can be in
+//! flight. To get the values that a transaction has replaced, read them from the history afterwards, at the
+//! transaction's [`Position`].
 //!
-//! **After a restore from a backup or a forced recovery**, revisions that clients have seen may be lost. The first log
-//! entry that reaches the machine therefore raises the revision above all of them and compacts the history, so that
-//! caches and watches start over. Opening a session is such an entry, so a client that reads in a session never sees
-//! the state before the jump. A keyspace that reuses the name of a deleted keyspace starts with the same jump.
+//! **The revision can jump.** A restore from a backup can lose revisions that clients have seen. So can a forced
+//! recovery, which restarts a group that has lost its quorum. At the next log entry, the store therefore jumps above
+//! all those revisions and compacts its history. This makes caches and watches start over.
 //!
-//! **Users and roles** work as in etcd. While they are enabled, plain operations such as `Txn` and `Range` are refused.
-//! Use the operations that name their caller, most of which are wrapped in [`As`].
+//! * Opening a session writes a log entry, so a client that reads in a new session never sees the state before the
+//!   jump.
+//! * A new store also starts with a jump if it reuses the name of a deleted store.
+//! * An `Import` can choose to keep its revision.
+//!
+//! **Users and roles** work as in etcd. While authentication is enabled, operations such as `Txn` and `Range` are
+//! refused, because they do not name their caller. Use the operations that do, most of which are wrapped in [`As`].
 
 mod accounts;
 mod auth;

@@ -3,8 +3,8 @@
 //!
 //! * `bench` is for the load generator. Its outputs prove that each command is applied exactly once.
 //! * `map` stores byte keys and values, with versions for compare-and-set, and notifies watchers of changes.
-//! * `kv` has the data model of etcd: revisions with their history, transactions and leases.
-//! * `lock` has named locks, with waiting and fencing tokens.
+//! * `kv` has the data model of etcd: transactions, leases, and a history of revisions.
+//! * `lock` has named locks, with wait queues and fencing tokens.
 //! * `queue` has named work queues, whose items are taken under a lease and then acknowledged.
 //!
 //! `options` has the settings that users can choose when they create a keyspace with one of these machines.
@@ -18,8 +18,8 @@
 //!   one.
 
 #![no_std]
-// The crate `margay-described` builds this source again, with the feature `json`. Without this line, `cargo test --lib`
-// would run all tests a second time there.
+// The crate `margay-described` builds this same source with the feature `json`. The next line makes its test build
+// empty, so that `cargo test --lib` does not run these tests twice.
 #![cfg(not(all(test, feature = "json")))]
 
 extern crate alloc;

@@ -1,17 +1,13 @@
-//! A state machine with named locks. A session holds a lock until it releases the lock or ends. Other sessions wait for
-//! the lock in the order of their requests.
-//!
-//! ```text
-//!   Acquire ──> lock is free ──────────────────────> held ── Release, or the session ends ──> next waiter holds it
-//!           └─> lock is taken: wait ── first in line ──^
-//!                                └──── timeout ──> not granted
-//! ```
+//! A state machine with named locks. A session holds a lock until it releases the lock or ends. A request for a lock
+//! that is held waits in a FIFO queue, until it reaches the front or times out.
 //!
 //! **Fences.** A holder may be suspended for so long that its session expires, and then continue without knowing that
 //! it has lost the lock. So each grant has a *fence* (a fencing token), which is greater than the fences of all earlier
 //! grants of the lock. Pass the fence to the resource that the lock protects, and let the resource reject any fence
-//! below the highest that it has seen. The fence is the serial number of the request's log entry, which is like a log
-//! index but never repeats.
+//! below the highest that it has seen.
+//!
+//! The fence is the serial number of the request's log entry, which is like a log index but never repeats. So a fence
+//! also identifies a request that is still waiting.
 
 mod list;
 
@@ -32,8 +28,7 @@ use serde::{Deserialize, Serialize};
 /// The maximum length of a lock's name, in bytes. Test: `requests_beyond_the_limits_are_refused`.
 pub const NAME_BYTES_MAX: usize = 1_024;
 
-/// The maximum number of locks that one session holds or waits for. When the session ends, they are released in
-/// batches. Test: `requests_beyond_the_limits_are_refused`.
+/// The maximum number of locks that one session holds or waits for. Test: `requests_beyond_the_limits_are_refused`.
 pub const SESSION_REQUESTS_MAX: usize = 1_024;
 
 /// The maximum total number of holders and waiters of all locks in a group. Further requests are refused with
@@ -55,12 +50,13 @@ const CLEAR: u64 = 2;
 /// can end in one log entry.
 const CLEARED_AT_ONCE: usize = 16;
 
-/// The maximum number of requests of ended sessions that are skipped at the front of a lock's queue. If there are more,
-/// the lock stays taken until timers have removed them. Test: `a_lock_behind_too_many_ended_requests_is_free_later`.
+/// Requests of ended sessions may still be at the front of a lock's queue. One operation skips at most this many of
+/// them. If there are more, the lock stays taken until timers have removed them. Test:
+/// `a_lock_behind_too_many_ended_requests_is_free_later`.
 const SKIPPED_MAX: usize = SESSION_REQUESTS_MAX;
 
-/// A marker that takes the place of a fence in `Locks::owned`. It means that the session has ended, and that some of
-/// its requests are not removed yet.
+/// A fence that no request has. The entry `(session, ENDED)` in `Locks::owned` marks a session that has ended, but
+/// whose requests are not all removed yet.
 const ENDED: u64 = 0;
 
 /// A session's number of requests is cached in `Locks::counts` once it has at least this many. Fewer requests are
@@ -107,7 +103,7 @@ pub enum Refused {
     NameTooLong,
     /// The session or the group has too many holders and waiters.
     TooMany,
-    /// The group does not support events until `margay upgrade finalize` has run.
+    /// The lock machine needs events, which the cluster does not support until `margay upgrade finalize` has run.
     NotInForce,
 }
 
@@ -119,10 +115,12 @@ pub struct Release {
     pub fence: u64,
 }
 
-/// Returns whether the session holds the lock with this fencing token. If so, the session does not expire for one
-/// session timeout, counted from the moment at which this command was submitted. A query could not promise that.
+/// Checks whether the session holds the lock with this fencing token. This is a command and not a query, because it
+/// also keeps the session alive: if the output is `true`, the session does not expire for one session timeout from the
+/// moment at which the command was submitted.
 ///
-/// The leader's clock measures the timeout, so rely on only nine tenths of it. Through a gateway, rely on five seconds.
+/// The leader measures the timeout on its own clock, so rely on only nine tenths of it. If the command is sent through
+/// a gateway, rely on only five seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Confirm {
@@ -145,7 +143,7 @@ pub struct Holder<'a> {
 pub struct Outcome {
     /// The name of the lock.
     pub name: String,
-    /// The fencing token of the request, as in the request's output. It distinguishes several requests of one session.
+    /// The fencing token of the request, as in `Acquired`. It distinguishes several requests of one session.
     pub fence: u64,
     /// Whether the session now holds the lock. If not, the request was refused or has timed out.
     pub is_granted: bool,
@@ -159,11 +157,11 @@ pub struct Locks {
     queues: shared::Map<(SharedBytes, u64), u64>,
     /// The lock name of each request, by fence.
     names: shared::Map<u64, SharedBytes>,
-    /// The session and the fence of each request. Also contains the [`ENDED`] markers.
+    /// The requests of each session, as pairs of session and fence. Also contains the [`ENDED`] markers.
     owned: shared::Map<(u64, u64), ()>,
     /// The time of each grant by the group's replicated clock, by fence. Version 1 of the machine does not record it.
     granted_ns: shared::Map<u64, u64>,
-    /// The cached number of requests of some sessions that have many. It only saves counting, so checkpoints omit it.
+    /// The number of requests of some sessions that have many, by session. It is only a cache, so checkpoints omit it.
     #[serde(skip)]
     counts: shared::Map<u64, usize>,
 }
@@ -185,6 +183,7 @@ impl Locks {
         (next == name).then_some((*fence, *session))
     }
 
+    /// Returns whether a session has the `ENDED` marker: it has ended, and its requests are still being removed.
     fn has_ended(&self, session: u64) -> bool {
         self.owned.contains_key(&(session, ENDED))
     }
@@ -247,8 +246,8 @@ impl Locks {
         if context.rules() >= Rules::READERS {
             self.owned.insert((session, ENDED), ());
         }
-        // This cannot fail: the assertion after `REQUESTS_MAX` leaves room for `CLEAR` timers within the limit on
-        // timers.
+        // This cannot fail: the assertion after `REQUESTS_MAX` ensures that the limit on timers leaves room for the
+        // `CLEAR` timers.
         let _ = context.schedule((CLEAR, session), Duration::ZERO, None);
     }
 
@@ -321,7 +320,7 @@ impl Machine for Locks {
     const VERSION: u32 = 2;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];
-    /// Command 1, `Acquire`, takes a lock, which its session then holds.
+    /// Lists the commands that acquire something for the rest of their session: `Acquire`, whose id is 1.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[1];
 
     fn new((): ()) -> Self {
@@ -382,7 +381,7 @@ impl Apply<Acquire<'_>> for Locks {
             return Acquired::Granted { fence };
         }
         if let Some(wait) = wait {
-            // Scheduling fails for a wait of more than a hundred years, which needs no timer.
+            // Scheduling fails for a wait of more than a hundred years. Such a request simply waits without a timeout.
             let _ = context.schedule((GIVE_UP, fence), wait, None);
         }
         Acquired::Queued { fence }

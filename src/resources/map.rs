@@ -1,13 +1,15 @@
 //! A state machine that maps byte keys to byte values.
 //!
 //! The version of a value is the serial number of the log entry that wrote it. A serial number is like a log index, but
-//! does not repeat even after a restore. So versions increase across all keys, and no version is used twice.
+//! does not repeat even after a restore from a backup. So versions increase across all keys, and no version is used
+//! twice.
 //!
-//! **The size is limited.** The whole state is in memory, so the map counts the bytes of its keys and values. A command
-//! that would grow the state past [`Limits::state_bytes_max`] changes nothing and returns [`Full`]. Everything that
-//! does not grow the state still works: reads, deletes, and writes of values that are no longer than the values that
-//! they replace. All replicas make the same decision, because the limit is an option of the group, and the count
-//! depends only on the log entries. A checkpoint does not contain the count; a restored map computes it again.
+//! **The size is limited.** The whole state is in memory, so the map counts the bytes of its keys and values. A write
+//! that would grow the state past [`Limits::state_bytes_max`] changes nothing and returns [`Full`]. A full map still
+//! accepts reads, deletes, and writes that do not make a value longer.
+//!
+//! All replicas agree on whether the map is full, because the limit is replicated and the count depends only on the log
+//! entries. A checkpoint does not contain the count; a restored map computes it again.
 
 mod catch_up;
 mod change;
@@ -66,8 +68,8 @@ impl Default for Limits {
     }
 }
 
-/// Nothing was changed, because the state would have grown past its limit. Delete something, or raise the limit
-/// with `margay keyspace alter`.
+/// The error for a write that would have grown the state past its limit. Nothing was changed. Delete some keys, or
+/// raise the limit with `margay keyspace alter`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Full {
@@ -205,8 +207,8 @@ pub struct Map {
     /// Size of the state, in bytes, as defined by [`entry_bytes`].
     state_bytes: u64,
     limits: Limits,
-    /// The watches and the recent deletions. `None` until the first change or watch under version 3 or later of the
-    /// machine.
+    /// The watches and the recent deletions. They are created by the first change or watch, and only from version 3 of
+    /// the machine on.
     watchers: Option<Watchers>,
     /// The buffers of the last event, which are reused for the next event. They are not part of the replicated state.
     spare: EventBuffers,
@@ -237,6 +239,7 @@ operations! { Map {
 } }
 
 impl Map {
+    /// Returns the version of a key's value, or `None` if the key does not exist.
     fn version(&self, key: &[u8]) -> Option<u64> {
         self.entries
             .get(Key::of(key))
@@ -295,7 +298,7 @@ impl Map {
         (context.version() >= 3).then(|| self.watchers.get_or_insert_with(first))
     }
 
-    /// Removes a batch of the watches of an ended session, and sets a timer if more remain.
+    /// Removes a batch of the watches of an ended session. If more remain, sets a timer to remove the next batch.
     fn clear(&mut self, session: u64, context: &mut Context<Self>) {
         if self
             .watchers
@@ -335,10 +338,10 @@ impl Machine for Map {
     type Options = Limits;
     type Event = Change;
     const NAME: Option<&'static str> = Some("map");
-    /// Command 5, `Watch`, creates a watch, which its session then holds.
+    /// Lists the commands that acquire something for the rest of their session: `Watch`, whose id is 5.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[5];
     /// Version 2 added [`CompareAndDelete`], and version 3 added [`Watch`]. Version 4 enforces [`KEY_WATCHES_MAX`], and
-    /// remembers only the beginning of a very long key that is deleted.
+    /// truncates very long keys in the record of recent deletions.
     const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[4];
@@ -618,7 +621,7 @@ mod tests {
         assert_eq!(put(&mut host, session, b"d", b"4"), Err(full(TWO)));
     }
 
-    /// The bytes are what version 1 wrote: one key, its version and its value.
+    /// The expected bytes are the encoding of machine version 1: one key, with its version and its value.
     #[test]
     fn a_state_of_version_1_is_read_and_raised() {
         let mut host = Host::<Map>::of_version(1, &[]);
@@ -634,10 +637,10 @@ mod tests {
         assert_eq!(deleted, ComparedDelete::Deleted);
     }
 
-    /// Room for two entries of one byte each in key and value.
+    /// The size of two entries, each with a one-byte key and a one-byte value.
     const TWO: u64 = 2 * (ENTRY_OVERHEAD_BYTES + 2);
 
-    /// A group whose state may have this many bytes, and a session in it.
+    /// Returns a test host whose map has this size limit, and an open session.
     fn limited(state_bytes_max: u64) -> (Host<Map>, SessionId) {
         let mut options = Vec::new();
         Limits { state_bytes_max }.encode(&mut options);
@@ -710,7 +713,7 @@ mod tests {
         assert_eq!(host.call(session, &set(None)), Compared::Full(full(TWO)));
     }
 
-    /// A restored map must have the same count as the one that ran. So it is full at the same command, and reports the
+    /// A restored map must compute the same size as the original, so that it refuses the same commands and reports the
     /// same size.
     #[test]
     fn a_restored_map_has_as_much_room_as_the_one_that_ran() {

@@ -20,8 +20,8 @@ pub struct NamedOption {
 }
 
 impl NamedOption {
-    /// Returns whether the value is a plain number and not a size in bytes. If so, ignore [`Self::unit`], which says
-    /// `Bytes` even then.
+    /// Returns whether the value is a plain number rather than a size in bytes. `Unit` has no variant for plain
+    /// numbers, so ignore [`Self::unit`] if this returns `true`.
     #[must_use]
     pub fn is_count(&self) -> bool {
         !self.name.contains("bytes")
@@ -78,6 +78,7 @@ fn of_kv(limits: &mut kv::Limits) -> [(&'static str, &mut u64, &'static str); 3]
     ]
 }
 
+/// Converts an option's name, field and description into a `NamedOption` with the field's current value.
 fn named((name, value, about): (&'static str, &mut u64, &'static str)) -> NamedOption {
     NamedOption {
         name,

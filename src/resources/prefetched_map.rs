@@ -11,8 +11,9 @@ use serde::{Serialize, Serializer};
 /// The number of pairs to prefetch ahead. It is about the number of cache misses that the CPU can have outstanding.
 const PREFETCH_DISTANCE: usize = 8;
 
-/// Serializes the `count` pairs that `pairs` yields as a map, and calls `prefetch` on each pair in advance. The
-/// serialization of a pair must not skip any field.
+/// Serializes as a map of `count` key-value pairs, and calls `prefetch` on each pair shortly before it is written.
+///
+/// Keys and values must not have fields that serde skips, because this type bypasses the check for such fields.
 pub(crate) struct PrefetchedMap<P, F> {
     pub(crate) count: usize,
     /// A function that returns an iterator over the pairs.
@@ -24,8 +25,8 @@ impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)>, P: Fn() -> I, F: Fn
     for PrefetchedMap<P, F>
 {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // After a state was encoded, it is serialized a second time, only to detect fields that serde skips.
-        // `is_on_trial` is true during that pass. The pairs skip no fields, so they need not be visited.
+        // `is_on_trial` is true during an extra serialization pass whose output is not used. That pass only checks for
+        // fields that serde skips. The pairs have none, so they need not be visited.
         if is_on_trial() {
             return serializer.serialize_map(Some(0))?.end();
         }

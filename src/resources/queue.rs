@@ -1,23 +1,27 @@
-//! A state machine with named work queues. An item stays in the log entry of its push until it is acknowledged, so it
-//! is not copied into checkpoints.
+//! A state machine with named work queues. The log entry that pushed an item is kept for as long as the item exists, so
+//! the item's bytes are not copied into checkpoints.
 //!
-//! ```text
-//!   Push ──> waiting ── Take ──> leased ── Acknowledge ──> gone
-//!              ^  ^                │ GiveBack, or the lease or its session ends
-//!              │  └── tries left ──┤
-//!              └──── Retry ─────  dead
-//! ```
+//! The life cycle of an item:
 //!
-//! Items are taken in the order in which they became due. But items that were taken before, and are waiting again, come
-//! first. A worker may be suspended for longer than its lease, so two workers can have the same item. Each take has a
-//! *fence* (a fencing token), and only the newer fence can acknowledge the item.
+//! * `Push` adds the item as *waiting*. It becomes *due* when its optional delay is over.
+//! * `Take` *leases* due items to a worker for a limited time.
+//! * `Acknowledge` removes a leased item for good.
+//! * The item waits again after a `GiveBack`, or when its lease expires or the worker's session ends. This normally
+//!   counts as a failed *try*.
+//! * An item that has used up its tries becomes *dead* instead. `Retry` makes dead items wait again.
 //!
-//! A lease can cover several items. If it expires or its session ends, it is unknown which of them made the worker
-//! fail. So since version 2 of the machine, this counts as a failed try only for an item that was the last one left
-//! under the lease. Each item of such a lease is handed out alone the next time.
+//! Due items that were taken before are handed out first. Apart from that, items are taken in the order in which they
+//! became due.
 //!
-//! The module `store` has the items, which the machine keeps in their log entries. The module `state` has the data that
-//! goes into checkpoints: a cursor for each queue, and the status of the items that are leased, waiting again or dead.
+//! A worker may be suspended for longer than its lease, so two workers can have the same item. Each take has a *fence*
+//! (a fencing token), and only the newer fence can acknowledge the item.
+//!
+//! A lease can cover several items. If the lease expires or its session ends, it is unknown which item made the worker
+//! fail. So since version 2 of the machine, a failed try is counted only if the lease had a single item left. The items
+//! that wait again are then handed out one at a time.
+//!
+//! The module `store` holds the bytes of the items. The module `state` holds the data that goes into checkpoints: how
+//! far each queue has been consumed, and the status of the items that have been taken.
 
 mod commands;
 mod item_key;

@@ -1,8 +1,8 @@
-//! A byte string for keys and values. Short strings are stored inline. Long strings are reference-counted, so that the
-//! copy of the state that is taken for a checkpoint shares them.
+//! A byte string for keys and values. Short strings are stored inline. Long strings are reference-counted, so cloning
+//! the state for a checkpoint does not copy them.
 //!
-//! A lookup compares its key with many others. Comparing with an inline key needs no further memory access, and such
-//! accesses take most of the time of a command on a large map.
+//! Inline storage speeds up lookups. A lookup compares its key with many stored keys, and each key on the heap costs a
+//! further memory access. In a large map, such accesses take most of the time of a command.
 
 use crate::key::Key;
 use alloc::sync::Arc;
@@ -17,7 +17,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// that the heap variant needs anyway.
 const INLINE_BYTES_MAX: usize = 22;
 
-/// An immutable byte string.
+/// A byte string that is cheap to clone.
 #[derive(Clone)]
 pub struct SharedBytes(Storage);
 
@@ -51,7 +51,7 @@ impl SharedBytes {
         }
     }
 
-    /// Prefetches only the start of the allocation, for the reference count that a clone or a drop touches.
+    /// Prefetches only the reference counts at the start of the allocation, in preparation for a clone or a drop.
     pub(crate) fn prefetch_counts(&self) {
         if let Storage::Heap(bytes) = &self.0 {
             prefetch(&bytes[..0]);
@@ -117,7 +117,8 @@ impl fmt::Debug for SharedBytes {
     }
 }
 
-/// Serializes the bytes as one piece. By default, serde writes a slice byte by byte, which gives the same encoding.
+/// Serializes the bytes as one piece, for use with `serialize_with`. By default, serde writes a slice byte by byte,
+/// which gives the same encoding but is slower.
 pub(crate) fn whole<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes)
 }
@@ -148,8 +149,8 @@ impl Serialize for SharedBytes {
 }
 
 impl<'de> Deserialize<'de> for SharedBytes {
-    /// Asks the deserializer for owned bytes. For borrowed bytes, the deserializer would have to keep a second copy of
-    /// them until the whole state is read.
+    /// Calls `deserialize_byte_buf` rather than `deserialize_bytes`, although the visitor copies the bytes. To lend out
+    /// borrowed bytes, the deserializer would have to keep its own copy of them until the whole state is read.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct BytesVisitor;
 

@@ -10,11 +10,12 @@ use alloc::vec::Vec;
 use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
-/// The name of the user that must exist while authentication is enabled, and of the role that may do everything.
+/// The name of both the root user and the root role. The user must exist while authentication is enabled. The role may
+/// do everything.
 pub(super) const ROOT: &str = "root";
 
-/// The overhead, in bytes, that counts towards `ACCOUNT_BYTES_MAX` for each role of a user and each permission of a
-/// role.
+/// A user's list of roles and a role's list of permissions are each limited to `ACCOUNT_BYTES_MAX`. An item of such a
+/// list counts as its length plus this overhead.
 const ITEM_OVERHEAD_BYTES: usize = 16;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -39,14 +40,14 @@ pub(super) struct Accounts {
     /// The number of changes to users and roles. As in etcd, enabling authentication does not count as a change.
     pub(super) changes: u64,
     pub(super) users: shared::Map<String, User>,
-    /// The permissions of each role, sorted by their first keys.
+    /// The permissions of each role. They are sorted by the start of their key range.
     pub(super) roles: shared::Map<String, Vec<Permission>>,
     pub(super) tokens: Tokens,
 }
 
 impl Accounts {
-    /// Returns a counter that increases with each change to users or roles, and when authentication is enabled. While
-    /// it stays the same, no user has lost a right.
+    /// Returns a counter that increases with each change to users or roles, and when authentication is enabled. If two
+    /// calls return the same value, no user has lost a right in between.
     pub(super) fn epoch(&self) -> u64 {
         self.changes
             .saturating_mul(2)
@@ -57,7 +58,8 @@ impl Accounts {
         self.users.get(name).ok_or(Denial::NoUser)
     }
 
-    /// Applies a change to users or roles. The right to make the change must have been checked already.
+    /// Applies a change to users or roles. The caller must have checked the right to make the change. `Manage::Disarm`
+    /// does not concern accounts, and is ignored here.
     pub(super) fn manage(&mut self, change: &Manage<'_>) -> Result<(), Refused> {
         match *change {
             Manage::DeleteUser(ROOT)
@@ -156,8 +158,8 @@ impl Accounts {
             Denial::Unfit,
         )?;
         let all = self.roles.get_mut(role).ok_or(Denial::NoRole)?;
-        // An existing permission for the same range is always replaced. In etcd, if several permissions begin at the
-        // same key, a second one may be added for the same range, so that the wider access remains.
+        // If the role has a permission for the same range, overwrite its access. This differs from etcd when several
+        // permissions begin at the same key: etcd may then add a duplicate, and the wider access stays in effect.
         if let Some(known) = all.iter_mut().find(|it| it.keys() == new.keys()) {
             known.access = new.access;
             return Ok(());

@@ -1,5 +1,8 @@
 //! Defines the operations on users and roles, and the wrapper `As`, with which an operation names its caller. The
-//! commands among them need at least version 3 of the `kv` machine.
+//! commands in this file need at least version 3 of the `kv` machine.
+//!
+//! "Users are enabled" means that authentication is on, as after `etcdctl auth enable`. The *sender* of an operation is
+//! the Margay client that submits it, such as the etcd proxy. The *caller* is the identity for which the sender acts.
 
 use super::keys::Keys;
 use alloc::vec::Vec;
@@ -20,8 +23,8 @@ pub enum Caller<'a> {
     Token(TokenHash),
     /// A user whom the sender of the operation has authenticated, for example by a certificate.
     User(&'a str),
-    /// The sender of the operation itself. A client that the cluster admits to the keyspace is not restricted by the
-    /// store's users and roles.
+    /// The sender of the operation, acting for itself. The store's users and roles do not restrict this caller. Only
+    /// the cluster's own access control does.
     Owner,
 }
 
@@ -60,7 +63,8 @@ pub enum Denial {
     RoleNotGranted,
     /// The role has no permission for exactly these keys.
     PermissionNotGranted,
-    /// The change would lock the user `root` out, or a permission has an empty first key or an empty key range.
+    /// The change is invalid: it would lock the user `root` out, or it grants a permission with an empty first key or
+    /// an empty key range.
     Unfit,
     /// The user or the password of a login is wrong.
     WrongPassword,
@@ -187,8 +191,8 @@ pub struct Login<'a>(
     pub TokenHash,
 );
 
-/// Reports that these tokens were used, which extends their lifetime. A token expires after a little over five minutes
-/// without use.
+/// Reports that these tokens were used, which restarts their expiry timers. Each then expires after a little over five
+/// minutes without use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct KeepTokens(pub Vec<TokenHash>);
@@ -200,13 +204,14 @@ pub struct KeepTokens(pub Vec<TokenHash>);
 pub struct KeepTokensFor(pub u32, pub Vec<TokenHash>);
 
 /// Returns the hash of a user's password, for exporting an etcd snapshot. Send it with [`As`]. It is a command and not
-/// a query, so that the right to read a keyspace does not reveal password hashes.
+/// a query, because a client with read-only access may send any query, and must not see password hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct PasswordOf<'a>(pub &'a str);
 
-/// Asks whether a caller has a right. Send it with [`As`]. If so, the answer is the caller's user name, or none if
-/// users are not enabled or the caller is the owner.
+/// Asks whether a caller has a right. Send it with [`As`]. The query is refused if the caller lacks the right.
+/// Otherwise the answer is the caller's user name. There is no name if users are not enabled, or if the caller is
+/// `Owner`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]

@@ -1,4 +1,7 @@
 //! Implements the commands and queries of the `kv` machine that deal with users, roles and login tokens.
+//!
+//! This data is in `state.added`, the part of the state that version 3 of the machine added. `SINCE` is the first
+//! version of the machine that has a command.
 
 use super::accounts::require;
 use super::auth::{
@@ -16,15 +19,15 @@ use core::ops::Bound::{Excluded, Unbounded};
 use core::time::Duration;
 use margay_machine::{Answer, Apply, Commit, Context, Shortage, TIMER_NS_MAX, View, shared};
 
-/// The length of the prefix of a bcrypt hash that consists of the header (such as `$2a$10$`) and the salt.
+/// The length of the first part of a bcrypt hash: its header (such as `$2a$10$`) and its salt.
 const SALT_PREFIX_BYTES: usize = 29;
 
 /// The maximum number of names in a page. A full page of the longest names still fits into an answer.
 const PAGE_NAMES_MAX: usize = 512;
 
 impl Kv {
-    /// Removes a batch of expired tokens, and sets the timer for the earliest remaining deadline. Extending a token
-    /// need not postpone the timer: if the timer fires too early, this function sets it again.
+    /// Removes a batch of expired tokens, and sets the timer for the earliest remaining deadline. If that deadline is
+    /// extended later, the timer fires too early. That is harmless: it calls this function, which sets the timer again.
     pub(super) fn expire_tokens(&mut self, context: &mut Context<Self>) {
         let (tokens, now_ns) = (
             &mut self.state.added.accounts.tokens,
@@ -55,6 +58,7 @@ impl Apply<As<'_, Manage<'_>>> for Kv {
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
     const SINCE: u32 = 3;
 
+    /// Returns whether the change adds data, and so must be refused while disk space or memory is short.
     fn needs_room(&self, As(_, change): &As<'_, Manage<'_>>, _: Shortage) -> bool {
         matches!(
             change,
@@ -86,8 +90,8 @@ impl Apply<Login<'_>> for Kv {
     type Output = Result<u64, Refused>;
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
     const SINCE: u32 = 3;
-    /// Logging in stays possible when the nodes are short of disk space or memory, because a user must log in to free
-    /// space. The number of tokens is bounded.
+    /// A login does add a token, but it must not be refused when disk space or memory is short: a user has to log in to
+    /// free space. The number of tokens is bounded, so the growth is too.
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Login<'_>>, context: &mut Context<Self>) -> Self::Output {
@@ -119,7 +123,8 @@ impl Apply<KeepTokens> for Kv {
                 .accounts
                 .tokens
                 .keep(&commit.command.0, deadline_ns);
-            // The timer may be set for a later deadline, if `KeepTokensFor` had given the tokens a longer lifetime.
+            // Since version 4, this command can shorten a lifetime that `KeepTokensFor` has set. The timer may then
+            // have to fire earlier, so set it again.
             if context.version() >= 4 {
                 kv.expire_tokens(context);
             }

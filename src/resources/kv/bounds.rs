@@ -1,8 +1,11 @@
-//! The limits of the `kv` machine. They determine the result of applying a log entry, on which all replicas must agree.
-//! So changing a limit needs a new version of the machine.
+//! The limits of the `kv` machine. They affect the result of applying a log entry, and all replicas must get the same
+//! result. Changing a limit therefore needs a new version of the machine.
 //!
-//! A *plain* transaction is a `Txn` that is sent on its own. A `Transaction` wraps a `Txn`, and has higher limits on
-//! its keys. It can have any number of steps if it is uploaded.
+//! There are two kinds of transactions:
+//!
+//! * A *plain* transaction is a `Txn` that is sent on its own.
+//! * A `Transaction` wraps a `Txn`, and allows longer keys and more keys. If it is *uploaded* (sent in pieces with
+//!   `Upload`), it can also have any number of steps.
 
 use serde::{Deserialize, Deserializer, de};
 
@@ -14,8 +17,8 @@ pub const KEY_BYTES_MAX: usize = 8 << 10;
 /// `each_limit_of_a_transaction_refuses_it_whole`.
 pub const STEPS_MAX: usize = 1_024;
 
-/// The maximum number of keys that a plain `Txn` compares or deletes. A plain `Txn` also cannot make a lease have more
-/// keys than this. Test: `each_limit_of_a_transaction_refuses_it_whole`.
+/// The maximum number of keys that a plain `Txn` compares or deletes. It is also the number of keys up to which a plain
+/// `Txn` can fill a lease. Test: `each_limit_of_a_transaction_refuses_it_whole`.
 pub const KEYS_AT_ONCE_MAX: usize = 16_384;
 
 /// The maximum number of leases in one [`Renew`](super::Renew) or `RenewAs`. Test:
@@ -36,16 +39,16 @@ pub const TTL_SECONDS_MAX: u64 = 9_000_000_000;
 /// The highest revision at which a store can begin. Test: `a_store_can_begin_above_the_revisions_of_another`.
 pub const FIRST_REVISION_MAX: u64 = 1_000_000_000_000_000;
 
-/// The maximum number of sessions that have a [`Stage`](super::Stage) pending. Test:
-/// `a_large_transaction_comes_in_two_pieces`.
+/// The maximum number of sessions that have sent the first piece of a transaction with [`Stage`](super::Stage), and not
+/// yet the rest. Test: `a_large_transaction_comes_in_two_pieces`.
 pub const STAGED_MAX: usize = 64;
 
-/// The maximum length, in bytes, of a key that a [`Transaction`](super::Transaction) can put. A page of an answer can
-/// hold two such keys and their values. Test: `the_longest_keys_fit_into_pages`.
+/// The maximum length, in bytes, of a key that a [`Transaction`](super::Transaction) can put. It is small enough that
+/// two such keys and their values fit into one page of a query's answer. Test: `the_longest_keys_fit_into_pages`.
 pub const LONG_KEY_BYTES_MAX: usize = 120 << 10;
 
-/// The maximum number of steps of a [`Transaction`](super::Transaction) that is sent as one command, so that their
-/// results fit into the output. A longer transaction must be sent with `Upload`. Test:
+/// The maximum number of steps of a [`Transaction`](super::Transaction) that is sent as one command. The limit ensures
+/// that the results of all steps fit into the command's output. A longer transaction must be sent with `Upload`. Test:
 /// `a_transaction_of_any_length_is_uploaded`.
 pub const DIRECT_STEPS_MAX: usize = 400;
 

@@ -1,5 +1,9 @@
 //! Implements the operations on keys and leases that name their caller, so that the `kv` machine can check the caller's
-//! rights. The commands among them need at least version 3 of the machine.
+//! rights. The commands in this file need at least version 3 of the machine. `state.added` is the part of the state
+//! that version 3 added.
+//!
+//! "Users are enabled" means that authentication is on. A *door* is a proxy that serves etcd's API. `note_door` records
+//! that a door is running, which affects when leases expire.
 
 use super::accounts::require;
 use super::auth::{Access, As, Caller};
@@ -33,7 +37,8 @@ pub struct RenewAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, i64)>);
 pub struct PutAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, Put<'a>)>);
 
 /// Pins the history for this session (`true`), or removes the pin (`false`). Pinned history stays readable even if it
-/// is compacted later. Send it with [`As`]. A store or a node that is nearly full ignores pins.
+/// is compacted later. Send it with [`As`]. Pins are ignored when the store is nearly full, and may be dropped when its
+/// nodes are short of disk space or memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Pin(pub bool);
@@ -45,15 +50,16 @@ pub struct Pin(pub bool);
 pub struct Pinned {
     /// The revision of the store.
     pub revision: u64,
-    /// The position of the first change that is retained. The state before this change is retained too.
+    /// The position of the oldest change that the pin retains. The state just before that change can be read too.
     pub from: Position,
 }
 
-/// Asks for changes like [`Changes`], with the rights of [`Caller::Owner`]. The answer has [`Situation::rights_epoch`]
-/// in addition to the page.
+/// Asks for changes, for serving etcd watches. It differs from [`Changes`] in three ways:
 ///
-/// As in etcd, the previous version that comes with a change is the key's version before the whole revision. There is
-/// none if that revision created the key.
+/// * It runs with the rights of [`Caller::Owner`], which are unrestricted.
+/// * The answer has [`Situation::rights_epoch`] in addition to the page of changes.
+/// * As in etcd, the previous version that comes with a change is the key's version before the whole revision. There is
+///   none if that revision created the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Follow<'a>(#[serde(borrow)] pub Changes<'a>);
@@ -71,10 +77,10 @@ pub struct Overview;
 pub struct Situation {
     /// The answer to [`Status`](super::Status).
     pub standing: Standing,
-    /// Whether the group runs at least version 3 of the machine. Under older versions, commands with [`As`] are
-    /// refused.
+    /// Whether operations may name their caller, which needs version 3 of the machine. Under older versions, commands
+    /// with [`As`] are refused.
     pub takes_callers: bool,
-    /// Whether users are enabled.
+    /// Whether users are enabled, that is, whether authentication is on.
     pub has_users: bool,
     /// The number of changes of users and roles.
     pub account_changes: u64,
@@ -85,7 +91,8 @@ pub struct Situation {
 }
 
 impl From<Standing> for Situation {
-    /// Builds the extended status of a store whose nodes do not support version 3 of the machine.
+    /// Builds the extended status of a store that has only the basic status, because it predates version 3 of the
+    /// machine.
     fn from(standing: Standing) -> Self {
         Self {
             standing,
@@ -103,7 +110,7 @@ impl Kv {
         Ok(Rights::of(&self.state.added.accounts, caller)?)
     }
 
-    /// Refuses an operation without a caller while users are enabled.
+    /// Checks that an operation may run without naming a caller. Fails while users are enabled.
     pub(super) fn admit_anonymous(&self) -> Result<(), Refused> {
         self.rights(Caller::Anonymous).map(|_| ())
     }
@@ -124,8 +131,10 @@ impl Kv {
             .require_transaction(transaction, &self.state.leases)?)
     }
 
-    /// Checks the caller's rights and runs a transaction. A long transaction pauses and calls this again, and its
-    /// rights are then not checked a second time.
+    /// Checks the caller's rights, and runs a transaction.
+    ///
+    /// A long transaction can pause, and this function is then called again to resume it. The rights are checked only
+    /// in the first call.
     pub(super) fn commit_as(
         &mut self,
         caller: Caller<'_>,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub enum Refused {
-    /// The history before this revision was compacted.
+    /// The requested revision was compacted. The field is the revision at which the history begins.
     Compacted(u64),
     /// The store has not reached the revision.
     FutureRevision,
@@ -30,7 +30,8 @@ pub enum Refused {
     Full,
     /// A key is too long, or there are too many steps, keys or leases for one command.
     TooLarge,
-    /// The pieces of the transaction that were sent ahead are missing, or could not be stored. Send all pieces again.
+    /// A transaction that is sent in several pieces is incomplete: an earlier piece is missing, or could not be stored.
+    /// Send all pieces again.
     NotStaged,
     /// The checks of users and roles rejected the operation.
     Denied(Denial),
@@ -69,8 +70,8 @@ impl From<Denial> for Refused {
 /// An atomic transaction: either all its changes get one revision, or the whole transaction is refused. Its comparisons
 /// see the state before the transaction.
 ///
-/// The steps are a flat list, in which the two branches follow their [`Step::If`]. So no input can make a decoder
-/// recurse.
+/// The steps are a flat list: a [`Step::If`] is followed by the steps of its first branch, and then by those of its
+/// second. A nested structure would let a malicious input make the decoder recurse.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -119,9 +120,11 @@ impl<'a> From<Step<'a>> for Txn<'a> {
     }
 }
 
-/// A [`Txn`] with higher limits: it may compare and delete any number of keys, and attach any number to a lease. Send
-/// it with [`As`](super::As). When it is sent as a query, it works like [`Check`](super::Check), and has the limits of
-/// a plain `Txn`.
+/// A [`Txn`] with higher limits: it may compare and delete any number of keys, and attach any number of keys to a
+/// lease. Send it with [`As`](super::As).
+///
+/// It can also be sent as a query. It is then a dry run like [`Check`](super::Check), and has the lower limits of a
+/// `Txn`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -130,8 +133,9 @@ pub struct Transaction<'a> {
     /// transaction must be [uploaded](super::Upload).
     #[serde(borrow)]
     pub txn: Txn<'a>,
-    /// The keys that the sender will read for the caller after the transaction, in either branch. The caller must be
-    /// allowed to read them.
+    /// Key ranges that the transaction does not read itself, but that the sender (such as the etcd proxy) will read
+    /// afterwards for the caller. List those of both branches. The transaction is refused unless the caller may read
+    /// them.
     #[serde(borrow)]
     #[cfg_attr(feature = "json", serde(default))]
     pub reads: Vec<Keys<'a>>,
@@ -155,7 +159,8 @@ pub enum Step<'a> {
     Put(#[serde(borrow)] Put<'a>),
     /// Removes keys.
     Delete(#[serde(borrow)] Keys<'a>),
-    /// Changes nothing, but refuses the transaction unless this revision can be read. 0 always can.
+    /// Changes nothing, but refuses the transaction if this revision is compacted or in the future. The revision 0
+    /// always passes.
     Read(u64),
     /// Chooses one of the two branches that follow it: see [`Txn::when`].
     If {
@@ -265,8 +270,8 @@ pub struct Committed {
     pub revision: u64,
     /// The number of changes that the transaction made. If it is 0, the transaction did not create a new revision.
     pub changes: u32,
-    /// The result of each step that was taken: the number of keys that the step changed. For an `If`, the result is 1
-    /// if its comparisons held, and 0 if not.
+    /// The result of each step that ran. For an `If`, it is 1 if the comparisons held, and 0 if not. For other steps,
+    /// it is the number of keys that the step changed.
     pub steps: Vec<u32>,
 }
 
@@ -278,13 +283,14 @@ impl Committed {
     }
 }
 
-/// Stores the first piece of an encoded [`Txn`] that is too large for one command, and returns a ticket. A session has
-/// at most one such piece. The piece is kept until the session sends its next `Stage` or [`Staged`], or ends.
+/// Stores the first piece of an encoded [`Txn`] that is too large for one command. Returns a ticket, with which
+/// [`Staged`] sends the rest. A session has at most one stored piece. The piece is kept until the session sends its
+/// next `Stage` or `Staged`, or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Stage<'a>(#[serde(serialize_with = "whole")] pub &'a [u8]);
 
-/// Runs the transaction whose first piece was staged.
+/// Sends the rest of a transaction whose first piece was sent with `Stage`, and runs the transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Staged<'a>(
@@ -303,7 +309,7 @@ pub struct Grant {
     /// The id of the lease. With 0, the machine chooses a random id.
     #[cfg_attr(feature = "json", serde(default))]
     pub id: i64,
-    /// The time to live of the lease, by the group's replicated clock (log time).
+    /// The time to live of the lease. It is measured by the clock that the Raft group replicates through its log.
     pub ttl_seconds: u64,
 }
 
@@ -366,8 +372,11 @@ pub struct Compact(pub u64);
 /// of the store.
 ///
 /// The command compacts the whole history, unless the history is small. Reads that are in progress then have only 1.5
-/// seconds to finish. If many keys are attached to leases, the command also takes over the expiry of leases for the
-/// next three seconds, so that keys expire only as fast as their history is freed.
+/// seconds to finish.
+///
+/// If many keys are attached to leases, the command also slows the expiry of leases, because expired keys add to the
+/// history. It postpones the expiry timer by three seconds. It expires a batch of leases itself, unless history is
+/// still being freed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct FreeRoom;

@@ -2,34 +2,35 @@
 //!
 //! A *door* is a proxy that serves etcd's API from this store. While no door is running, its clients cannot renew their
 //! leases. A door *attends* by sending the command `Attend`, which proves that the door is serving. An open session
-//! would not prove that, because the session of a killed door remains open for seconds. Doors attend while a lease is
-//! about to expire, so these commands are rarely logged while clients renew in time.
+//! would not prove that, because the session of a killed door remains open for seconds. Doors attend mainly when a
+//! lease is about to expire, so `Attend` is rare while clients renew in time.
 //!
 //! When a lease that is entitled to a grace period reaches its deadline, there are three cases:
 //!
-//! ```text
-//!   deadline ─┬─ doors have served for at least one TTL ──────────────────────────────────────────> expires
-//!             ├─ doors came back less than one TTL ago ────────────> one TTL from their return ───> expires
-//!             └─ no door attends ──> lease waits ── door attends ──> one TTL from then ───────────> expires
-//! ```
+//! * The doors have been serving for at least one TTL (the lease's time to live). The lease expires.
+//! * The doors came back less than one TTL ago. The deadline moves to one TTL after their return.
+//! * No door has attended recently. The lease *waits*. When a door attends, the deadline moves to one TTL from then.
 //!
-//! In this diagram, a TTL is capped at `GRACE_SECONDS_MAX`. A lease waits for at most `WAIT_SECONDS_MAX`, and gets at
+//! In these rules, the TTL is capped at `GRACE_SECONDS_MAX`. A lease waits for at most `WAIT_SECONDS_MAX`, and gets at
 //! most one grace period between two renewals.
+//!
+//! All times are *log times*: readings of the clock that the Raft group replicates through its log.
 
 use super::leases::{LeaseTable, SECOND_NS};
 use alloc::vec::Vec;
 use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
-/// If no door has attended for this long, the store assumes that no door is serving. A client that renews the shortest
-/// lease on time always has more time left than this.
+/// If no door has attended within this time before a lease's deadline, the store assumes that no door was serving. A
+/// client that renews on time never gets this close to its deadline, even with the shortest TTL.
 const SILENCE_NS: u64 = 750_000_000;
 
 /// The maximum time that a client gets to reconnect, even if its TTL is longer. It equals gRPC's default for the
 /// longest backoff between two attempts to connect.
 const GRACE_SECONDS_MAX: u64 = 120;
 
-/// The maximum time that a lease waits for a door. The store may have other clients, and a door may never return.
+/// The maximum time that a lease waits for a door. The doors may never return, and clients that use the store directly
+/// still need the lease to expire.
 const WAIT_SECONDS_MAX: u64 = 3_600;
 
 /// The maximum number of waiting leases whose countdown one command restarts.
@@ -44,15 +45,16 @@ pub(super) struct LeaseGrace {
     served_since_ns: u64,
     /// The log time at which a door last attended.
     attended_ns: u64,
-    /// The log time at which a door last attended while leases were waiting. A grace period never counts from before
-    /// this time, even if a door reports that it was serving earlier.
+    /// The log time at which a door last attended while leases were waiting. A grace period starts no earlier than
+    /// this, even if a door later reports an earlier start of service.
     resumed_ns: u64,
     /// The ids of the leases that are entitled to a grace period.
     entitled: shared::Map<i64, ()>,
-    /// The entitled leases that have reached their deadline since their last renewal, and so get no further grace
-    /// period.
+    /// The entitled leases that have used up their grace period, by reaching their deadline. A renewal removes a lease
+    /// from this set.
     spent: shared::Map<i64, ()>,
-    /// The leases in `spent` that wait for a door, each with the seconds that it gets when a door attends.
+    /// The leases that wait for a door, each with the seconds that it gets when a door attends. They are also in
+    /// `spent`.
     waiting: shared::Map<i64, u64>,
 }
 
@@ -66,8 +68,8 @@ impl LeaseGrace {
         self.reset(id);
     }
 
-    /// Postpones the deadline of an overdue lease if its client had no door at which to renew it. Returns whether the
-    /// deadline was postponed.
+    /// Postpones the deadline of an overdue lease if an outage of the doors may have kept its client from renewing it.
+    /// Returns whether the deadline was postponed.
     pub(super) fn extend_if_unserved(
         &mut self,
         leases: &mut LeaseTable,
@@ -104,8 +106,8 @@ impl LeaseGrace {
         renewed.inspect(|_| self.reset(id)).unwrap_or(0)
     }
 
-    /// Returns the seconds that a lease is certain to have left, given the `seconds` until its deadline. A waiting
-    /// lease has a distant deadline, which moves closer as soon as a door attends.
+    /// Returns the seconds that a lease is certain to have left. `seconds` is the time until its stored deadline. That
+    /// overstates the time of a waiting lease, whose deadline moves closer as soon as a door attends.
     pub(super) fn certain_seconds(&self, id: i64, seconds: u64) -> u64 {
         self.waiting.get(&id).map_or(seconds, |it| seconds.min(*it))
     }
@@ -114,7 +116,7 @@ impl LeaseGrace {
         !self.waiting.is_empty()
     }
 
-    /// Makes a lease eligible for a grace period again, and ends its wait for a door.
+    /// Lets a lease have another grace period, and ends its wait for a door.
     fn reset(&mut self, id: i64) {
         if self.spent.remove(&id) {
             self.waiting.remove(&id);
@@ -125,15 +127,16 @@ impl LeaseGrace {
         self.served_since_ns
     }
 
-    /// Returns the log time by which a door should attend next: 0 if leases are waiting, and otherwise the earliest
-    /// deadline of any lease. Returns `None` if no lease is entitled to a grace period.
+    /// Returns the log time by which a door should next attend. That is the earliest deadline of any lease, or 0 (at
+    /// once) if leases are waiting. Returns `None` if no lease is entitled to a grace period.
     pub(super) fn due_ns(&self, leases: &LeaseTable) -> Option<u64> {
         let (deadline_ns, _) = leases.first().filter(|_| !self.entitled.is_empty())?;
         Some(if self.has_waiting() { 0 } else { deadline_ns })
     }
 
     /// Records that a door is serving, and restarts the countdown of a batch of waiting leases. `since_ns` is the log
-    /// time since which that door knows of uninterrupted service, or `None` if it has just come back.
+    /// time since which, as far as this door knows, service has been uninterrupted. It is `None` if the door has just
+    /// come back.
     pub(super) fn attend(&mut self, leases: &mut LeaseTable, since_ns: Option<u64>, now_ns: u64) {
         if self.has_waiting() {
             self.resumed_ns = now_ns;

@@ -1,6 +1,9 @@
-//! The operations with which doors (proxies that serve etcd's API) get a [grace period](super::grace) for their
-//! clients' leases, so that an outage of the doors does not make the leases expire. The commands among them need
-//! version 4 of the machine.
+//! Keeps leases from expiring while their clients cannot renew them because no *door* is running. A door is a proxy
+//! that serves etcd's API.
+//!
+//! A door grants leases with `GrantWithGrace`. It polls the query `Attendance` to learn when the store needs a sign of
+//! life, and gives one with the command `Attend`. If that command does not come, the leases get a [grace
+//! period](super::grace). Both commands need version 4 of the machine.
 
 use super::auth::As;
 use super::commands::{Grant, Lease, Refused};
@@ -8,16 +11,17 @@ use super::machine::{Kv, OUTPUT_BYTES};
 use margay_machine::{Answer, Apply, Commit, Context, View};
 use serde::{Deserialize, Serialize};
 
-/// Grants a lease whose expiry is postponed while no door (etcd proxy) is serving. Send it with [`As`]. Only a program
-/// that also sends [`Attend`] should use this command.
+/// Grants a lease whose expiry is postponed, for a limited time, while no door (etcd proxy) is serving. Send it with
+/// [`As`]. Use this command only in a program that also sends [`Attend`]. Otherwise the lease expires late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct GrantWithGrace(pub Grant);
 
-/// Reports that a door (etcd proxy) is serving. Returns the current log time, which is the group's replicated clock.
+/// Reports that a door (etcd proxy) is serving. Returns the current *log time*, which is the reading of the Raft
+/// group's replicated clock.
 ///
-/// The field is the log time since which doors have served without a break. It is `None` from a door that has just come
-/// back, and so does not know that time.
+/// The field is the log time since which doors have served without a break. A door that has just come back does not
+/// know that time, and sends `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Attend(pub Option<u64>);
@@ -34,7 +38,7 @@ pub struct Attendance;
 pub struct Attended {
     /// The time since which doors (etcd proxies) are known to have served without a break.
     pub since_ns: u64,
-    /// The time by which a door should next send `Attend`, or `None` if no lease depends on a door.
+    /// The time by which a door should next send `Attend`, or `None` if no lease can get a grace period.
     pub due_ns: Option<u64>,
 }
 

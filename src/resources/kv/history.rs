@@ -1,13 +1,13 @@
-//! Tracks the current revision of a `kv` store, and how far back its history can be read.
+//! Tracks the current revision of a `kv` store, and how far back its history can be read. Two more revisions divide the
+//! history:
 //!
-//! ```text
-//!   ── reclaimed ──┬── only for reads in progress ──┬── for all reads ──┐
-//!                floor                          compacted            revision
-//! ```
+//! * From `compacted` on, any read is allowed.
+//! * From `floor` up to `compacted`, only reads that are already in progress may continue.
+//! * Below `floor`, the history is freed.
 //!
-//! A client reads the old values of a transaction, and the later pages of a range, after its request was accepted. A
-//! compaction must not break these reads. So a compaction only moves `compacted`, and new requests for older revisions
-//! are refused. The *floor*, below which history is freed, follows after a grace period, which is normally [`GRACE`].
+//! Some reads take several requests: a client fetches the later pages of a range, or the old values that its
+//! transaction has replaced. A compaction must not break such reads. So it only moves `compacted`. The floor catches up
+//! after a *grace period*, which is normally [`GRACE`].
 
 use super::commands::Refused;
 use super::keys::Position;
@@ -16,11 +16,12 @@ use serde::{Deserialize, Serialize};
 
 /// The normal grace period: the minimum time between a compaction and the freeing of the compacted history.
 pub(super) const GRACE: Duration = Duration::from_secs(10);
-/// The grace period when the nodes are full, or when history is about to fill the store. It is long enough for watchers
-/// that are up to date. It ends before the leader's next `FreeRoom` command would restart it.
+/// The grace period when the nodes are short of disk space or memory, or when history is about to fill the store. It is
+/// long enough for watchers that are up to date. It must be shorter than the interval between the `FreeRoom` commands
+/// of a leader that is short of space, because each of those restarts the period.
 pub(super) const SHORT_GRACE: Duration = Duration::from_millis(1_500);
 
-/// The three revisions in the diagram at the top of this file, and the pending move of the floor.
+/// The three revisions that the module documentation explains, and the pending move of the floor.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct History {
     revision: u64,
@@ -91,8 +92,8 @@ impl History {
 
     /// Compacts the whole history, and starts a new grace period in place of any that is running.
     ///
-    /// The grace period is needed even if the floor is at the current revision already. [`Self::pass_floor`] may have
-    /// moved the floor there before that revision's changes were made.
+    /// A grace period starts even if the floor is already at the current revision. [`Self::pass_floor`] can move the
+    /// floor to a revision before that revision exists, and its changes then still have to be freed.
     pub(super) const fn compact_all(&mut self) {
         self.compacted = self.revision;
         self.next_floor = Some(self.compacted);
@@ -113,11 +114,10 @@ impl History {
         })
     }
 
-    /// Starts a grace period if none is running and the floor is behind the last compaction. Returns whether a period
-    /// was started.
+    /// Starts a grace period if none is running and `floor` is below `compacted`. Returns whether a period was started.
     ///
-    /// `is_floor_large` means that the changes of the floor's own revision take much space. A period then starts even
-    /// if the floor is not behind.
+    /// `is_floor_large` means that the changes made at the revision `floor` take much space. A period then starts even
+    /// if `floor` is not below `compacted`, so that those changes can be freed.
     pub(super) const fn begin_grace(&mut self, is_floor_large: bool) -> bool {
         let is_due = self.next_floor.is_none() && (self.floor < self.compacted || is_floor_large);
         if is_due {
@@ -130,8 +130,8 @@ impl History {
         self.floor = self.floor.max(self.next_floor.take().unwrap_or_default());
     }
 
-    /// Advances the floor by one, so that the changes of the floor's own revision can be freed too. The state after
-    /// these changes can still be read.
+    /// Advances the floor by one, so that the changes made at the old floor's revision can be freed too. The state that
+    /// resulted from them can still be read. The floor may end up one above the current revision.
     pub(super) fn pass_floor(&mut self) {
         self.floor = (self.floor + 1).min(self.revision + 1);
     }

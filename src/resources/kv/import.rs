@@ -12,22 +12,23 @@ use super::state::State;
 use crate::shared_bytes::SharedBytes;
 use margay_machine::Residual;
 
-/// A builder for a store with imported data. Add the leases, the users and roles, and the changes in the order in which
-/// they were made. Then call `finish`.
+/// A builder for a store with imported data. Add the leases, the users and roles, and the changes to keys. The changes
+/// must come in the order in which they were made. Then call `finish`.
 #[derive(Debug)]
 pub struct Import {
     state: State,
     /// The revision before which the source system has no history.
     compacted: u64,
-    /// The position that the next change of the same revision gets.
+    /// The position for the next change, if that change has the same revision as the previous one.
     next: Position,
 }
 
 impl Import {
-    /// Starts an import whose history before the revision `compacted` is gone.
+    /// Starts an import. `compacted` is the revision before which the source system has no history.
     ///
-    /// Unless `keeps_revision` is set, the store jumps to a far higher revision when its group opens for clients, as
-    /// after any restore. The history would then be useless, so it is not kept.
+    /// If `keeps_revision` is set, the store continues from the source's revision. Otherwise it jumps to a far higher
+    /// revision when it goes into service, as after a restore from a backup. That jump discards the history, so the
+    /// import does not store the history in the first place.
     #[must_use]
     pub fn new(compacted: u64, keeps_revision: bool) -> Self {
         let mut state = State {
@@ -45,8 +46,8 @@ impl Import {
         }
     }
 
-    /// Adds a lease, which has `remaining_seconds` left when the first session opens on the store. Both times are
-    /// clamped to the range from `TTL_SECONDS_MIN` to `TTL_SECONDS_MAX`.
+    /// Adds a lease. Its countdown starts at `remaining_seconds` when the first client session opens on the store. Both
+    /// durations are clamped to the range from `TTL_SECONDS_MIN` to `TTL_SECONDS_MAX`.
     ///
     /// # Errors
     /// Fails if a lease with this id exists already, or if the id is 0.
@@ -73,8 +74,8 @@ impl Import {
         self.state.added.accounts.manage(change)
     }
 
-    /// Adds a change. `pair` must have the whole value. The changes of one revision are numbered in the order in which
-    /// they are added.
+    /// Adds a put or a deletion. `pair` is the state of the key after the change, and its value must not be truncated.
+    /// The changes of one revision are numbered in the order in which they are added.
     ///
     /// # Errors
     /// Fails if the key is too long, or if the revision is 0 or lower than that of the previous change.
@@ -115,9 +116,11 @@ impl Import {
         self.state.versions.key_count()
     }
 
-    /// Finishes the import, and returns the state machine. `id` becomes the store's id in
-    /// [`Standing`](super::Standing), and `account_changes` becomes the count of the same name in
-    /// [`Situation`](super::Situation).
+    /// Finishes the import, and returns the state machine.
+    ///
+    /// * `id` is the id that the store reports in its status ([`Standing`](super::Standing)). 0 is replaced by 1.
+    /// * `account_changes` is the number of changes to users and roles that the store reports in its extended status
+    ///   ([`Situation`](super::Situation)).
     #[must_use]
     pub fn finish(mut self, limits: Limits, id: u64, account_changes: u64) -> Kv {
         let (revision, floor) = (self.revision(), self.floor());

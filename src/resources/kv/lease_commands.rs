@@ -1,11 +1,12 @@
 //! Implements the lease commands of the `kv` machine, and the expiry of leases. When a lease ends, its keys are
 //! deleted.
 //!
-//! A lease can have very many keys, so ending it can *pause*: the callback saves its progress, returns, and is called
-//! again for the same log entry.
+//! A lease can have very many keys, so ending it can *pause*: the callback (the machine's handler for a command or a
+//! timer) saves its progress, returns, and is called again for the same log entry.
 //!
-//! A *door* is a proxy that serves etcd's API. While no door is serving, the module `grace` postpones the expiry of the
-//! leases that doors have granted.
+//! A *door* is a proxy that serves etcd's API. While no door is serving, clients cannot renew their leases. The module
+//! `grace` then postpones the expiry of the leases that doors have granted. Such a lease is *waiting* until a door
+//! reports with the command `Attend` that it is serving.
 
 use super::auth::{Access, Caller};
 use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN};
@@ -21,12 +22,12 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use margay_machine::{Apply, Commit, Context, Shortage};
 
-/// The size of a batch of expiries, in leases plus keys. A timer callback finishes the lease with which it reaches this
-/// number, and then stops.
+/// The size of one batch of expiries. Each lease counts as one, and so does each of its keys. A batch does not stop in
+/// the middle of a lease, so it can exceed this size.
 const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
 
 /// The delay by which `pace_expiry` postpones the expiry timer. It is longer than the interval between two `FreeRoom`
-/// commands, so the timer does not fire while they keep coming.
+/// commands, so the timer does not fire while those commands keep coming.
 const EXPIRY_DELAY: Duration = Duration::from_secs(3);
 
 impl Kv {
@@ -34,8 +35,8 @@ impl Kv {
         self.expire_up_to(EXPIRED_AT_ONCE, context, may_pause);
     }
 
-    /// Returns whether so many keys have leases that their expiry could exhaust the memory of a node that is short of
-    /// it.
+    /// Returns whether so many keys are attached to leases that their expiry could exhaust a node's memory during a
+    /// shortage. An expired key takes more memory than a live key until its history is freed.
     pub(super) fn has_many_leased_keys(&self) -> bool {
         self.state.leases.attached_count() > TIGHT_VERSIONS_MAX
     }
@@ -43,8 +44,8 @@ impl Kv {
     /// Expires leases slowly. Called for a `FreeRoom` command, which the leader submits while nodes are short of disk
     /// space or memory.
     ///
-    /// An expired key takes more memory than a live key until its history is reclaimed. So a batch of leases expires
-    /// only after the history of the previous batch has been freed.
+    /// Expired keys add to the history. So the next batch is held back while a significant amount of history is still
+    /// waiting to be freed.
     pub(super) fn pace_expiry(&mut self, context: &mut Context<Self>) {
         let State {
             history, versions, ..
@@ -58,7 +59,8 @@ impl Kv {
         }
     }
 
-    /// Ends overdue leases until about `count` leases and keys are removed, and sets the timer for the next deadline.
+    /// Processes overdue leases until about `count` leases and keys are handled. Each lease either ends or has its
+    /// deadline postponed. Then sets the timer for the next deadline, unless the callback has paused.
     fn expire_up_to(&mut self, count: usize, context: &mut Context<Self>, may_pause: bool) {
         let mut ended = self.paused.ending.map_or(0, |it| it.ended_before);
         while ended < count
@@ -79,7 +81,10 @@ impl Kv {
     }
 
     /// Deletes all keys of a lease in one revision, and then the lease. Returns the number of deleted keys, or `None`
-    /// if the callback has paused. `ended_before` is the caller's count for its batch, which is saved during a pause.
+    /// if the callback has paused.
+    ///
+    /// `ended_before` is the number of leases and keys that the current expiry batch has handled so far. This function
+    /// only saves it on a pause, for `expire_up_to` to resume from.
     fn end_lease(
         &mut self,
         id: i64,
@@ -133,8 +138,8 @@ impl Kv {
         Ok(self.state.history.revision())
     }
 
-    /// Sets the expiry timer to the earliest deadline. A renewal need not call this: if the timer fires too early, it
-    /// is set again.
+    /// Sets the expiry timer to the earliest deadline. There is no need to call this when a deadline moves to a later
+    /// time: a timer that fires too early is set again.
     pub(super) fn arm_expiry_timer(&self, context: &mut Context<Self>) {
         if let Some((deadline_ns, _)) = self.state.leases.first() {
             let left_ns = deadline_ns.saturating_sub(context.time().number());
@@ -142,8 +147,8 @@ impl Kv {
         }
     }
 
-    /// Runs `change`, and sets the expiry timer again if leases were waiting for a door. The deadline of such a lease
-    /// can move to an earlier time, while other deadlines only move to later times.
+    /// Runs `change`, and then sets the expiry timer again if any lease was waiting for a door. A waiting lease has a
+    /// distant deadline, which `change` may have moved to an earlier time.
     pub(super) fn move_deadlines<T>(
         &mut self,
         context: &mut Context<Self>,
@@ -157,9 +162,9 @@ impl Kv {
         output
     }
 
-    /// Treats a command as proof that a door is serving, because doors of older versions do not send `Attend`. Any
-    /// caller other than `Caller::Owner` is assumed to have come through a door. Does nothing unless leases are waiting
-    /// for a door.
+    /// Treats a command from `caller` as if a door had sent `Attend`. Doors of older versions never send that command.
+    /// Any caller other than `Caller::Owner` is assumed to have come through a door. Does nothing unless leases are
+    /// waiting for a door.
     pub(super) fn note_door(&mut self, caller: Caller<'_>, context: &mut Context<Self>) {
         let State { grace, leases, .. } = &mut self.state;
         if grace.has_waiting() && caller != Caller::Owner {
@@ -199,7 +204,8 @@ impl Kv {
         Ok(self.lease(id, context))
     }
 
-    /// Returns the state of a lease for a client. An overdue lease first gets its grace period, if one is due.
+    /// Returns the state of a lease for a client. If the lease is overdue because of an outage of the doors, its
+    /// deadline is postponed first.
     fn lease(&mut self, id: i64, context: &Context<Self>) -> Lease {
         let State {
             grace,

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use margay_machine::{TIMER_NS_MAX, shared};
 use serde::{Deserialize, Serialize};
 
-/// The size of a lease, as it counts towards the size limit of the store.
+/// The number of bytes that each lease counts towards the size limit of the store.
 pub(super) const LEASE_BYTES: u64 = 128;
 
 /// A lease with at least this many keys is *large*: its expiry takes a noticeable amount of memory.
@@ -28,9 +28,10 @@ pub(super) struct LeaseTable {
     leases: shared::Map<i64, Lease>,
     /// The deadline and the id of each lease, in the order of expiry.
     deadlines: shared::Map<(u64, i64), ()>,
-    /// The id of a lease and one of its keys, for each attached key.
+    /// One entry for each attached key: the id of its lease, and the key.
     attached: shared::Map<(i64, SharedBytes), ()>,
-    /// The ids of the leases that have reached `LARGE_KEY_COUNT` keys. The result of no operation depends on this list.
+    /// The ids of the leases that have reached `LARGE_KEY_COUNT` keys. The list only serves to estimate memory use. No
+    /// command's result depends on it, so it may differ between replicas.
     #[serde(skip)]
     large: Vec<i64>,
 }
@@ -64,7 +65,7 @@ impl LeaseTable {
         self.leases.get(&id).map(|it| it.key_count)
     }
 
-    /// Returns the id and the time to live of each lease, in ascending order from `id` on.
+    /// Lists the leases whose id is `id` or greater, in ascending order. Each item is an id and a time to live.
     pub(super) fn from(&self, id: i64) -> impl Iterator<Item = (i64, u64)> {
         self.leases
             .range(id..)
@@ -86,7 +87,8 @@ impl LeaseTable {
         self.deadlines.first().map(|(first, ())| *first)
     }
 
-    /// Returns the time to live of a lease and the whole seconds that it has left, unless its deadline has passed.
+    /// Returns the time to live of a lease, and the whole seconds that it has left. Returns `None` if the lease does
+    /// not exist or its deadline has passed.
     pub(super) fn remaining(&self, id: i64, now_ns: u64) -> Option<(u64, u64)> {
         let lease = self.leases.get(&id).filter(|it| now_ns < it.deadline_ns)?;
         Some((lease.ttl_seconds, (lease.deadline_ns - now_ns) / SECOND_NS))
@@ -149,8 +151,8 @@ impl LeaseTable {
         if from == to {
             return;
         }
-        // The key may not be attached to `from`: an imported key can name a lease that the source system had lost, and
-        // whose id was granted again later.
+        // The key is not always attached to `from`. An imported key can name a lease that the source system had lost,
+        // and a new lease may since have been granted with the same id.
         if let Some(lease) = self.leases.get_mut(&from) {
             lease.key_count -= usize::from(self.attached.remove(&(from, key.clone())));
         }
@@ -164,6 +166,7 @@ impl LeaseTable {
     }
 }
 
+/// Returns the time `ttl_seconds` after `now_ns`. The delay is capped at the longest that a timer allows.
 fn deadline_ns(ttl_seconds: u64, now_ns: u64) -> u64 {
     now_ns.saturating_add(ttl_seconds.saturating_mul(SECOND_NS).min(TIMER_NS_MAX))
 }

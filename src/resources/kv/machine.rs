@@ -1,10 +1,15 @@
 //! Implements the `Machine` trait for `kv`: its options, its timers, and the automatic compaction of its history.
 //!
-//! Compaction has two stages, which `history` explains. New requests for compacted revisions are refused at once. After
-//! a *grace period*, the *floor* moves up to the compacted revision, and the changes below the floor are reclaimed.
+//! Compaction has two stages, which the module `history` explains. New requests for compacted revisions are refused at
+//! once. The *floor* is the revision below which changes are reclaimed (freed). It moves up to the compacted revision
+//! after a *grace period*, in which reads in progress can finish.
 //!
-//! A callback with much work can *pause*: it saves its progress in `PausedWork`, returns, and is called again for the
-//! same log entry.
+//! A *callback* is the machine's handler for a command, a timer or a session change. A callback with much work can
+//! *pause*: it saves its progress in `PausedWork`, returns, and is called again for the same log entry.
+//!
+//! `state.added` is the state that version 3 of the machine added. `state.grace`, from version 4, postpones the expiry
+//! of leases, and is unrelated to the grace period of a compaction. In both, `is_in_force` says whether the group runs
+//! at least that version.
 
 use super::auth::{As, Caller};
 use super::commands::Transaction;
@@ -25,8 +30,8 @@ use margay_machine::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The timer that expires leases. With a timer for each lease, the limit on timers would limit the number of leases. A
-/// single timer can also bound the number of leases that one log entry expires.
+/// The timer that expires leases. All leases share it, for two reasons: a machine may have only a limited number of
+/// timers, and a shared timer can bound how many leases one log entry expires.
 pub(super) const EXPIRY: TimerKey = (0, 0);
 /// The timer that ends the grace period after a compaction.
 const GRACE_END: TimerKey = (1, 0);
@@ -35,8 +40,8 @@ const RECLAIM: TimerKey = (2, 0);
 /// The timer that removes expired login tokens.
 pub(super) const TOKEN_END: TimerKey = (3, 0);
 
-/// The interval at which a store checks whether a session still pins its history. A pin delays the end of a grace
-/// period.
+/// The interval at which a store checks whether its history is still pinned. A session pins the history to keep it
+/// readable, and the grace period is extended meanwhile.
 const PIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum number of changes that are reclaimed in one batch.
@@ -63,6 +68,7 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// Returns `history_bytes_max`, with 0 replaced by its default.
     pub(super) const fn history_bytes(&self) -> u64 {
         match self.history_bytes_max {
             0 => self.bytes_max / 4,
@@ -86,7 +92,7 @@ impl Default for Limits {
 pub(super) struct LeaseEndProgress {
     /// The number of the lease's keys that have been deleted so far.
     pub(super) deleted: u32,
-    /// The number of leases and keys that the same expiry run removed before it came to this lease.
+    /// The number of leases and keys that the current expiry batch had handled before this lease.
     pub(super) ended_before: usize,
 }
 
@@ -94,7 +100,7 @@ pub(super) struct LeaseEndProgress {
 #[derive(Debug, Default)]
 pub(super) struct PausedWork {
     pub(super) transaction: Option<Box<TransactionRun>>,
-    /// The encoded transaction, if it was staged or uploaded in pieces.
+    /// The encoded transaction, if it was sent in several pieces.
     pub(super) upload_bytes: Option<Vec<u8>>,
     /// The progress of a lease whose keys are being deleted.
     pub(super) ending: Option<LeaseEndProgress>,
@@ -130,7 +136,8 @@ impl Kv {
         }
     }
 
-    /// Checks that a write of `bytes` fits into the store, and raises or clears the alarm that reports a full store.
+    /// Checks that a write of `bytes` fits into the store. Since version 3, also records the outcome in
+    /// `refused_bytes`, from which the store reports whether it is full.
     pub(super) fn admit_write(&mut self, bytes: u64) -> Result<(), Refused> {
         let checked = self.check_capacity(bytes);
         if bytes > 0 && self.state.added.is_in_force {
@@ -143,11 +150,11 @@ impl Kv {
         space_policy::is_worth_cleaning(&self.state.versions, self.state.history.floor())
     }
 
-    /// Runs `change`, which is the body of a callback, together with the work that all callbacks share. Every command,
-    /// timer and session change goes through this function.
+    /// Runs `change`, which is the body of a callback, together with the work that all callbacks share.
     ///
-    /// Before `change`, it records the machine's version and handles a restore or a recovery. Afterwards, unless
-    /// `change` has paused, it compacts the history if needed, and notifies the listeners of a new revision.
+    /// Before `change`, it records the machine's version, and calls `follow_era`. If the group has had no timers so
+    /// far, it also expires leases. After `change`, it compacts the history if needed, and notifies the listeners of a
+    /// new revision. Those two steps are skipped if `change` has paused.
     pub(super) fn run_callback<T>(
         &mut self,
         context: &mut Context<Self>,
@@ -159,7 +166,7 @@ impl Kv {
         self.follow_era(context);
         if !self.state.has_timers {
             self.state.has_timers = context.has_events();
-            // This expiry must not pause, because only `change` could resume after a pause.
+            // Without timers, leases expire here. This must not pause, because only `change` can resume after a pause.
             self.expire(context, false);
         }
         let output = change(self, context);
@@ -180,17 +187,17 @@ impl Kv {
         output
     }
 
-    /// Jumps to a higher revision and revokes all tokens if the group has begun a new *era*. That happens when its log
-    /// indexes may have gone back, as after a restore or a forced recovery. An import that keeps its revision is
-    /// exempt.
+    /// Jumps to a higher revision and revokes all tokens if the group has begun a new *era*. A new era begins when log
+    /// entries may have been lost, as after a restore from a backup. An imported store that was told to keep its
+    /// revision does not jump. At the first entry, this function also chooses the store's id.
     fn follow_era(&mut self, context: &mut Context<Self>) {
         let era = era_of(context.serial());
         let known = self.state.era.replace(era);
         if known.is_none() {
             self.state.id = context.random().max(1);
         }
-        // The jump can also happen at the first entry. Clients may have seen a deleted store of the same name, or the
-        // changes that followed a backup of the empty store.
+        // Even a new store jumps if its era is not 0. Clients may have seen the revisions of a deleted store of the
+        // same name. Or the store was restored from a backup that was taken while it was empty.
         if known.unwrap_or(0) != era && !self.state.added.arrival.keeps_revision {
             self.state.added.accounts.tokens = Tokens::default();
             let State {
@@ -229,14 +236,15 @@ impl Kv {
                     free_bytes,
                 )
             {
-                // Halving the history once more leaves enough space for the next grace period to have its full length.
+                // Halve the history a second time, with a short grace period. That frees enough space for the next
+                // grace period to have its normal length.
                 let _ = history.compact(history.revision() - kept_revisions / 2);
                 grace = SHORT_GRACE;
             }
         }
-        // The floor does not always lag behind a compaction. `pass_floor` can move it to a revision that does not exist
-        // yet. If that revision is later made and compacted, its changes may be large, and freeing them needs a grace
-        // period too.
+        // `pass_floor` can move the floor to a revision that does not exist yet. When that revision is later made and
+        // compacted, the floor is already there, so no grace period would start. If the revision's changes are large,
+        // start one anyway, so that they get freed.
         let is_floor_large = context.version() >= 2
             && history.floor() == history.revision()
             && history.compacted() == history.revision()
@@ -252,13 +260,14 @@ impl Kv {
         Ok(self.state.history.revision())
     }
 
-    /// Returns whether a session has pinned the history, as the export of a snapshot does, and the store has enough
-    /// free space to respect the pin.
+    /// Returns whether a session has pinned the history, and the store has enough free space to respect the pin. The
+    /// export of a snapshot sets such a pin.
     fn is_pinned(&self) -> bool {
         !self.state.added.pins.is_empty()
             && !space_policy::is_nearly_full(self.bytes(), self.limits.bytes_max)
     }
 
+    /// Frees one batch of changes below the floor, and schedules the next batch if any remain.
     fn reclaim(&mut self, context: &mut Context<Self>) {
         let floor = self.state.history.floor();
         self.state.versions.reclaim(floor, RECLAIMED_AT_ONCE);
@@ -269,12 +278,13 @@ impl Kv {
 }
 
 pub(super) fn set_timer(context: &mut Context<Kv>, key: TimerKey, after: Duration) {
-    // Scheduling fails only if the group does not support timers yet, and `run_callback` makes up for that. The limits
-    // cannot be exceeded: there are only four timers, and none is too far ahead.
+    // Scheduling fails only if the group does not support timers yet. `run_callback` then expires leases without a
+    // timer. The limits on timers cannot be exceeded: there are only four timers, and none is too far ahead.
     let _ = context.schedule(key, after, None);
 }
 
-/// Returns the id of the session that sent a command. The machine accepts no client commands without a session.
+/// Returns the id of the session that sent a command, or 0 if there is none. Commands from clients always have a
+/// session in this machine.
 pub(super) fn session_of<C>(commit: &Commit<C>) -> u64 {
     commit.session.map_or(0, SessionId::number)
 }
@@ -285,17 +295,17 @@ impl Machine for Kv {
     const NAME: Option<&'static str> = Some("kv");
     /// The newest version of the machine.
     ///
-    /// * Version 2 compacts when the store or its nodes are nearly full, and frees the history of a large deletion even
-    ///   if no later revision follows.
-    /// * Version 3 adds users and roles, and transactions without limits on their steps and keys.
-    /// * Version 4 adds leases that outlast an outage of the etcd proxies, tokens of any lifetime, several puts in one
-    ///   command, and a short grace period for history that grows too fast.
+    /// * Version 2 compacts when the store or its nodes are nearly full. It also frees the history of a large deletion
+    ///   even if no later revision follows.
+    /// * Version 3 adds users and roles, and transactions with any number of steps and keys.
+    /// * Version 4 adds leases that outlast an outage of the etcd proxies, tokens with a chosen lifetime, and a command
+    ///   with several puts. It also shortens the grace period when history grows too fast.
     const VERSION: u32 = 4;
     const VERSION_OLDEST: u32 = 1;
 
-    /// A client that may only read can send `Remaining` and `Listen`.
+    /// The ids of `Remaining` and `Listen`, which a client with read-only access may send.
     const COMMANDS_FOR_READERS: &'static [u16] = &[7, 9];
-    /// `Stage`, `Listen`, `Upload` and `Pin` acquire something that their session then holds.
+    /// The ids of `Stage`, `Listen`, `Upload` and `Pin`. Each acquires something that its session then holds.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[2, 9, 12, 18];
 
     fn new(limits: Limits) -> Self {
@@ -345,8 +355,8 @@ impl Machine for Kv {
             staged.remove(&session.number());
             added.uploads.forget(session.number());
             added.pins.remove(&session.number());
-            // An import keeps its revision only through the entry that opens its group, at which its first session
-            // ends. A later restore must jump as usual.
+            // An imported store may skip the revision jump only at the entry that puts it into service. That entry is
+            // also its first session change, so clear the flag here. A later restore must jump as usual.
             added.arrival.keeps_revision = false;
             if change == SessionChange::Opened
                 && added.arrival.start_leases(leases, context.time().number())

@@ -1,4 +1,5 @@
-//! Assigns the numeric ids of all commands and queries of the `kv` machine.
+//! Assigns the numeric ids of all commands and queries of the `kv` machine. The last line, `residual`, declares that
+//! the machine serialises its own state for checkpoints, through the trait `Residual`.
 
 use super::auth::{
     As, Authorize, KeepTokens, KeepTokensFor, Login, Manage, Names, PasswordOf, Permissions, Salt,

@@ -1,10 +1,8 @@
 //! Stores the *past*: the versions of keys that were overwritten or deleted, in the order in which they were replaced.
 //!
-//! ```text
-//!   past    ── a1 ── b1 ── a2 ── b2 ── a3 ──>      grows at its end, and is reclaimed at its front
-//!              ▲           │▲          │▲
-//!              └───────────┘└──────────┘└── a4     each version links to the previous version of its key
-//! ```
+//! The past is a queue that all keys share. It grows at its end, and is reclaimed at its front. Each item has an
+//! `ItemNumber`, which stays the same when earlier items are reclaimed, and an index, which counts from the current
+//! front. Each version links to the previous version of the same key, by its `ItemNumber`.
 //!
 //! Following these links one by one would be slow for a key with many versions. So a version also has a *jump link* to
 //! an older version, chosen by the skew-binary rule of Myers (1983). A search then takes a few dozen steps, even if the
@@ -17,28 +15,28 @@ use core::borrow::Borrow;
 use core::iter;
 use serde::{Deserialize, Serialize};
 
-/// Limits how far back a version's predecessor may be for the version to get a jump link: at most the length of the
-/// past divided by this number. Reading a more distant predecessor would cause a cache miss. A search can take only
-/// about this many steps of that length, so they need no shortcut.
+/// A link to a previous version is *long* if it spans more than `1 / LONG_STEPS_MAX` of the past. A version with a long
+/// link gets no shortcut, because computing one would read the distant version, which causes a cache miss. It needs
+/// none either: a search can follow at most about `LONG_STEPS_MAX` long links.
 const LONG_STEPS_MAX: u32 = 64;
-/// A predecessor within this distance always counts as near, however short the past is.
+/// A link that spans at most this many items never counts as long, however short the past is.
 const NEAR_DISTANCE: u32 = 4_096;
 
 /// The state of a key after one change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Version {
-    /// `revision` and `change` form the version's `Position`, and are encoded like one. As separate fields, they leave
-    /// space for `previous` where a `Position` would have padding.
+    /// The revision of the change. `revision` and `change` together are the version's `Position`, and are encoded like
+    /// one. They are separate fields so that `previous` can use the four bytes that a `Position` would waste on
+    /// padding.
     pub(super) revision: u64,
     /// The number of the change within its revision.
     pub(super) change: u32,
-    /// The number of the key's previous version in the past. That version may be a deletion, or may have been
-    /// reclaimed.
+    /// The link to the key's previous version. That version may be a deletion, or may have been reclaimed.
     #[serde(skip, default = "unlinked")]
     pub(super) previous: ItemNumber,
     /// The revision that created the key.
     pub(super) created: u64,
-    /// The number of puts since the key was created, or 0 if this version is a deletion.
+    /// The key's version number, as in etcd: the count of puts since the key was created, or 0 for a deletion.
     pub(super) number: u64,
     /// The id of the key's lease, or 0 for none.
     pub(super) lease: i64,
@@ -69,7 +67,7 @@ impl Version {
 #[derive(Clone, Debug)]
 pub(super) struct PastVersion {
     pub(super) version: Version,
-    /// The number of the version of the same key that is `span` versions older.
+    /// The jump link: the version of the same key that is `span` versions older.
     jump: ItemNumber,
     /// The number of versions that `jump` goes back.
     span: u32,
@@ -89,8 +87,11 @@ impl PastVersion {
 pub(super) type PastVersions = Sequence<PastVersion>;
 
 impl PastVersions {
-    /// Computes the jump link for a version that will be stored at `index`. All older versions of its key must be at
-    /// lower indexes.
+    /// Returns `version` with its jump link, for storing at `index`. All older versions of its key must be at lower
+    /// indexes.
+    ///
+    /// The skew-binary rule looks at two consecutive jumps, starting at the previous version. If they are equally long,
+    /// the new link leads to where the second one ends. Otherwise it leads to the previous version.
     pub(super) fn linked(&self, version: Version, index: u32) -> PastVersion {
         let distance = index.wrapping_sub(self.index_of(version.previous));
         if distance > NEAR_DISTANCE.max(self.len() / LONG_STEPS_MAX) {
@@ -120,8 +121,9 @@ impl PastVersions {
         iter::successors(self.get(newest), |it| self.get(it.version.previous)).map(|it| &it.version)
     }
 
-    /// Searches backwards from `newest` for the first version whose position satisfies `is_early`. Yields each version
-    /// that the search visits, so the last one is the result if there is a match.
+    /// Searches backwards from `newest` for the first version whose position satisfies `is_early`. If `is_early` holds
+    /// for a version, it must hold for all older ones. Yields each version that the search visits. If there is a match,
+    /// it is the last version yielded.
     pub(super) fn search(
         &self,
         newest: ItemNumber,

@@ -15,8 +15,8 @@ pub enum At {
     Now,
     /// The state after this revision, which must not be compacted.
     Revision(u64),
-    /// The state just before the change at this position. Use it to continue a read that is in progress: it normally
-    /// works for ten more seconds after a compaction.
+    /// The state just before the change at this position. Use it to continue a read that is in progress. Unlike
+    /// `Revision`, it normally still works for ten seconds after that state was compacted.
     Before(Position),
 }
 
@@ -32,7 +32,8 @@ pub struct Range<'a> {
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::now"))]
     pub at: At,
     /// Keys before this key are skipped.
-    // A JSON schema cannot be derived with both `serialize_with` and `default`. The encoding is the same either way.
+    // With the `json` feature, `serialize_with` is left out, because a JSON schema cannot be derived with both it and
+    // `default`. The binary encoding is the same either way.
     #[cfg_attr(not(feature = "json"), serde(serialize_with = "whole"))]
     #[cfg_attr(feature = "json", serde(default))]
     pub from: &'a [u8],
@@ -70,7 +71,8 @@ pub struct Page<'a> {
     /// The keys that were found, up to the query's limit. The list may be empty even if another page follows.
     #[serde(borrow)]
     pub pairs: Vec<Pair<'a>>,
-    /// The number of keys that this page covers, including those beyond the query's limit.
+    /// The number of keys that this page covers: those in `pairs`, plus those that were only counted because of
+    /// `pairs_max`.
     pub count: u64,
     /// [`Range::from`] of the next page, if there is one.
     #[serde(borrow, serialize_with = "whole_or_none")]
@@ -93,8 +95,8 @@ pub struct Pair<'a> {
     pub version: u64,
     /// The id of the lease whose end deletes the key, or 0 for no lease.
     pub lease: i64,
-    /// The value, or only its beginning if it is long: at most 128 KiB, or 640 KiB for a [`Range`] that names its
-    /// caller. The query [`Value`] reads the rest.
+    /// The value. A long value is truncated: to at most 640 KiB in the answer to a [`Range`] that is sent with `As`,
+    /// and to 128 KiB otherwise. The query [`Value`] reads the rest.
     #[serde(serialize_with = "whole")]
     pub value: &'a [u8],
     /// The length of the whole value; 0 if values were not asked for.
@@ -102,7 +104,7 @@ pub struct Pair<'a> {
 }
 
 impl<'a> Pair<'a> {
-    /// Creates the pair that a deletion of `key` leaves. To describe a put for [`Import`](super::Import), start from
+    /// Creates the pair that describes a deletion of `key`. To describe a put for [`Import`](super::Import), start from
     /// this pair and set the other fields.
     #[must_use]
     pub const fn deleted(key: &'a [u8], revision: u64) -> Self {
@@ -145,8 +147,8 @@ impl<'a> Value<'a> {
     }
 }
 
-/// Asks for the changes of a range of keys, in the order in which they were made. Like [`At::Before`], it normally
-/// works for ten more seconds after a compaction.
+/// Asks for the changes of a range of keys, in the order in which they were made. Changes that were compacted can
+/// normally still be read for ten seconds, as with [`At::Before`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -209,7 +211,8 @@ pub struct Change<'a> {
     pub previous: Option<Pair<'a>>,
 }
 
-/// Asks which branches a transaction would take now, without running it. The answer counts no changes.
+/// A dry run: asks which branches a transaction would take now. The answer reports 0 changed keys, whatever the
+/// transaction would change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Check<'a>(#[serde(borrow)] pub Txn<'a>);

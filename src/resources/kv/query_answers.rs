@@ -1,5 +1,7 @@
 //! Answers the basic queries of the `kv` machine. Long answers are split into pages, so that no answer takes long to
 //! compute or is too large for a network frame.
+//!
+//! `admit_anonymous` refuses a query while users are enabled, which means that authentication is on.
 
 use super::commands::{Committed, Refused};
 use core::cell::LazyCell;
@@ -24,28 +26,28 @@ const PAGE_BYTES_MAX: usize = 512 << 10;
 /// A page ends when this many keys or changes have been visited for it. Test: `pages_of_a_pinned_state_add_up_to_it`.
 pub(super) const PAGE_VISITS_MAX: usize = 2_048;
 
-/// The maximum number of keys in the range of a `Changes` query for which the end of a page may skip ahead. Skipping
-/// looks up the next change of each key in the range, so that the next page need not read the changes of other keys.
-/// Test: `the_changes_of_quiet_keys_are_found_without_reading_those_of_all_others`.
+/// When a page of changes is full, the start of the next page may be moved past the changes of unrelated keys. That
+/// costs one lookup for each key in the queried range, so it is done only for ranges of at most this many keys. Test:
+/// `the_changes_of_quiet_keys_are_found_without_reading_those_of_all_others`.
 const SKIP_KEYS_MAX: usize = 4_096;
 
-/// The keys of an older state are counted by starting from the current count and undoing up to this many changes. For a
-/// state that is further back, the keys are counted page by page. Test:
+/// To count the keys of an older state, a query starts from the current count, and undoes the changes made since. This
+/// is the maximum number of changes to undo. If there are more, the keys are counted page by page. Test:
 /// `one_page_counts_all_keys_unless_its_state_is_long_past`.
 pub(super) const UNDONE_CHANGES_MAX: usize = 16_384;
 
-/// Below this number of keys or changes, visiting them one by one is cheaper than any shortcut.
+/// The number of keys or changes that a query visits one by one before it tries a shortcut, such as counting keys in
+/// bulk or skipping unrelated changes. For fewer items, a shortcut costs more than it saves.
 const SHORTCUT_MIN: usize = 32;
 
-/// The maximum number of bytes of a long value that a pair normally contains. Test:
-/// `a_large_transaction_comes_in_two_pieces`.
+/// The size to which a long value is normally truncated in a `Pair`. Test: `a_large_transaction_comes_in_two_pieces`.
 const VALUE_HEAD_BYTES_MAX: usize = 128 << 10;
 
 /// The maximum encoded size of a pair, apart from its key and its value.
 const PAIR_OVERHEAD_BYTES: usize = 64;
 
-/// Builds the pair for a version, with at most `value_bytes_max` bytes of its value. `None` omits the value and its
-/// length.
+/// Builds the `Pair` (a key with its value and metadata) for a version. The value is truncated to `value_bytes_max`
+/// bytes. If that is `None`, the value is empty and its length is reported as 0.
 fn pair<'a>(
     key: &'a SharedBytes,
     version: &'a Version,
@@ -68,8 +70,11 @@ const fn pair_bytes(pair: &Pair<'_>) -> usize {
     pair.key.len() + pair.value.len() + PAIR_OVERHEAD_BYTES
 }
 
-/// Fills `page` from the keys in `found`. `count_from` returns the number of keys from a given key on, or `None` if it
-/// cannot count them cheaply. It is used for the keys beyond the query's limit.
+/// Fills `page` from `found`, which yields each key with its version, or with `None` if the key did not exist in the
+/// queried state. Values are truncated to `head_bytes`.
+///
+/// Keys beyond the query's `pairs_max` are only counted. `count_from` is a shortcut for that: it returns the number of
+/// keys from a given key on, or `None` if it cannot count them cheaply.
 fn fill<'a>(
     page: &mut Page<'a>,
     (range, head_bytes): (&Range<'_>, usize),
@@ -143,6 +148,7 @@ impl Kv {
         Ok(page)
     }
 
+    /// Returns one page of the changes of a range of keys.
     pub(super) fn changes(
         &self,
         query: &Changes<'_>,
@@ -166,8 +172,9 @@ impl Kv {
             visits += 1;
             if !query.keys.contains(key.borrow()) {
                 misses += 1;
-                // There have been at least as many misses as the range has keys, so it pays to look up the next change
-                // of each key, and to continue there.
+                // A miss is a change to a key outside the queried range. Once there have been as many misses in a row
+                // as the range has keys, it is cheaper to look up each key's next change, and to skip to the earliest
+                // of those.
                 if misses >= SHORTCUT_MIN && misses >= *key_count {
                     listed = versions.changes(versions.next_change(query.keys, position));
                 }

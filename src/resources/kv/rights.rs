@@ -15,14 +15,17 @@ use core::cell::OnceCell;
 #[derive(Clone, Copy)]
 pub(super) struct Rights<'a> {
     accounts: &'a Accounts,
-    /// The caller's user name. `None` if the caller is unrestricted, because it is the owner or users are not enabled.
+    /// The caller's user name. `None` if the caller is unrestricted: it is `Caller::Owner`, or the store's user
+    /// accounts are disabled.
     name: Option<&'a str>,
-    /// The caller's account. `None` if `name` is `None`, or if a certificate names a user that does not exist.
+    /// The caller's account. `None` if `name` is `None`, or if no account has that name.
     user: Option<&'a User>,
     is_root: bool,
 }
 
 impl<'a> Rights<'a> {
+    /// Looks up the rights of `caller`. While user accounts are enabled, fails for an anonymous caller or an invalid
+    /// token.
     pub(super) fn of(accounts: &'a Accounts, caller: Caller<'a>) -> Result<Self, Denial> {
         let name = match caller {
             _ if !accounts.is_enabled => None,
@@ -66,7 +69,7 @@ impl<'a> Rights<'a> {
         AllowedKeys::new(self, access).require(keys)
     }
 
-    /// Checks that the caller has `access` to every key of a lease.
+    /// Checks that the caller has `access` to every key that is attached to the lease `id`.
     pub(super) fn require_lease(
         self,
         access: Access,
@@ -77,6 +80,7 @@ impl<'a> Rights<'a> {
     }
 
     /// Checks that the caller has the rights for all steps of a transaction, including the branches that are not taken.
+    /// A put that names a lease also needs write access to the keys of that lease.
     pub(super) fn require_transaction(
         self,
         transaction: &Transaction<'_>,
@@ -111,7 +115,7 @@ impl<'a> Rights<'a> {
             })
     }
 
-    /// Returns the permissions of each of the caller's roles. Each list is sorted by first key.
+    /// Returns one list of permissions for each role of the caller. Each list is sorted by the permissions' first keys.
     fn roles(self) -> impl Iterator<Item = &'a Vec<Permission>> {
         let roles = self.user.into_iter().flat_map(|it| &it.roles);
         roles.filter_map(move |role| self.accounts.roles.get(role.as_str()))
@@ -126,7 +130,7 @@ type Span<'a> = (&'a [u8], Option<Vec<u8>>);
 struct AllowedKeys<'a> {
     rights: Rights<'a>,
     access: Access,
-    /// The union of the permissions, as sorted spans that do not touch each other. It is computed lazily, because most
+    /// The union of the permissions, as sorted spans with gaps between them. It is computed lazily, because most
     /// requests do not need it.
     spans: OnceCell<Vec<Span<'a>>>,
 }
@@ -150,8 +154,8 @@ impl<'a> AllowedKeys<'a> {
         has_all.then_some(()).ok_or(Denial::Forbidden)
     }
 
-    /// Checks that every key of a lease is allowed. This takes one step for each span that contains keys of the lease,
-    /// however many keys there are.
+    /// Checks that every key attached to the lease `id` is allowed. Once a key is found in a span, the lease's other
+    /// keys in that span are skipped.
     fn require_lease(&self, leases: &LeaseTable, id: i64) -> Result<(), Denial> {
         let mut from = (!self.rights.is_root).then_some(&[][..]);
         while let Some(key) = from.and_then(|from| leases.keys(id, from).next()) {
@@ -160,8 +164,9 @@ impl<'a> AllowedKeys<'a> {
         Ok(())
     }
 
-    /// Returns whether a single permission covers all of `keys`. This fast path tries only one permission of each role:
-    /// the last one that begins at or before the first key. That is nearly always enough.
+    /// A fast path that avoids computing `spans`. It tries one permission of each role: the last one that begins at or
+    /// before the start of `keys`. Returns whether one of these grants access to all of `keys`. If not, other
+    /// permissions may still grant it.
     fn is_in_nearest(&self, keys: Keys<'_>) -> bool {
         let has_all = |it: &Permission| match (it.keys(), keys) {
             (own, Keys::One(key)) => own.contains(key),
@@ -187,6 +192,7 @@ impl<'a> AllowedKeys<'a> {
             .ok_or(Denial::Forbidden)
     }
 
+    /// Computes `spans`: sorts the permissions that grant the access, and joins those that overlap or are adjacent.
     fn merge(&self) -> Vec<Span<'a>> {
         let given = self
             .rights

@@ -8,17 +8,18 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem;
 
-/// The number of items in a block. A clone increments one reference count for each block, and copies the items at the
-/// two ends, which are at most two blocks' worth.
+/// The number of items in a block. Cloning a sequence increments one reference count per block, and copies `front` and
+/// `back`. Each of those two holds at most this many items.
 const BLOCK_ITEMS: usize = 128;
 
-/// The number of an item, which stays the same when earlier items are removed. Numbers wrap around, so a number that is
-/// kept for billions of pushes may refer to another item.
+/// The number of an item. Unlike an index, it stays the same when earlier items are removed. Numbers wrap around, so
+/// after billions of pushes an old number may refer to another item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ItemNumber(u32);
 
 impl ItemNumber {
-    /// A number that no item of a new sequence has.
+    /// A placeholder for "no item". A sequence that starts at 0 does not use this number until its numbers are about to
+    /// wrap around.
     pub(super) const NONE: Self = Self(u32::MAX);
 }
 
@@ -70,7 +71,7 @@ impl<T: Clone> Sequence<T> {
         self.number_at(self.len)
     }
 
-    /// Returns a number that refers to no item.
+    /// Returns a number that currently refers to no item: the number just before that of the oldest item.
     pub(super) const fn none(&self) -> ItemNumber {
         self.number_at(u32::MAX)
     }
@@ -113,8 +114,8 @@ impl<T: Clone> Sequence<T> {
     }
 
     pub(super) fn push(&mut self, item: T) -> ItemNumber {
-        // The number of a removed item must not look like that of a new item. Reaching this limit would take over a
-        // hundred gigabytes.
+        // Using at most half of the numbers keeps a recently removed item's number distinct from those of new items.
+        // Reaching this limit would take over a hundred gigabytes.
         assert!(self.len < u32::MAX / 2, "a sequence has {} items", self.len);
         let number = self.end();
         if self.back.len() == BLOCK_ITEMS {

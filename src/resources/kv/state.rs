@@ -20,33 +20,35 @@ pub struct State {
     pub(super) leases: LeaseTable,
     /// The id of the store, which clients see in its status.
     pub(super) id: u64,
-    /// The *era* of the last applied entry, or `None` before the first entry. A group begins a new era when its log
-    /// indexes may have gone back, as after a restore.
+    /// The *era* of the last applied entry, or `None` before the first entry. The era is a number that rises when the
+    /// Raft group's log indexes may repeat, as after a restore from a backup.
     pub(super) era: Option<u32>,
-    /// Whether the group supported timers at the last applied entry. A group of an old cluster gets timers when the
-    /// cluster's upgrade is finalized.
+    /// Whether the machine could set timers when it applied the last entry. In a cluster that began with an old
+    /// release, timers become available when the upgrade is finalized.
     pub(super) has_timers: bool,
-    /// The sessions that receive `Moved` events.
+    /// The sessions that are notified of each new revision by a `Moved` event.
     pub(super) listeners: shared::Map<u64, ()>,
-    /// The pending `Stage` command of each session: the ticket that it returned, and the first piece of a transaction.
+    /// The partly sent transaction of each session: the ticket that its `Stage` command returned, and the first piece
+    /// of the encoded transaction.
     pub(super) staged: shared::Map<u64, (u64, SharedBytes)>,
     /// The state that version 3 of the machine added.
     pub(super) added: Version3State,
-    /// The state that version 4 added, with which leases outlast an outage of the etcd proxies.
+    /// The state that version 4 added. It keeps leases from expiring while the proxies that serve etcd clients are
+    /// down.
     pub(super) grace: LeaseGrace,
 }
 
 /// The state that version 3 of the machine added. Under older versions it stays empty.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Version3State {
-    /// Whether the group runs at least version 3. This is stored because queries have no access to the version.
+    /// Whether the machine runs at version 3 or later. This is stored because queries have no access to the version.
     pub(super) is_in_force: bool,
     pub(super) accounts: Accounts,
     pub(super) uploads: Uploads,
-    /// The sessions that have pinned the history, so that compacted changes are not freed yet.
+    /// The sessions that have *pinned* the history. A pin delays the freeing of compacted changes.
     pub(super) pins: shared::Map<u64, ()>,
-    /// The size of the last write that was refused because the store was full. It is 0 if a write has fitted since, or
-    /// if the alarm was cleared.
+    /// The size of the last write that was refused because the store was full. The status reports a full store while a
+    /// write of this size would not fit. Reset to 0 when a later write fits, or when an operator clears that alarm.
     pub(super) refused_bytes: u64,
     /// The parts of an import that have not taken effect yet.
     pub(super) arrival: PendingImport,
@@ -55,11 +57,12 @@ pub(super) struct Version3State {
 /// The parts of an import that take effect only when the imported store goes into service.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct PendingImport {
-    /// Whether the entry that opens the group for clients leaves the revision unchanged. Any later restore raises the
-    /// revision as usual.
+    /// Whether the store keeps its imported revision when it opens for clients. An import is loaded like a backup, and
+    /// restoring a backup normally makes the revision jump ahead. The flag is cleared on opening, so that it does not
+    /// affect a later restore.
     pub(super) keeps_revision: bool,
-    /// The seconds that each imported lease has left. The countdown starts when the first session opens, because no
-    /// client could renew the lease before that.
+    /// The remaining seconds of each imported lease, by lease id. The countdown starts when the first session opens,
+    /// because no client could renew the lease before that.
     pub(super) waiting: shared::Map<i64, u64>,
 }
 

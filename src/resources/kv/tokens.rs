@@ -1,5 +1,5 @@
-//! Stores the login tokens of the users of a `kv` store. Times are log times, which are readings of the group's
-//! replicated clock.
+//! Stores the login tokens of the users of a `kv` store. Deadlines refer to the Raft group's replicated clock, so all
+//! replicas agree on them.
 
 use super::auth::TokenHash;
 use super::bounds::{TOKENS_AT_ONCE_MAX, TOKENS_MAX};
@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
-/// The default time after which an unused token expires. It is etcd's five minutes, plus the time that an etcd proxy
-/// may take to report a use.
+/// The default time after which an unused token expires. It is etcd's five minutes, plus five seconds because the proxy
+/// that serves etcd clients reports the use of a token with a delay.
 pub(super) const IDLE_NS: u64 = 305_000_000_000;
 
 /// The valid tokens, each with its user and its deadline.
@@ -42,7 +42,7 @@ impl Tokens {
         self.deadlines.insert((deadline_ns, token), ());
     }
 
-    /// Sets the deadline of the first `TOKENS_AT_ONCE_MAX` of these tokens. Unknown tokens are ignored.
+    /// Gives these tokens a new deadline. Ignores unknown tokens, and any beyond the first `TOKENS_AT_ONCE_MAX`.
     pub(super) fn keep(&mut self, tokens: &[TokenHash], deadline_ns: u64) {
         for token in tokens.iter().take(TOKENS_AT_ONCE_MAX) {
             if let Some(user) = self.remove(token) {
@@ -69,6 +69,7 @@ impl Tokens {
         }
     }
 
+    /// Removes a token, and returns the name of its user.
     fn remove(&mut self, token: &TokenHash) -> Option<String> {
         let (user, deadline_ns) = self.tokens.take(token)?;
         self.deadlines.remove(&(deadline_ns, *token));

@@ -1,5 +1,8 @@
 //! Runs a transaction of the `kv` machine in two phases. `plan` evaluates the comparisons and validates the steps that
-//! are taken. `execute` then makes the changes.
+//! are *taken*, which are those on the chosen branches. `execute` then makes the changes.
+//!
+//! The steps form a flat list, in which an `If` is followed by the steps of its `then` branch and then by those of its
+//! `else` branch.
 //!
 //! A long transaction must not block its thread, so both phases work in slices, between which the machine can pause.
 //! The size of a slice is given as *fuel*: one unit is about the work for one key.
@@ -17,8 +20,8 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 
-/// The normal fuel of a slice: the number of keys that are compared or changed between two pauses, which takes a few
-/// milliseconds. A transaction with very many steps gets more. This number does not affect any result.
+/// The normal fuel of a slice, which lasts for a few milliseconds. A transaction with very many steps gets more. This
+/// number does not affect any result.
 pub(super) const SLICE_KEYS: usize = 4_096;
 
 /// Copying this many bytes of a value takes as long as changing one key, and so costs one unit of fuel.
@@ -29,20 +32,21 @@ const VALUE_BYTES_PER_KEY: usize = 2 << 10;
 pub(super) struct Bounds {
     /// The maximum number of steps, counting all branches.
     steps: usize,
-    /// The maximum number of keys that are compared or deleted. It also limits the keys that a lease may reach.
+    /// The maximum number of keys that are compared or deleted. It is also the maximum number of keys that a lease may
+    /// have after the transaction has attached keys to it.
     keys: usize,
     /// The maximum length of a key that is put.
     key_bytes: usize,
 }
 
 impl Bounds {
-    /// The limits of a `Txn` that is sent on its own.
+    /// The limits of a bare `Txn`, which is not wrapped in a `Transaction`.
     pub(super) const PLAIN: Self = Self {
         steps: STEPS_MAX,
         keys: KEYS_AT_ONCE_MAX,
         key_bytes: KEY_BYTES_MAX,
     };
-    /// The limits of a [`Transaction`](super::Transaction).
+    /// The higher limits of a [`Transaction`](super::Transaction), which may have any number of steps and keys.
     pub(super) const WIDE: Self = Self {
         steps: usize::MAX,
         keys: usize::MAX,
@@ -50,8 +54,8 @@ impl Bounds {
     };
 }
 
-/// The progress of a transaction. The whole transaction is validated against the state before it, and only then makes
-/// its first change.
+/// The progress of a transaction. All taken steps are validated before the first change is made, so comparisons see the
+/// state from before the transaction.
 #[derive(Debug)]
 pub(super) struct TransactionRun {
     bounds: Bounds,
@@ -59,29 +63,30 @@ pub(super) struct TransactionRun {
     next: usize,
     /// The start and end indexes of the `else` branches that lie ahead and must be skipped. The nearest branch is last.
     skipped: Vec<(usize, usize)>,
-    /// The progress within an `If`: the number of comparisons that have held, and the key at which the next comparison
-    /// resumes.
+    /// The progress within an `If`: the index of the comparison to evaluate next, and the key at which to resume it if
+    /// the fuel ran out in the middle of its range.
     compared: (usize, Option<SharedBytes>),
     /// The indexes of the steps that are taken.
     taken: Vec<usize>,
-    /// The result so far of each step in `taken`.
+    /// The result so far of each step in `taken`: the number of keys that it changed, or for an `If`, 1 if its
+    /// comparisons held.
     results: Vec<u32>,
-    /// For each key, the index of the last taken step that sets its value or deletes only that key. `value_after` fills
-    /// this map on demand.
+    /// For each key, the index of the last taken step that sets the key's value or deletes that single key.
+    /// `value_after` fills this map on demand.
     last_writes: BTreeMap<SharedBytes, usize>,
     /// The indexes of the taken steps that delete ranges. It is filled together with `last_writes`.
     range_deletions: Vec<usize>,
-    /// The number of taken steps that `last_writes` and `range_deletions` cover.
+    /// The number of steps of `taken` that have been entered into `last_writes` and `range_deletions`.
     noted: usize,
     /// The number of keys that have counted towards `Bounds::keys` so far.
     key_count: usize,
-    /// The number of puts so far that attach a key to another lease.
+    /// The number of puts so far that attach a key to a lease that the key did not have before.
     attachments: usize,
     /// The space that the puts validated so far need in the store.
     bytes: u64,
     /// The number of taken steps that have made all their changes.
     done: usize,
-    /// The position of the next change.
+    /// The position that the next change gets in the history: the new revision, and the number of the change within it.
     position: Position,
 }
 
@@ -253,7 +258,8 @@ impl TransactionRun {
         Ok(Some(true))
     }
 
-    /// Validates a put, and adds the space that it needs to `bytes`.
+    /// Validates a put, and adds the space that it needs to `bytes`. A put without a value or without a lease keeps the
+    /// key's current one, so the key must exist.
     fn check_put(&mut self, state: &State, txn: &Txn<'_>, put: &Put<'_>) -> Result<(), Refused> {
         require(put.key.len() <= self.bounds.key_bytes, Refused::TooLarge)?;
         let old = || state.versions.get(put.key);
@@ -310,6 +316,8 @@ impl TransactionRun {
     }
 }
 
+/// Returns whether a comparison holds for one key. `version` is `None` if the key does not exist. Its numeric fields
+/// then count as 0, and any comparison of its value fails.
 fn holds(compare: &Compare<'_>, version: Option<&Version>) -> bool {
     let number = |field: fn(&Version) -> u64, given: i64| {
         i128::from(version.map_or(0, field)).cmp(&i128::from(given))

@@ -1,8 +1,9 @@
-//! Implements the commands of the `kv` machine that run a transaction. Also estimates the space that a transaction
-//! needs, which the leader uses to decide whether to accept it.
+//! Implements the commands of the `kv` machine that run a transaction. `Txn` carries a whole transaction. A larger one
+//! is sent in two pieces: `Stage` stores the first, and `Staged` brings the rest and runs it. The file also estimates
+//! the memory that a transaction needs, so that the leader can decide whether to accept it.
 //!
-//! A long transaction runs in slices. Between two slices, the callback can *pause*: it saves its progress, returns, and
-//! is called again for the same log entry.
+//! A long transaction runs in slices. Between two slices, `apply` can *pause*: it saves its progress, returns, and is
+//! called again for the same log entry.
 
 use super::bounds::{KEYS_AT_ONCE_MAX, STAGED_MAX};
 use super::commands::{Committed, Refused, Stage, Staged, Step, Txn};
@@ -18,8 +19,8 @@ use core::borrow::Borrow;
 use margay_machine::{Apply, Commit, Context, Decode, Shortage};
 
 impl Kv {
-    /// Returns which branches a transaction would take, without running it. A query cannot pause, so the lower limits
-    /// of `Bounds::PLAIN` apply.
+    /// Returns which branches a transaction would take, without changing anything. This serves queries, which cannot
+    /// pause, so the strict limits of `Bounds::PLAIN` apply.
     pub(super) fn check(&self, txn: &Txn<'_>) -> Result<Committed, Refused> {
         let revision = self.state.history.revision();
         let mut run = TransactionRun::new(txn, Bounds::PLAIN, revision)?;
@@ -28,7 +29,8 @@ impl Kv {
         Ok(run.into_output(revision))
     }
 
-    /// Runs a transaction, or resumes the transaction that has paused.
+    /// Runs a transaction, or resumes it after a pause. If it pauses, the result is the placeholder error `PAUSED`,
+    /// which no client sees.
     pub(super) fn commit(
         &mut self,
         txn: &Txn<'_>,
@@ -52,7 +54,7 @@ impl Kv {
             history.advance();
         }
         let committed = run.into_output(history.revision());
-        // Each transaction also reclaims some compacted history, so that reclaiming keeps up with any number of
+        // Free some compacted history, in proportion to the changes just made, so that freeing keeps pace with the
         // writers.
         versions.reclaim(
             history.floor(),
@@ -80,9 +82,11 @@ impl Kv {
             let State {
                 history, versions, ..
             } = &mut self.state;
-            // The store is full, so compact the whole history. Compacted history is freed only after a delay, which
-            // repeated halving would incur each time. Halving would also free nothing if the newest revisions hold the
-            // space. Version 1 of the machine compacts only if the history is above its limit.
+            // The store is full, so compact the whole history rather than the usual half. Each compaction frees its
+            // space only after a delay, and the older half may hold little of the space.
+            //
+            // Version 1 of the machine compacts only if the history is above its limit. Later versions compact any
+            // history that is not empty.
             if versions.history_bytes() > self.limits.history_bytes() * u64::from(version == 1) {
                 let _ = history.compact(history.revision());
             }
@@ -91,7 +95,8 @@ impl Kv {
         Ok(run.execute(&mut self.state, txn, fuel))
     }
 
-    /// Returns the number of keys in each range that a transaction may delete. Deletions of single keys are left out.
+    /// Returns, for each range deletion in any branch of a transaction, the number of keys that the range contains now.
+    /// Deletions of single keys are left out.
     fn deletion_sizes(&self, txn: &Txn<'_>) -> impl Iterator<Item = usize> {
         txn.steps.iter().filter_map(|step| match step {
             Step::Delete(keys) if !matches!(keys, Keys::One(_)) => {

@@ -1,5 +1,8 @@
-//! Implements the operations with which a client uploads a long transaction in pieces, runs it, and reads its results.
-//! `uploads` defines them, and stores the pieces.
+//! Implements the operations for a transaction that is too long for one command. `Upload` adds a piece of it,
+//! `Uploaded` runs it, and `LaterSteps` reads the step results that did not fit into the output. The wrapper `As` names
+//! the caller whose rights are checked.
+//!
+//! The module `uploads` defines these three operations, and stores the pieces and the results.
 
 use super::auth::As;
 use super::commands::{Committed, Refused, Transaction};
@@ -34,6 +37,8 @@ impl Apply<As<'_, Uploaded>> for Kv {
     const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
     const SINCE: u32 = 3;
 
+    /// Estimates the memory from all stored uploads. If the transaction deletes ranges, assumes that it deletes every
+    /// key.
     fn growth_bytes(&self, &As(_, Uploaded(_, deletes_ranges)): &As<'_, Uploaded>) -> usize {
         let keys = self.state.versions.live.len() * usize::from(deletes_ranges);
         self.state.added.uploads.bytes() + keys * DELETION_BYTES

@@ -23,16 +23,18 @@ const PAGE_STEPS_MAX: usize = 65_536;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Upload<'a>(
-    /// The ticket of the upload. 0 discards the session's previous upload, and starts a new one unless the piece is
-    /// empty.
+    /// The ticket of the upload to continue, or 0 to start a new upload. Starting discards the session's previous
+    /// upload. With 0 and an empty piece, the previous upload is discarded and no new one starts.
     pub u64,
     /// The next bytes of the encoded transaction.
     #[serde(serialize_with = "whole")]
     pub &'a [u8],
 );
 
-/// Runs the transaction that was uploaded. Send it with [`As`](super::As). The output has the results of at most
-/// [`DIRECT_STEPS_MAX`] steps. If it has that many, read the others with [`LaterSteps`].
+/// Runs the transaction that was uploaded. Wrap this command in [`As`](super::As), which names the caller.
+///
+/// The output has at most [`DIRECT_STEPS_MAX`] step results. If it has exactly that many, read the remaining ones with
+/// [`LaterSteps`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Uploaded(
@@ -42,8 +44,8 @@ pub struct Uploaded(
     pub bool,
 );
 
-/// Asks for a page of the [`Committed::steps`](super::Committed::steps) of an uploaded transaction. Send it in the
-/// session of the upload. An empty answer means that there are no more.
+/// Asks for a page of the step results ([`Committed::steps`](super::Committed::steps)) of an uploaded transaction. Send
+/// it in the session of the upload. An empty answer means that there are no more results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct LaterSteps(
@@ -64,10 +66,12 @@ struct Slot {
     steps: Option<SharedBytes>,
 }
 
-// The size counts towards a limit, so all replicas must agree on it, whatever their version.
+// The size of `Slot` counts towards `UPLOAD_BYTES_MAX`, so it must be the same on all replicas, whatever release they
+// run.
 const _: () = assert!(size_of::<Slot>() == 64);
 
 impl Slot {
+    /// Returns the size of this upload, as it counts towards `UPLOAD_BYTES_MAX`.
     fn bytes(&self) -> usize {
         let all = self.pieces.iter().chain(&self.steps);
         size_of::<Self>()
@@ -94,8 +98,8 @@ impl Uploads {
         self.0.iter().map(|(_, it)| it.bytes()).sum()
     }
 
-    /// Appends a piece to the session's upload, and returns the ticket. A new upload gets `serial`, the serial number
-    /// of the log entry, as its ticket. If the piece is refused, the session's upload is discarded.
+    /// Appends a piece to the session's upload, and returns the ticket. `serial` uniquely numbers the current log
+    /// entry, and becomes the ticket of a new upload. If the piece is refused, the session's upload is discarded.
     pub(super) fn add(
         &mut self,
         session: u64,
@@ -164,8 +168,8 @@ impl Uploads {
             .collect())
     }
 
-    /// Truncates `steps` to the length that fits into an output, and stores the whole list for `LaterSteps`. Does
-    /// nothing if the list is shorter than that length.
+    /// If `steps` has at least `DIRECT_STEPS_MAX` results, stores them all for `LaterSteps`, and then truncates `steps`
+    /// to that length so that it fits into an output.
     pub(super) fn store_later_steps(
         &mut self,
         session: u64,

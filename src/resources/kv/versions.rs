@@ -1,16 +1,20 @@
-//! Stores the keys of a `kv` store, with all their versions that have not been reclaimed.
+//! Stores the keys of a `kv` store, with all their versions that have not been reclaimed (freed). There are three main
+//! structures:
 //!
-//! The current versions (`live`) are stored apart from the *past*, which has the replaced versions and the deletions.
-//! So an operation on the newest state, as every command is, never has to skip over history. A put searches the live
-//! keys, and appends to two sequences: the past, and the list of changes.
+//! * `live` has the current version of each key that exists. It is separate so that operations on the newest state
+//!   never have to skip over history.
+//! * `past` has the replaced versions, and the versions that mark a key as deleted. Each version links to the previous
+//!   version of its key.
+//! * `changes` lists the puts and deletions in order. The *position* of a change is its revision and its number within
+//!   that revision.
 //!
-//! History is reclaimed from the front of the list of changes, up to the revision that is called the *floor*. Each
-//! change *owns* the past versions that are freed together with it.
+//! History is reclaimed from the front of `changes`, up to a revision called the *floor*. Each change *owns* the past
+//! versions that are freed together with it.
 //!
 //! Invariants:
-//! * A change owns the version that it replaced. A deletion also owns the version that marks the key as deleted. The
-//!   past contains exactly the versions that the listed changes own, in the order of these changes.
-//! * A key is in `deleted` if it is not live, and has a version in the past.
+//! * A change owns the version that it replaced. A deletion also owns the version that marks the key as deleted.
+//! * `past` contains exactly the versions that the entries of `changes` own, in the order of these entries.
+//! * A key is in `deleted` if it is not live, and has a version in `past`.
 
 use super::keys::{Keys, Position};
 use super::past_versions::{PastVersions, Version};
@@ -33,7 +37,7 @@ const VERSION_OVERHEAD_BYTES: u64 = 240;
 /// The number of keys that a range deletion processes in one batch. A batch fits into the CPU's first-level cache.
 const BATCH_KEYS: usize = 256;
 
-/// The number of changes by which `reclaim` prefetches ahead of the change that it frees.
+/// While `reclaim` frees a change, it prefetches the change that is this many entries further on.
 const RECLAIM_AHEAD: u32 = 8;
 
 /// A position that is later than that of any change.
@@ -60,8 +64,8 @@ pub(super) struct ChangeRecord {
     revision: u64,
     /// The number of the change within its revision.
     change: u32,
-    /// The number of the first past version that this change owns. Its versions end where those of the next change
-    /// begin.
+    /// The item number in `past` of the first version that this change owns. Its versions end where those of the next
+    /// change begin.
     pub(super) owns_from: ItemNumber,
     pub(super) key: SharedBytes,
 }
@@ -86,17 +90,17 @@ impl ChangeRecord {
 pub(super) struct Versions {
     /// The current version of each key that exists.
     pub(super) live: BytesMap<SharedBytes, Version>,
-    /// For each deleted key, the number of its last deletion in `past`.
+    /// For each deleted key, the item number in `past` of its last deletion.
     pub(super) deleted: BytesMap<SharedBytes, ItemNumber>,
     pub(super) past: PastVersions,
     /// The list of changes, oldest first.
     pub(super) changes: Sequence<ChangeRecord>,
     pub(super) live_bytes: u64,
     pub(super) past_bytes: u64,
-    /// The part of `past_bytes` that is owned by the changes whose revision equals the floor.
+    /// The part of `past_bytes` that belongs to the changes of the floor's own revision.
     ///
-    /// It does not count towards the store's limit. Freeing it normally takes a later revision, which a full store
-    /// without keys could never make.
+    /// This part does not count towards the store's limit, because it is normally freed only after a later revision. If
+    /// it counted, an empty store could be too full to ever make that revision.
     pub(super) floor_bytes: u64,
 }
 
@@ -144,7 +148,7 @@ impl Versions {
         start..end
     }
 
-    /// Returns the versions that the change at `index` owns, each with the key.
+    /// Returns the versions that the change at `index` owns, each paired with the key of the change.
     pub(super) fn owned_at(&self, index: u32) -> impl Iterator<Item = (&SharedBytes, &Version)> {
         self.indexes_owned_at(index)
             .filter_map(move |at| Some((&self.changes.at(index)?.key, &self.past.at(at)?.version)))
@@ -158,7 +162,7 @@ impl Versions {
         let _ = self.live.prefetch(keys.map(Key::of));
     }
 
-    /// Returns the live keys in `keys` from `from` on, with their versions.
+    /// Returns the live keys of the range `keys` with their versions, skipping keys less than `from`.
     pub(super) fn live_in<'a: 'k, 'k>(
         &'a self,
         keys: Keys<'k>,
@@ -169,7 +173,8 @@ impl Versions {
         all.take_while(move |(key, _)| keys.contains((*key).borrow()))
     }
 
-    /// Returns the ranks (indexes in sort order among all live keys) of the live keys in `keys` from `from` on.
+    /// Returns the ranks of the live keys of the range `keys`, skipping keys less than `from`. A key's rank is its
+    /// index among all live keys, in sort order.
     pub(super) fn ranks(&self, keys: Keys<'_>, from: &[u8]) -> Range<usize> {
         ranks(&self.live, keys, from)
     }
@@ -179,8 +184,9 @@ impl Versions {
         self.ranks(keys, &[]).len() + ranks(&self.deleted, keys, &[]).len()
     }
 
-    /// Returns the number of keys in `keys`, from `from` on, that existed just before `position`. It undoes the later
-    /// changes, and returns `None` if there are more than `changes_max` of them.
+    /// Returns how many keys of the range `keys` existed just before `position`, skipping keys less than `from`. It
+    /// takes the current count, and corrects it for each change since then. Returns `None` if there are more than
+    /// `changes_max` such changes.
     pub(super) fn count_before(
         &self,
         keys: Keys<'_>,
@@ -194,7 +200,8 @@ impl Versions {
         }
         let (mut count, mut end) = (self.ranks(keys, from).len() as u64, self.past.len());
         for record in since.rev().filter_map(|it| self.changes.at(it)) {
-            // A creation owns no version, a deletion owns two, and any other change owns one.
+            // A creation owns no version, and a deletion of a live key owns two. So `owned - 1` undoes the effect of
+            // either on the count.
             let start = self.past.index_of(record.owns_from);
             let (owned, key) = (mem::replace(&mut end, start) - start, record.key.borrow());
             if owned != 1 && keys.contains(key) && key >= from {
@@ -204,9 +211,11 @@ impl Versions {
         Some(count)
     }
 
-    /// Returns the number of the predecessor of a live version, or a number that refers to nothing if there is none.
-    /// The stored link is not trusted if the live version's change has been reclaimed: numbers wrap around, so an old
-    /// link may refer to a version of another key.
+    /// Returns the item number in `past` of the version that a live version replaced, or `past.none()` if there is
+    /// none.
+    ///
+    /// The stored link is ignored once the change that wrote `version` has been reclaimed. Item numbers wrap around, so
+    /// such an old link may refer to a version of another key.
     fn predecessor_of(&self, version: &Version) -> ItemNumber {
         let is_listed = self
             .changes
@@ -219,8 +228,8 @@ impl Versions {
         }
     }
 
-    /// Returns each live or deleted key in `keys` from `from` on, with its live version and the number of its newest
-    /// past version.
+    /// Returns the live and the deleted keys of the range `keys` in order, skipping keys less than `from`. Each key
+    /// comes with its live version, if any, and the item number of its newest past version.
     pub(super) fn all<'a: 'k, 'k>(
         &'a self,
         keys: Keys<'k>,
@@ -240,8 +249,8 @@ impl Versions {
         })
     }
 
-    /// Returns the newest version of a key whose position satisfies `is_early`. `live` is the key's live version, and
-    /// `past` is the number of its newest past version.
+    /// Returns the newest version of a key whose position satisfies `is_early`. The key is given by `live`, its live
+    /// version, and `past`, the item number of its newest past version.
     fn newest<'a>(
         &'a self,
         live: Option<&'a Version>,
@@ -253,8 +262,8 @@ impl Versions {
             .or_else(|| self.past.search(past, is_early).last().filter(is_meant))
     }
 
-    /// Returns each live or deleted key in `keys` from `from` on, with the version that it had just before `position`.
-    /// The version is `None` if the key did not exist then.
+    /// Returns the live and the deleted keys of the range `keys`, skipping keys less than `from`. Each key comes with
+    /// the version that it had just before `position`, or with `None` if it did not exist then.
     pub(super) fn before<'a: 'k, 'k>(
         &'a self,
         keys: Keys<'k>,
@@ -277,19 +286,20 @@ impl Versions {
             .filter(|it| it.position() == position)
     }
 
-    /// Returns the version that `version` replaced, unless the key did not exist before. The change that created
-    /// `version` must still be listed.
+    /// Returns the version that `version` replaced, or `None` if the key did not exist before. The change that wrote
+    /// `version` must not have been reclaimed.
     pub(super) fn replaced_by(&self, version: &Version) -> Option<&Version> {
         Some(&self.past.get(version.previous)?.version).filter(|it| !it.is_deletion())
     }
 
-    /// Returns the version that a key had before the revision of `version`, unless that revision created the key. The
-    /// change that created `version` must still be listed.
+    /// Returns the version that a key had before the revision of `version`, or `None` if that revision created the key.
+    /// The change that wrote `version` must not have been reclaimed.
     pub(super) fn before_revision_of(&self, version: &Version) -> Option<&Version> {
         let before = self.newest(None, version.previous, |it| it.revision < version.revision);
         before.filter(|it| !it.is_deletion() && version.created != version.revision)
     }
 
+    /// Returns the position and the key of each change at or after `from`, oldest first.
     pub(super) fn changes(&self, from: Position) -> impl Iterator<Item = (Position, &SharedBytes)> {
         let first = self.changes.partition_point(|it| it.position() < from);
         (first..)
@@ -322,7 +332,7 @@ impl Versions {
             .push(ChangeRecord::new(position, key.clone(), self.past.end()));
     }
 
-    /// Moves a version that was live to the past, and returns its number there.
+    /// Moves a version that was live to `past`, and returns its item number there.
     fn retire(&mut self, key: &SharedBytes, mut version: Version) -> ItemNumber {
         version.previous = self.predecessor_of(&version);
         self.live_bytes -= bytes_of(key, &version);
@@ -330,8 +340,8 @@ impl Versions {
         self.past.append(version)
     }
 
-    /// Sets a key, and returns the ids of its old and its new lease. A `value` or `lease` of `None` keeps the current
-    /// one.
+    /// Sets a key, and returns the ids of its old and its new lease, where 0 means no lease. If `value` or `lease` is
+    /// `None`, the key keeps its current value or lease.
     pub(super) fn put(
         &mut self,
         key: &SharedBytes,
@@ -370,7 +380,7 @@ impl Versions {
         leases
     }
 
-    /// Deletes a key, and returns the id of the lease that it had.
+    /// Deletes a key, and returns the id of its lease. Returns 0 if the key had no lease or did not exist.
     pub(super) fn delete(&mut self, key: &SharedBytes, position: Position) -> i64 {
         let Some(old) = self.live.take(key) else {
             return 0;
@@ -380,8 +390,9 @@ impl Versions {
         lease
     }
 
-    /// Deletes the first `count` keys in `keys`, or all if there are fewer, and returns how many were deleted. Calls
-    /// `on_deleted` with each key and the id of its lease.
+    /// Deletes the first `count` keys in `keys`, or all if there are fewer, and returns how many were deleted. Each
+    /// deletion gets the position `next`, which is then advanced. Calls `on_deleted` with each key and the id of its
+    /// lease.
     pub(super) fn delete_first(
         &mut self,
         keys: Keys<'_>,
@@ -407,7 +418,8 @@ impl Versions {
         count
     }
 
-    /// Records the deletion of a key whose version `old` has already been removed from `live`.
+    /// Records the deletion of a key whose version `old` has already been removed from `live`. Returns the item number
+    /// of the version that marks the key as deleted.
     fn record_deletion(
         &mut self,
         key: &SharedBytes,
@@ -419,7 +431,7 @@ impl Versions {
         self.add_deletion(key, position, previous)
     }
 
-    /// Appends a version that marks `key` as deleted to the past, and returns its number.
+    /// Appends to `past` a version that marks `key` as deleted, and returns its item number.
     fn add_deletion(
         &mut self,
         key: &SharedBytes,
@@ -439,8 +451,8 @@ impl Versions {
         self.past.append(deletion)
     }
 
-    /// Applies a change that is imported from another system. That system may have compacted the earlier changes of the
-    /// key.
+    /// Applies a change that is imported from another system. A `pair` with version 0 is a deletion. That system may
+    /// have compacted the earlier changes of the key, so a deletion is recorded even if the key is not live.
     pub(super) fn import(&mut self, key: &SharedBytes, pair: &Pair<'_>, position: Position) {
         if pair.version > 0 {
             self.put(key, Some(pair.value), Some(pair.lease), position);
@@ -463,8 +475,8 @@ impl Versions {
             .is_some_and(|first| first.revision < revision)
     }
 
-    /// Removes up to `count` changes before `revision`, together with the versions that they own. Only a read of a
-    /// state before these changes could see those versions.
+    /// Removes up to `count` changes before `revision`, together with the versions that they own. Reads at `revision`
+    /// or later are not affected.
     pub(super) fn reclaim(&mut self, revision: u64, mut count: usize) {
         while count > 0
             && self.has_changes_before(revision)

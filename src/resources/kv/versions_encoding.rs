@@ -1,28 +1,30 @@
 //! Encodes and decodes [`Versions`], the keys of a `kv` store with their history, for checkpoints.
 //!
-//! The *past* is the sequence of replaced versions and deletions. Each change *owns* the past version that it replaced,
-//! and a deletion also owns its own version. The links between the versions of a key are not encoded, but rebuilt after
-//! decoding.
+//! `live` has the current version of each key. The *past* has the replaced versions, and the markers of deletions. Each
+//! change *owns* the past version that it replaced, and a deletion also owns its marker. A change is identified by its
+//! *position*: its revision, and its number within that revision. The links between the versions of a key are not
+//! encoded, but rebuilt after decoding.
 //!
-//! Version 4 of the machine writes the history in the order that it has in memory:
+//! Version 4 of the machine uses the functions `serialize` and `deserialize`, which keep the history in the order that
+//! it has in memory:
 //!
 //! ```text
 //!   live      key -> version
 //!   history   position -> key, and the versions that this change owns
-//!   three sizes
+//!   live_bytes, past_bytes, floor_bytes
 //! ```
 //!
-//! Older versions of the machine use the `Serialize` and `Deserialize` implementations of the type itself:
+//! Older versions of the machine use the `Serialize` and `Deserialize` implementations of `Versions`:
 //!
 //! ```text
 //!   live      key -> version
-//!   past      (key, position) -> version        by key, and the newest version of a key first
+//!   past      (key, position) -> version        sorted by key, then newest first
 //!   changes   position -> key
-//!   three sizes
+//!   live_bytes, past_bytes, floor_bytes
 //! ```
 //!
-//! In the older encoding, the past is read in key order and then sorted in place, so that loading a checkpoint needs
-//! little more memory than the state itself.
+//! With the older encoding, the past must be sorted into the order of the changes after it is read. The sort works in
+//! place, so that loading a checkpoint needs little more memory than the state itself.
 
 use super::keys::{Keys, Position};
 use super::past_versions::{PastVersion, PastVersions, Version};
@@ -77,8 +79,8 @@ impl Serialize for Versions {
     }
 }
 
-/// Deserializes a map by passing each entry to a function. The entries are discarded instead if the checkpoint is being
-/// decoded only to verify it.
+/// Deserializes a map by passing each entry to a function. In a trial decoding (`shared::is_on_trial`), which only
+/// verifies a checkpoint, the entries are discarded instead.
 struct ForEachEntry<'a, K, V>(&'a mut dyn FnMut(K, V));
 
 impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> DeserializeSeed<'de>
@@ -108,9 +110,11 @@ impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for ForEachEntr
     }
 }
 
-/// The sort key of a past version. It consists of the position (revision and change number) of the owning change, and
-/// the index at which the version was read. The index is reversed because a deletion is read before the version that it
-/// replaced, but must be stored after that version.
+/// The sort key of a past version: the revision and the number of the change that owns it, and then the index at which
+/// the version was read.
+///
+/// The index orders the two versions that a deletion owns. It is reversed because the deletion marker is read first,
+/// but must be stored second.
 type Owner = (u64, u32, Reverse<u32>);
 
 /// The past versions, in the order in which the older encoding has them.
@@ -124,6 +128,8 @@ struct UnsortedPast {
 }
 
 impl UnsortedPast {
+    /// Appends a version, and works out which change owns it. A deletion marker belongs to the change that wrote it.
+    /// Any other version belongs to the change that wrote the next newer version of the key.
     fn push(&mut self, key: SharedBytes, version: Version, live: &BytesMap<SharedBytes, Version>) {
         let newer = self
             .last
@@ -163,7 +169,8 @@ impl UnsortedPast {
     }
 }
 
-/// Sets `owns_from` of each change. Returns `None` if a version belongs to no change.
+/// Sets `owns_from` of each change to the first past version that the change owns. `owners` must be sorted. Returns
+/// `None` if a version belongs to no change.
 fn assign_owners(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
     let mut next = 0;
     for index in 0..versions.changes.len() {
@@ -204,9 +211,10 @@ fn link(versions: &mut Versions) -> Option<()> {
     Some(())
 }
 
-/// The key of a change, and the up to two versions that the change owns.
+/// The key of a change, and the versions that the change owns, of which there are at most two.
 type Change<K, V> = (K, [Option<V>; 2]);
 
+/// Returns a value that serializes as the map of live keys.
 fn live_of(versions: &Versions) -> impl Serialize {
     PrefetchedMap {
         count: versions.live.len(),

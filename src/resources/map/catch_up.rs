@@ -1,7 +1,9 @@
-//! Implements the queries with which a watcher of a map finds the changes that it has missed: the values that were
-//! written after a version, and the deletions.
+//! Implements the queries with which a watcher of a map finds the writes and deletions that it has missed. Each write
+//! or deletion has a *version*, a number that increases across all keys. The watcher asks for everything after the last
+//! version that it has seen.
 //!
-//! These queries change nothing, so every version of the machine answers them. Nodes with an older binary refuse them.
+//! These queries need no upgrade of the state machine, because they change nothing. But a node whose binary predates
+//! them refuses them.
 
 use super::list::{LISTED_OVERHEAD_BYTES, Listed, PAGE_BYTES_MAX};
 use super::watchers::CUT_KEY_BYTES;
@@ -12,7 +14,8 @@ use core::borrow::Borrow;
 use margay_machine::{Answer, View};
 use serde::{Deserialize, Serialize};
 
-/// Asks for the keys that have a prefix and whose values were written after a version. The keys come in byte order.
+/// Asks for the keys that begin with `prefix` and whose values were written after `version`. The keys come in byte
+/// order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct ChangedAfter<'a> {
@@ -34,8 +37,8 @@ pub struct ChangedPage<'a> {
     /// The entries, with their whole values.
     #[serde(borrow)]
     pub entries: Vec<Listed<'a>>,
-    /// The last key that was examined. `None` if that is the key of the last entry, because a long key fits into an
-    /// answer only once.
+    /// The last key that was examined, if it was unchanged and so is not in `entries`. Otherwise `None`, because a very
+    /// long key might not fit into the answer twice. It is also `None` on the last page.
     #[serde(borrow, serialize_with = "whole_or_none")]
     passed: Option<&'a [u8]>,
     has_more: bool,
@@ -50,8 +53,8 @@ impl<'a> ChangedPage<'a> {
     }
 }
 
-/// Asks for deletions like [`DeletedAfter`], but also reports those for which the map remembers only the beginning of
-/// the key.
+/// Asks for the deletions after a version. Unlike [`DeletedAfter`], this query also succeeds if the map remembers only
+/// the beginning of a deleted key. Such a deletion has `is_cut` set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct DeletionsAfter<'a>(#[serde(borrow)] pub DeletedAfter<'a>);

@@ -35,8 +35,8 @@ pub enum Change {
         /// The version of the deletion, which is the serial number of the log entry that removed the key.
         version: u64,
     },
-    /// A key has changed, but the key itself is too long for an event. The watcher must catch up as if it had lost
-    /// events.
+    /// A change that is not described, because its key is too long for an event. The watcher must query the map to find
+    /// out what has changed, as after lost events.
     Untold {
         /// The version of the change.
         version: u64,

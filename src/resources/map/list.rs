@@ -21,12 +21,14 @@ pub(super) const LISTED_OVERHEAD_BYTES: usize = 24;
 
 /// Asks for the keys that begin with a prefix, with their values. The keys come in byte order.
 ///
-/// This query changes nothing, so every version of the machine answers it. Nodes with an older binary refuse it.
+/// This query needs no upgrade of the state machine, because it changes nothing. But a node whose binary predates it
+/// refuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct List<'a> {
     /// The prefix. If it is empty, all keys match.
-    // A JSON schema cannot be derived with both `serialize_with` and `default`. The encoding is the same either way.
+    // `schemars` cannot derive a schema for a field that has both `serialize_with` and `default`, so each build uses
+    // one of them. The encoding is the same either way.
     #[cfg_attr(not(feature = "json"), serde(serialize_with = "whole"))]
     #[cfg_attr(feature = "json", serde(default))]
     pub prefix: &'a [u8],
@@ -59,7 +61,7 @@ pub struct Listed<'a> {
     /// The whole key, including the prefix.
     #[serde(serialize_with = "whole")]
     pub key: &'a [u8],
-    /// The version of the value, which is the serial number of the log entry that wrote it.
+    /// The version of the value: a number that identifies the log entry that wrote it.
     pub version: u64,
     /// Full size of the value, in bytes.
     pub value_bytes: u64,
@@ -131,7 +133,7 @@ mod tests {
         (host, session)
     }
 
-    /// The keys of all pages, and the number of pages.
+    /// Returns the keys of all pages, and the number of pages.
     fn all(
         host: &Host<Map>,
         session: SessionId,

@@ -1,8 +1,9 @@
 //! Defines the state of a map that goes into a checkpoint: its entries and, since version 3 of the machine, its
 //! watchers.
 //!
-//! In the encoding, the watchers follow the entries, and are omitted if the map has no `Watchers` yet. So the
-//! checkpoints of all versions are read by the same code, which decodes them piece by piece however large they are.
+//! The encoding has the entries, optionally followed by a tag byte and the watchers. A checkpoint of an older version
+//! simply lacks that last part, so one decoder reads all versions. It works incrementally, however large the checkpoint
+//! is.
 
 use super::watchers::Watchers;
 use crate::prefetched_map::PrefetchedMap;
@@ -13,8 +14,8 @@ use margay_machine::shared;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The size that counts towards a map's limit for each entry, in addition to its key and value. It stands for the
-/// version, the partly filled nodes of the tree, reference counts, and the allocator's overhead. All replicas must
+/// The number of bytes that each entry counts towards a map's limit, in addition to its key and value. It covers the
+/// version, unused space in the map's tree nodes, reference counts, and the allocator's overhead. All replicas must
 /// agree on the size, so it is a constant and not a measurement.
 pub const ENTRY_OVERHEAD_BYTES: u64 = 160;
 
@@ -30,13 +31,13 @@ pub struct Versioned {
     pub(super) value: SharedBytes,
 }
 
-/// The state of a map, as a checkpoint contains it. No other data may follow its encoding, because the last part is
-/// optional.
+/// The state of a map, as a checkpoint contains it. No other data may follow its encoding, because the decoder would
+/// take that data for the optional watchers.
 #[derive(Debug, Default)]
 pub struct State {
     pub(super) entries: shared::BytesMap<SharedBytes, Versioned>,
-    /// The total size of the entries. It is not encoded, but recomputed during decoding, which does not run on the
-    /// thread that serves requests.
+    /// The total size of the entries. It is not encoded, but recomputed during decoding. That delays no requests,
+    /// because decoding runs on another thread.
     pub(super) state_bytes: u64,
     pub(super) watchers: Option<Watchers>,
 }

@@ -1,7 +1,10 @@
 //! Lets sessions watch keys of a map, and receive their changes as events. This needs version 3 of the machine.
 //!
-//! These operations are the building blocks of the client library's watch. Applications should use that watch instead:
-//! it has its own session, and catches up after lost events.
+//! Each change also has a *version*, which is a number that increases across all keys. A watcher that has lost events
+//! uses the last version that it saw to ask what it has missed.
+//!
+//! Applications should not use these operations directly, but through the watch API of the client library. That API has
+//! its own session, and catches up after lost events.
 
 use super::Map;
 use super::watchers::{CUT_KEY_BYTES, Reach};
@@ -24,16 +27,16 @@ const _: () = assert!(
     "each ended session can have a timer"
 );
 
-/// The maximum total number of watches on one key and on its prefixes, because each of them can cause an event for
-/// every change of the key. Since version 4 of the machine, further watches are refused with `NotWatched::TooMany`.
+/// The maximum number of watches on one key and on all its prefixes together. The limit bounds the number of events
+/// that one change can cause. Since version 4 of the machine, further watches are refused with `NotWatched::TooMany`.
 /// Test: `no_key_has_more_watches_than_its_limit`.
 pub const KEY_WATCHES_MAX: usize = 16_384;
 
-/// Makes the session watch a key or a prefix until the session ends. Returns a version. The session receives all
-/// changes after that version as events.
+/// Makes the session watch a key or a prefix, until `Unwatch` or the end of the session. Returns the version at which
+/// the watch begins: the session receives all later changes as events.
 ///
-/// Repeating a watch does not add a second one. So a single [`Unwatch`] ends the watch for all users of a shared
-/// session.
+/// Repeating a watch does not add a second one. So if several users share a session, a single [`Unwatch`] ends the
+/// watch for all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Watch<'a> {
@@ -60,9 +63,9 @@ pub struct Unwatch<'a>(#[serde(borrow)] pub Watch<'a>);
 pub enum NotWatched {
     /// The key has more than 1,024 bytes.
     TooLong,
-    /// The session, the group or one of the keys has too many watches.
+    /// The session or the group has too many watches, or a key that this watch would cover has.
     TooMany,
-    /// The group does not support events until `margay upgrade finalize` has run.
+    /// Watches need events, which the cluster does not support until `margay upgrade finalize` has run.
     NotInForce,
 }
 
@@ -83,12 +86,13 @@ impl fmt::Display for NotWatched {
 
 impl core::error::Error for NotWatched {}
 
-/// Asks which of these keys were deleted after a version. Returns the version and the key of each deletion, oldest
-/// first. Returns `None` if the map does not remember that far back, or remembers only the beginning of one of the
-/// keys.
+/// Asks for the deletions of `keys` after `version`. Returns the version and the key of each deletion, oldest first.
 ///
-/// A map starts to record deletions at its first change or watch under version 3 or later of the machine. When the
-/// record exceeds [`super::DELETED_BYTES_MAX`], the oldest deletions are dropped.
+/// Returns `None` if the map does not remember that far back. Also returns `None` if one of the deleted keys was so
+/// long that the map remembers only its beginning.
+///
+/// A map starts to record deletions at its first change or watch, provided that the machine runs at version 3 or later.
+/// When the record exceeds [`super::DELETED_BYTES_MAX`], the oldest deletions are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct DeletedAfter<'a> {
@@ -238,7 +242,7 @@ mod tests {
         );
     }
 
-    /// The order in which the watches come must not matter.
+    /// The limit must hold in whatever order the watches are added.
     #[test]
     fn no_key_has_more_watches_than_its_limit() {
         for (version, refused) in [(3, false), (4, true)] {

@@ -1,7 +1,8 @@
 //! Tracks which sessions watch which keys of a map, and which keys were deleted recently.
 //!
-//! A map keeps no old values. A watcher that was disconnected finds the writes that it missed by the versions of the
-//! existing keys. Deleted keys have no version, so the recent deletions are remembered here.
+//! Each write or deletion has a *version*, a number that increases across all keys. A watcher that was disconnected
+//! finds the writes that it missed by looking for keys with newer versions. Deletions cannot be found that way, so the
+//! recent ones are remembered here.
 
 use super::change::EVENT_PAYLOAD_BYTES_MAX;
 use crate::key::Key;
@@ -13,14 +14,14 @@ use margay_machine::{SessionId, shared};
 use serde::{Deserialize, Serialize};
 
 /// The maximum total size of the deleted keys that a map remembers, counting 64 extra bytes for each key. Beyond this
-/// size, the oldest deletions are forgotten. All remembered deletions fit into one answer. Test:
-/// `a_watcher_that_was_away_too_long_is_told_so`.
+/// size, the oldest deletions are forgotten. The limit lets all remembered deletions fit into the answer to one query.
+/// Test: `a_watcher_that_was_away_too_long_is_told_so`.
 pub const DELETED_BYTES_MAX: u64 = 768 << 10;
 
 const DELETED_OVERHEAD_BYTES: u64 = 64;
 
-/// The length to which a deleted key is truncated if it is too long for an event, since version 4 of the machine.
-/// Otherwise one such key could displace all other deletions. Test:
+/// Since version 4 of the machine, a longer deleted key is remembered only up to this length. Otherwise one huge key
+/// could displace all other deletions. The length is one byte more than an event can carry. Test:
 /// `one_long_key_does_not_displace_the_other_deletions`.
 pub(super) const CUT_KEY_BYTES: usize = EVENT_PAYLOAD_BYTES_MAX + 1;
 
@@ -56,8 +57,8 @@ pub(super) struct Watchers {
     by_key: shared::Map<SharedBytes, shared::Map<(u64, Reach), ()>>,
     /// The same watches as in `by_key`, ordered by session.
     by_session: shared::Map<(u64, Reach, SharedBytes), ()>,
-    /// The number of watches for each length of the watched key. For a change, only the prefixes of the changed key
-    /// that have these lengths are looked up.
+    /// The number of watches, by the length of their watched key or prefix. To find the watchers of a key, only its
+    /// prefixes of these lengths need to be looked up.
     lengths: shared::Map<usize, u64>,
     /// Deleted keys, by the version of their deletion.
     deleted: shared::Map<u64, SharedBytes>,
@@ -68,7 +69,7 @@ pub(super) struct Watchers {
 }
 
 impl Watchers {
-    /// Creates a state without watches, in which the deletions up to the version `complete_after` are unknown.
+    /// Creates an instance without watches, whose record of deletions begins after the version `complete_after`.
     pub(super) fn after(complete_after: u64) -> Self {
         Self {
             complete_after,
@@ -131,7 +132,7 @@ impl Watchers {
         self.of_session(session).next().is_some()
     }
 
-    /// Puts the sessions that watch a key into `found`, each once.
+    /// Replaces the contents of `found` with the sessions whose watches cover `key`, without duplicates.
     pub(super) fn of_key(&self, key: &[u8], found: &mut Vec<SessionId>) {
         found.clear();
         if self.lengths.is_empty() {
@@ -153,11 +154,12 @@ impl Watchers {
         }
     }
 
-    /// Returns whether any key that the given watch would cover has `limit` watches already. The count for a key
-    /// includes all watches on the key itself and on its prefixes.
+    /// Returns whether a new watch on `key` with this `reach` would cover a key that has `limit` watches already. The
+    /// count for a key includes all watches on the key itself and on its prefixes.
     pub(super) fn is_crowded(&self, key: &[u8], reach: Reach, limit: usize) -> bool {
-        // Fast path, by an upper bound. A key has at most one watched prefix of each length. Each other watched key has
-        // at least one watch, which does not count for this key.
+        // Fast path. A key has one prefix of each length, so at most `lengths.len()` entries of `by_key` count for it.
+        // Each other entry holds at least one watch. So no key's count exceeds
+        // `len() - (by_key.len() - lengths.len())`.
         if self.len() + self.lengths.len() < limit + self.by_key.len() {
             return false;
         }
@@ -168,8 +170,8 @@ impl Watchers {
         own >= limit || reach == Reach::Prefix && own + self.most_watches_below(key) >= limit
     }
 
-    /// Returns the highest watch count among the longer keys that begin with `prefix`. The watches on `prefix` itself
-    /// and on shorter prefixes are not counted.
+    /// Returns the highest watch count among the longer keys that begin with `prefix`. A key's count includes the
+    /// watches on the key, and on those of its prefixes that are longer than `prefix`.
     fn most_watches_below(&self, prefix: &[u8]) -> usize {
         let (mut path, mut most) = (Vec::<(&[u8], usize)>::new(), 0);
         let later = (Bound::Excluded(prefix), Bound::Unbounded);

@@ -1,10 +1,11 @@
 //! Implements the commands of the `queue` machine, and its queries `Read` and `List`.
 //!
-//! * A *lane* is either the waiting items or the dead items of a queue. Dead items have used up their tries.
-//! * A *fresh* item has never been taken.
-//! * A *pile* holds the items of a lane that have come back from a lease.
-//! * The *residual* is the part of the state that goes into checkpoints. It has no record of fresh items, which are
-//!   restored from the log entries of their pushes.
+//! * A queue has two *lanes*: the waiting items, and the *dead* items, which have failed too often.
+//! * A *fresh* item has never been taken. A queue's `cursor` marks where its fresh items begin.
+//! * Each lane has a *pile*, which holds its items that have been taken before.
+//! * A *run* consists of the items that were pushed to a queue between two purges.
+//! * The *residual* is the part of the state that goes into checkpoints. It has no record of fresh items. The bytes of
+//!   all items are restored from the log entries of their pushes.
 
 use crate::queue::item_queries::{Identify, IsSuspect, ListDead};
 use crate::queue::machine::{Queues, Settlement};
@@ -27,12 +28,14 @@ use margay_machine::{
     SessionId, TIMER_NS_MAX, View, operations,
 };
 
-/// An upper bound on the encoding overhead of a take's output, and also on the overhead of each item in it.
+/// An upper bound on the bytes that the encoding adds to each item in the output of a take. The output as a whole gets
+/// the same allowance.
 const FRAMING_BYTES: usize = 20;
 
 /// The approximate size that a leased, returned or dead item adds to a checkpoint.
 const RESIDUAL_BYTES_PER_ITEM: u64 = 40;
-/// While memory is tight, takes are refused once this many items are leased, because each leased item takes memory.
+/// While memory is tight, takes are refused once this many items are leased, because the record of each leased item
+/// takes memory.
 const TIGHT_LEASES_MAX: usize = 1_024;
 /// The space for items in the output of a take.
 const BATCH_BYTES_MAX: usize = OUTPUT_BYTES_CEILING - FRAMING_BYTES;
@@ -55,13 +58,13 @@ operations! { Queues {
     residual
 } }
 
-/// Returns the log time (the group's replicated clock) that is `delay` after `time`. The delay is capped at the maximum
-/// delay of a timer.
+/// Returns the time, in nanoseconds, that is `delay` after `time`. The delay is capped at the maximum delay of a timer.
 fn time_after(time: LogTime, delay: Duration) -> u64 {
     let delay_ns = u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX);
     time.number().saturating_add(delay_ns.min(TIMER_NS_MAX))
 }
 
+/// Validates the name of a queue, and returns its dead lane if `dead` is set, or else its waiting lane.
 fn lane_of(queue: &str, dead: bool) -> Result<Lane, Refused> {
     if !(1..=NAME_BYTES_MAX).contains(&queue.len()) {
         return Err(Refused::BadName);
@@ -77,6 +80,7 @@ fn check_batch<T>(items: &[T]) -> Result<(), Refused> {
     }
 }
 
+/// Caps a requested number of items at `BATCH_ITEMS_MAX`.
 fn batch_size(count: impl TryInto<usize>) -> usize {
     count.try_into().unwrap_or(usize::MAX).min(BATCH_ITEMS_MAX)
 }
@@ -95,8 +99,8 @@ impl Batch {
     /// added without its bytes.
     fn try_add(&mut self, key: Key, tries_before: u32, bytes: &[u8]) -> bool {
         let is_left_out = FRAMING_BYTES + bytes.len() > BATCH_BYTES_MAX;
-        // The worker must fetch omitted bytes before its lease ends. So they count with a sixteenth of their size,
-        // which limits them to about one mebibyte per batch.
+        // An item without its bytes still costs a sixteenth of its size, because the worker must fetch the bytes before
+        // its lease ends. This limits the omitted bytes of a batch of several items to about one mebibyte.
         let (cost, bytes) = match is_left_out {
             true => ((bytes.len() / 16).min(BATCH_BYTES_MAX), &[][..]),
             false => (FRAMING_BYTES + bytes.len(), bytes),
@@ -141,7 +145,8 @@ impl Queues {
         Ok(())
     }
 
-    /// Records the era of the current log entry. A new era begins when log indexes, and so item ids, may repeat.
+    /// Records the *era* of the current log entry. Item ids are derived from log indexes, which can repeat after a
+    /// restore. The era then rises, so era and id together stay unique.
     fn note_era(&mut self, context: &Context<Self>) {
         if context.version() >= 2 {
             self.notes
@@ -149,8 +154,11 @@ impl Queues {
         }
     }
 
-    /// Stores the items of a push whose numbers are in `parts`. Called when the push is applied, and when its remaining
-    /// items are reloaded from the log after a checkpoint was restored.
+    /// Stores items of a push. `parts` gives their positions within the push, and `keep` keeps the push's log entry for
+    /// as long as they are stored.
+    ///
+    /// Called for all items when the push is applied. After a checkpoint is restored, it is called for the items that
+    /// still exist.
     fn store_parts(
         &mut self,
         (index, time): (Index, LogTime),
@@ -189,7 +197,8 @@ impl Queues {
                 || must_wait
                 || bytes.is_some_and(|bytes| !batch.try_add(key, tries, bytes))
             {
-                // If this returned item is due, leave no space for fresh items, so that they do not overtake it.
+                // If this item is due but must stay out of this batch, set the free space to 0, so that no fresh item
+                // overtakes it.
                 batch.free_bytes *= usize::from(due_ns > now_ns);
                 break;
             }
@@ -277,6 +286,7 @@ impl ApplyKept<Push<'_>> for Queues {
         Ok(id_of(index, 0))
     }
 
+    /// Reloads the remaining items of a push from its log entry, after a checkpoint was restored.
     fn reinstate(&mut self, live: Live<'_, Push<'_>>, keep: Keep<'_>) {
         let parts = live.parts.iter().copied();
         self.store_parts((live.index, live.time), &live.command, parts, &keep);
@@ -288,8 +298,10 @@ impl Apply<Take<'_>> for Queues {
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES_CEILING;
     const GROWS_STATE: bool = false;
 
-    /// A take can grow the residual: a fresh item enters the residual when it is taken, and stays there if its worker
-    /// fails. Dead items are in the residual already.
+    /// Returns whether the take must be refused during this shortage of disk space or memory.
+    ///
+    /// Taking a fresh item adds a record to the residual, which must still fit on disk. Taking a dead item does not,
+    /// because dead items have such a record already.
     fn needs_room(&self, take: &Take<'_>, shortage: Shortage) -> bool {
         let items = self.state.piled.len() + self.state.leased.len() + batch_size(take.count);
         (!take.dead && items as u64 * RESIDUAL_BYTES_PER_ITEM > shortage.residual_bytes_max)

@@ -1,5 +1,8 @@
-//! Implements the queries about individual queue items: their unique keys, whether an item is suspected of crashing its
-//! worker, and the list of dead items (those that have used up their tries).
+//! Implements three queries about individual queue items:
+//!
+//! * `Identify` returns the `ItemKey` of leased items. Unlike an item's id, that key is never reused.
+//! * `IsSuspect` says whether an item may have crashed its previous worker.
+//! * `ListDead` lists the *dead* items, which have failed too often to be delivered again.
 
 use crate::queue::item_key::ItemKey;
 use crate::queue::machine::Queues;
@@ -14,8 +17,11 @@ use serde::{Deserialize, Serialize};
 /// The size limit of a page of dead items. A page has at least one item, even if that item is larger.
 const PAGE_BYTES_MAX: usize = 512 << 10;
 
-/// Asks for the unique keys of up to 1,024 leased items. The key of an item whose lease has ended is `None`. The whole
-/// answer is `None` until the group has applied a push or a take under version 2 or later of the machine.
+/// Asks for the `ItemKey` of each of up to 1,024 leased items. An element of the answer is `None` if the item's lease
+/// has ended.
+///
+/// Keys exist since version 2 of the machine. The whole answer is `None` until a push or a take has been applied under
+/// that version or a later one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -34,8 +40,9 @@ impl Identify {
     }
 }
 
-/// Asks whether a leased item is suspected of having crashed its previous worker. That is the case if the item returned
-/// to the queue because the worker's lease or session ended.
+/// Asks whether a leased item is suspected of having crashed a previous worker. Since version 2 of the machine, an item
+/// becomes suspect when it returns to the queue because its lease expired or its worker's session ended. The suspicion
+/// ends when the item becomes dead, or a worker gives it back and counts that as a try.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -72,7 +79,7 @@ pub struct ListDead<'a> {
     /// The maximum number of items. 0 counts as 1. An answer has no more than 1,024 items, or about 512 KiB.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub count: u32,
-    /// The `next` of the previous page, or `None` for the first page.
+    /// The field `next` of the previous page, or `None` for the first page.
     pub after: Option<[u64; 4]>,
 }
 
@@ -95,7 +102,7 @@ impl<'a> ListDead<'a> {
 pub struct DeadItems {
     /// The items, with all their bytes.
     pub items: Vec<Item>,
-    /// Where the next page begins, if there are more.
+    /// An opaque position to pass as `ListDead::after` for the next page. `None` if this is the last page.
     pub next: Option<[u64; 4]>,
 }
 

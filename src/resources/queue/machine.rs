@@ -1,12 +1,13 @@
 //! Implements the `Machine` trait for `queue`: ends leases, wakes waiting workers, and runs deferred tasks.
 //!
-//! * A *lane* is either the waiting items or the dead items of a queue. Dead items have used up their tries.
+//! * A queue has two *lanes*: the waiting items, and the *dead* items, which have used up their tries.
 //! * A *fresh* item has never been taken.
-//! * A *pile* holds the items of a lane that have come back from a lease.
+//! * Each lane has a *pile*, which holds its items that have been taken before.
 //! * A *taker* is a session that waits for items.
+//! * A *fence* (fencing token) is the number that identifies a lease.
 //!
 //! Work that is due later, or is too much for one callback, is recorded as a `DeferredTask`. A single timer runs these
-//! tasks in slices. Times are log times, which are readings of the group's replicated clock.
+//! tasks in slices. All times are readings of the group's replicated clock.
 
 use crate::queue::operations::{BATCH_ITEMS_MAX, Limits, QUEUES_MAX, Ready, Receipt};
 use crate::queue::state::{DeferredTask, Lane, Notes, Owner, Queue, State};
@@ -24,15 +25,15 @@ use margay_machine::{
 /// The machine's only timer, which fires when the earliest deferred task is due.
 const TIMER: TimerKey = (1, 0);
 
-/// The number of items that one timer callback moves or releases. The callback may exceed it to finish a lease that it
-/// has begun to end. Test: `many_items_are_released_in_slices`.
+/// The number of items that one slice of deferred tasks may move or release. A lease is always ended as a whole, so a
+/// slice may exceed this number. Test: `many_items_are_released_in_slices`.
 const SLICE_ITEMS: usize = 1_024;
 
 /// The maximum number of takers that are woken at once.
 const WOKEN_MAX: usize = 64;
 
-/// If items are still ready this long after takers were woken for them, further takers are woken. Test:
-/// `a_taker_that_does_not_come_delays_the_next_one_only_briefly`.
+/// A woken taker may never come for its items. So if items are still ready after this time, further takers are woken.
+/// Test: `a_taker_that_does_not_come_delays_the_next_one_only_briefly`.
 const WAKE_AGAIN_NS: u64 = 100_000_000;
 
 /// The state machine for keyspaces with work queues.
@@ -43,7 +44,8 @@ pub struct Queues {
     pub(super) state: State,
     /// The contents of the items, which are restored from the log.
     pub(super) store: Store,
-    /// The state that version 2 of the machine added to checkpoints.
+    /// The checkpointed state that version 2 of the machine added, such as the items that are suspected of crashing a
+    /// worker.
     pub(super) notes: Notes,
 }
 
@@ -54,7 +56,7 @@ pub(super) enum Settlement {
     Returned {
         /// The time from which the item can be taken again.
         due_ns: u64,
-        /// Whether the take counts as a try.
+        /// Whether the lease counts as one of the item's limited tries.
         was_tried: bool,
         /// Whether the item may have crashed its worker, and so must be handed out alone.
         is_suspect: bool,
@@ -88,8 +90,8 @@ impl Queues {
         settled
     }
 
-    /// Removes an item from its lease, and either releases it or puts it on a pile. Returns whether the item was under
-    /// this lease. An item of a deleted queue is always released, regardless of `settlement`.
+    /// Removes an item from its lease. An acknowledged item is released from the store, and a returned item is put on a
+    /// pile. An item of a deleted queue is released in either case. Returns whether the item was under this lease.
     fn unlease(
         &mut self,
         Receipt { fence, id }: Receipt,
@@ -146,7 +148,8 @@ impl Queues {
         self.forget_empty_run(name, key.run);
     }
 
-    /// Forgets a purged *run* (the items that were pushed to a queue between two purges) once its last item is gone.
+    /// A *run* consists of the items that were pushed to a queue between two purges. Removes a purged run from
+    /// `old_runs` if its last item is gone.
     fn forget_empty_run(&mut self, name: &Name, run: u64) {
         let old = (name.clone(), Reverse(run));
         if self.state.old_runs.contains_key(&old)
@@ -156,8 +159,8 @@ impl Queues {
         }
     }
 
-    /// Updates the queue's count of delayed items for up to `SLICE_ITEMS` fresh items that have become due. Schedules a
-    /// task for the next delayed item. Returns the number of items that became due.
+    /// Stops counting fresh items as delayed once they are due, for up to `SLICE_ITEMS` items. Schedules a task to
+    /// continue when the next delayed item is due. Returns the number of items that became due.
     pub(super) fn mark_due(&mut self, name: &Name, now_ns: u64) -> usize {
         let Some(queue) = self.state.queues.get_mut(name) else {
             return 0;
@@ -181,6 +184,7 @@ impl Queues {
         count
     }
 
+    /// Returns two counts for a queue's waiting lane: the items that can be taken, and those that are still delayed.
     pub(super) fn waiting_and_delayed(&self, name: &Name, queue: &Queue) -> (u64, u64) {
         let (usage, returned) = (self.store.usage(name), queue.pile(false));
         let delayed = usage.delayed + returned.delayed;
@@ -240,7 +244,8 @@ impl Queues {
         self.set_timer(context);
     }
 
-    /// Runs one step of a task. Returns the cost of the step, measured in items, and whether the task is finished.
+    /// Runs one step of a task. `left` is the remaining budget of the slice, in items. Returns the number of items that
+    /// the step is charged, and whether the task is finished.
     fn run_task(
         &mut self,
         task: &DeferredTask,
@@ -292,7 +297,7 @@ impl Queues {
         }
     }
 
-    /// Ends a lease, and moves its items back to their queue. Returns their number, which is at most
+    /// Ends a lease, and gives back the items that are still under it. Returns their number, which is at most
     /// [`BATCH_ITEMS_MAX`].
     fn end_lease(&mut self, fence: u64, context: &mut Context<Self>) -> usize {
         let leased = self.state.leased.range((fence, 0)..=(fence, u64::MAX));
@@ -312,8 +317,10 @@ impl Queues {
         receipts.len()
     }
 
-    /// Sets the timer for the earliest task, unless the timer will fire by then anyway. The timer is never postponed,
-    /// because firing needlessly costs less than setting the timer at each acknowledgement.
+    /// Sets the timer for the earliest task, unless the timer will fire by then anyway.
+    ///
+    /// An acknowledgement can remove the earliest task, which leaves the timer set too early. That is accepted: a
+    /// needless firing costs less than resetting the timer each time.
     pub(super) fn set_timer(&mut self, context: &mut Context<Self>) {
         let now_ns = context.time().number();
         let Some(&(due_ns, _)) = self.state.tasks.first().map(|(first, ())| first) else {
@@ -332,12 +339,13 @@ impl Machine for Queues {
     type Options = Limits;
     type Event = Ready;
     const NAME: Option<&'static str> = Some("queue");
-    /// Version 2 gives each item an `ItemKey`. Also, a lease that expires or loses its session counts as a try only if
-    /// it had a single item left.
+    /// Version 2 gives each item an `ItemKey`. It also changes what happens when a lease expires or its session ends:
+    /// that counts as a try only if the lease had a single item left.
     const VERSION: u32 = 2;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];
-    /// `Take` creates a lease, which its session then holds.
+    /// Lists the commands that acquire something that their session then holds: `Take`, whose id is 2, acquires a
+    /// lease.
     const COMMANDS_THAT_HOLD: &'static [u16] = &[2];
 
     fn new(limits: Limits) -> Self {

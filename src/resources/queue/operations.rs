@@ -2,8 +2,10 @@
 //! and the log stores them.
 //!
 //! A worker *takes* items under a *lease*, and acknowledges them when it is done. If the lease ends first, the items
-//! return to their queue. An item that has used up its tries is *dead*, and is kept apart from the waiting items.
-//! Durations are in *log time*, which is the group's replicated clock.
+//! return to their queue. A take normally counts as one *try* of an item. An item that has used up its tries is *dead*,
+//! and is kept apart from the waiting items.
+//!
+//! A *group* is the Raft group that holds the queues. Durations are measured by its replicated clock.
 
 use crate::shared_bytes::whole;
 use alloc::string::String;
@@ -30,7 +32,7 @@ pub const TAKERS_MAX: usize = scaled(200_000);
 /// The maximum number of items of a group that are leased at the same time. Test: `a_group_leases_only_so_many_items`.
 pub const LEASED_MAX: usize = scaled(250_000);
 
-/// Lowers a limit for this crate's unit tests, which need one command for each unit to reach the limit.
+/// Lowers a limit in this crate's unit tests, so that they can reach it with fewer commands.
 const fn scaled(limit: usize) -> usize {
     if cfg!(test) { limit / 32 } else { limit }
 }
@@ -61,7 +63,7 @@ impl Default for Limits {
     }
 }
 
-/// Why a command has changed nothing.
+/// Why a command was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -114,8 +116,8 @@ impl fmt::Display for Refused {
 
 impl core::error::Error for Refused {}
 
-/// Adds all of these items to a queue, or none. The first push creates the queue. Returns the id of the first item;
-/// the others have the next numbers.
+/// Adds all of these items to a queue, or none. The first push creates the queue. Returns the id of the first item; the
+/// ids of the others follow consecutively.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -143,8 +145,10 @@ impl<'a> Push<'a> {
     }
 }
 
-/// Leases the next items of a queue to the session. Returns the items that are ready, up to `count`, up to 1,024, and
-/// up to the size limit of an output. An item that may have crashed its previous worker is returned alone.
+/// Leases the next items of a queue to the session. Returns at most `count` items that are ready. A take is also
+/// limited to 1,024 items, and by the size limit of an output.
+///
+/// An item whose previous lease expired or lost its session may have crashed its worker, and is returned alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -155,13 +159,15 @@ pub struct Take<'a> {
     /// The maximum number of items to take.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::one"))]
     pub count: u32,
-    /// The duration of the lease, by the group's replicated clock. Unacknowledged items then return to the queue.
+    /// The duration of the lease, by the group's replicated clock. When it is over, unacknowledged items return to the
+    /// queue.
     pub lease: Duration,
-    /// Whether to wait if no item is available. The session then gets one [`Ready`] event when it is worth asking
-    /// again.
+    /// Whether to wait if no item is available. The take still returns at once, with no items. The session later gets
+    /// one [`Ready`] event, and should then take again.
     #[cfg_attr(feature = "json", serde(default))]
     pub waits: bool,
-    /// Whether to take dead items instead of waiting items. If these items return, they are dead again.
+    /// Whether to take dead items instead of waiting items. A dead item that is taken but not acknowledged becomes dead
+    /// again.
     #[cfg_attr(feature = "json", serde(default))]
     pub dead: bool,
 }
@@ -203,10 +209,10 @@ impl Taken {
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Item {
-    /// The id of the item, which is the same at each take. Unlike an `ItemKey`, an id can be reused after a restore or
-    /// a forced recovery.
+    /// The id of the item, which is the same at each take. Unlike an `ItemKey`, an id can be reused when log indexes
+    /// repeat, as after a restore from a backup.
     pub id: u64,
-    /// The number of takes that have counted as tries of this item, including this take.
+    /// The number of takes that have counted as tries of this item. In the output of a `Take`, it includes that take.
     pub tries: u32,
     /// Whether the item is too large for an output, so that `bytes` is empty. Fetch the bytes with [`Read`].
     pub is_left_out: bool,
@@ -263,7 +269,7 @@ pub struct GiveBack {
     /// The items cannot be taken again until this delay has passed, by the group's replicated clock.
     #[cfg_attr(feature = "json", serde(default))]
     pub delay: Duration,
-    /// Whether the take counts as a try.
+    /// Whether the take of these items counts as one of their limited tries.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::yes"))]
     pub was_tried: bool,
 }
@@ -280,7 +286,8 @@ impl GiveBack {
     }
 }
 
-/// Changes the time at which a lease ends. Returns whether the lease still had items.
+/// Changes the time at which a lease ends. Returns `false` if the lease has ended already, which it also does when its
+/// last item is acknowledged or given back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -445,8 +452,8 @@ pub struct Summary {
     pub bytes: u64,
 }
 
-/// The event that items may be available, for a session whose [`Take`] got nothing and waits. Another worker may still
-/// take the items first.
+/// The event that tells a waiting session that items may be available. A session waits after a [`Take`] with `waits`
+/// has returned no items. Another worker may still take the items first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -455,6 +462,7 @@ pub struct Ready {
     pub queue: String,
 }
 
+/// Serializes each item's bytes as one piece. By default, serde writes a slice byte by byte.
 fn each_whole<S: Serializer>(items: &[&[u8]], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(items.iter().map(|bytes| Content { bytes }))
 }

@@ -1,12 +1,14 @@
-//! Defines the *residual* of the `queue` machine, which is the part of its state that goes into checkpoints. The
-//! residual records what has happened to items since their push. It has no per-item records for items that were never
-//! taken. The contents of all items are in `store`.
+//! Defines the part of the `queue` machine's state that goes into checkpoints. It records what has happened to items
+//! since their push, and has no per-item records for items that were never taken. The contents of all items are in
+//! `store`, where a `Key` identifies each item.
 //!
-//! A *run* consists of the items that were pushed to one queue between two purges. A lease is identified by its *fence*
-//! (fencing token). Times are log times, which are readings of the group's replicated clock.
+//! * A *run* consists of the items that were pushed to one queue between two purges.
+//! * A *fence* (fencing token) is the number that identifies a lease.
+//! * A *taker* is a session that waits for items.
+//! * All times are readings of the group's replicated clock.
 //!
-//! A forced recovery can lose the log entry of a push, so a key in the residual may refer to an item that does not
-//! exist.
+//! A forced recovery from a lost quorum can lose the log entry of a push. So a `Key` in this state may refer to an item
+//! that does not exist.
 
 use crate::queue::item_key::ItemKey;
 use crate::queue::operations::BATCH_ITEMS_MAX;
@@ -15,7 +17,7 @@ use core::cmp::Reverse;
 use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
-/// Selects either the live or the dead items of a queue.
+/// Selects either the waiting or the dead items of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Lane {
     /// The name of the queue.
@@ -24,8 +26,8 @@ pub(super) struct Lane {
     pub(super) dead: bool,
 }
 
-/// The items of a lane that have come back from a lease. The items themselves are listed in `State::piled`. A purge
-/// replaces the pile with a new one.
+/// The items of a lane that have been taken before. This struct has only their counts: the items are listed in
+/// `State::piled`, under the pile's id. A purge replaces the pile with a new one.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Pile {
     pub(super) id: u64,
@@ -48,17 +50,19 @@ impl Pile {
 }
 
 /// The position of an item in a pile: the pile's id, the time from which the item can be taken again, and the item's
-/// key.
+/// key. For a dead item, the time is when it became dead.
 pub(super) type PileKey = (u64, u64, Key);
 
+/// The status of one queue.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Queue {
     /// The log index of the queue's first push. It distinguishes the queue from a deleted queue of the same name.
     pub(super) id: u64,
-    /// All items of the current run up to this key have been taken. Log time never goes back, so newly pushed items
-    /// sort after the cursor.
+    /// Marks how far the current run has been consumed: all its items up to this key have been taken. Keys sort by due
+    /// time, and the clock never goes back, so newly pushed items sort after the cursor.
     pub(super) cursor: Key,
-    /// The last item that is known to be due. The items after this key count as delayed. It is never before the cursor.
+    /// The key up to which the items of the current run are known to be due. Later items count as delayed. This key is
+    /// never before `cursor`.
     pub(super) last_due: Key,
     /// The time of the queue's [`DeferredTask::CountDue`], of which there is at most one.
     pub(super) next_due_ns: Option<u64>,
@@ -117,19 +121,20 @@ pub(super) enum DeferredTask {
     EndAllOf(Owner),
     /// Wakes sessions that wait in this lane, if items are ready.
     Wake(Lane),
-    /// Releases the purged items that come after this key in the key's run.
+    /// Releases the purged items of a run. The key identifies the run, and only the items after the key are released.
     DropRun(Name, Key),
     /// Releases the items of this purged pile.
     DropPile(Name, u64),
-    /// Lowers the count of delayed items when a delayed push to this queue becomes due. Queries see only the time of
-    /// the last log entry, so without this task they would see a stale count in an idle group.
+    /// Lowers the count of delayed items when a delayed push to this queue becomes due. A query cannot work this out
+    /// itself, because its clock advances only with log entries, and an idle group has none.
     CountDue(Name),
     /// Updates the count of delayed items when the delay of a returned item is over. The numbers are the ids of the
     /// pile and the item.
     EndDelay(Name, u64, u64),
 }
 
-/// The checkpointed state that all versions of [`Queues`](super::Queues) have. Version 2 adds `Notes`.
+/// The checkpointed state that all versions of [`Queues`](super::Queues) have. The additions of version 2 are in
+/// `Notes`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct State {
     pub(super) queues: shared::Map<Name, Queue>,
@@ -143,9 +148,9 @@ pub struct State {
     pub(super) leased: shared::Map<(u64, u64), (Key, u32)>,
     /// The fence of each lease, once under its session and once under its queue.
     pub(super) owned: shared::Map<(Owner, u64), ()>,
-    /// The sessions that wait for items, by lane and by the log index at which they began to wait.
+    /// The id of each taker, by lane and by the log index at which it began to wait.
     pub(super) takers: shared::Map<(Lane, u64), u64>,
-    /// The log index at which each session began to wait, by session and lane.
+    /// The reverse of `takers`: the log index at which a taker began to wait, by session and lane.
     pub(super) waits: shared::Map<(u64, Lane), u64>,
     /// The time of each lane's [`DeferredTask::Wake`], of which a lane has at most one.
     pub(super) alarms: shared::Map<Lane, u64>,
@@ -171,7 +176,8 @@ impl State {
         self.tasks.take(&(due_ns, task)).is_some()
     }
 
-    /// Returns the run to which the push at the log index `index` belongs.
+    /// Returns the run to which the push at the log index `index` belongs. A run is numbered by the log index at which
+    /// it began, so this is the queue's newest run whose number is at most `index`.
     pub(super) fn run_of(&self, name: &Name, index: u64) -> u64 {
         let present = self.queues.get(name).map(|queue| queue.cursor.run);
         present.filter(|run| *run <= index).unwrap_or_else(|| {
@@ -244,18 +250,20 @@ impl State {
     }
 }
 
-/// The state that version 2 of the `queue` machine added to its checkpoints.
+/// The state that version 2 of the `queue` machine added to its checkpoints: the suspect items, and the data that makes
+/// item ids unique.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Notes {
-    /// The ids of the items that returned because their worker's lease or session ended, except for dead items. One of
-    /// these items may have crashed the worker.
+    /// The ids of the items that may have crashed a worker. An item is added when it goes back to waiting because its
+    /// lease expired or its worker's session ended.
     pub(super) suspects: shared::Map<u64, ()>,
-    /// A group begins a new *era* when its log indexes may repeat, as after a restore. This maps the first recorded log
-    /// index of each era to the era's number. Entries before the lowest index count as part of the first recorded era.
+    /// The number of each *era*, by the first log index that was recorded in it. A group begins a new era when its log
+    /// indexes may repeat, as after a restore. Indexes below the first one count as part of the first era here.
     eras: shared::Map<u64, u32>,
 }
 
 impl Notes {
+    /// Records that the log entry at `index` belongs to `era`, unless that era is the newest one in `eras` already.
     pub(super) fn note_era(&mut self, index: u64, era: u32) {
         if self
             .eras

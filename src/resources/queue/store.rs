@@ -1,5 +1,5 @@
-//! Holds the items of all queues. Checkpoints contain none of this data. Instead, the machine keeps the log entries of
-//! the pushes, and the store is rebuilt from them after a checkpoint is restored.
+//! Holds the items of all queues. Checkpoints contain none of this data. Instead, the log entry of a push is retained
+//! while any of its items exists. After a checkpoint is restored, the store is rebuilt from those entries.
 
 use crate::queue::operations::BATCH_ITEMS_MAX;
 use crate::shared_bytes::SharedBytes;
@@ -15,8 +15,8 @@ pub(super) type Name = SharedBytes;
 /// The sort key of an item. It is determined by the item's push, and never changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Key {
-    /// The item's *run*, which consists of the items that were pushed to one queue between two purges. A run is
-    /// numbered by the log index at which it began.
+    /// The number of the item's *run*. A run consists of the items that were pushed to one queue between two purges.
+    /// Its number is the log index at which it began.
     pub(super) run: u64,
     /// The time, by the group's replicated clock, from which the item can first be taken.
     pub(super) due_ns: u64,
@@ -45,7 +45,7 @@ pub(super) struct Usage {
     pub(super) bytes: u64,
     /// The number of *fresh* items: the items of the current run that were never taken.
     pub(super) fresh: u64,
-    /// The number of fresh items that count as delayed.
+    /// The number of fresh items that have not been marked as due yet.
     pub(super) delayed: u64,
 }
 
@@ -77,8 +77,9 @@ impl Store {
         behind.take_while(move |(next, _)| next.run == key.run)
     }
 
-    /// Adds items. An item counts as fresh if it comes after `cursor` in the cursor's run, and also as delayed if it
-    /// comes after `last_due`.
+    /// Adds items to the queue `name`. `cursor` and `last_due` mark how far the queue's current run has been taken, and
+    /// how far it is due. An item of that run counts as fresh if it comes after `cursor`, and as delayed if it comes
+    /// after `last_due`.
     pub(super) fn add(
         &mut self,
         name: &Name,
@@ -115,7 +116,10 @@ impl Store {
         }
     }
 
-    /// Removes an item, which must not count as fresh. Does nothing if a forced recovery has lost the item.
+    /// Removes an item. The count of fresh items is not changed, so it must no longer include this item.
+    ///
+    /// Does nothing if the item does not exist. That can happen after a forced recovery from a lost quorum, which may
+    /// lose log entries.
     pub(super) fn release(&mut self, name: &Name, key: Key) {
         if let Some(bytes) = self.items.remove(&key)
             && let Some(usage) = self.usage.get_mut(name)

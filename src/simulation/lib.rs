@@ -5,22 +5,20 @@
 //! Linux. One *seed* determines all random choices of a run. The nodes, clients and network of a run are called its
 //! *world*.
 //!
-//! ```text
-//!   run          builds a world from a seed, takes it through its phases, and reports the result
-//!    │
-//!   world        holds the state of the run, and advances it from event to event
-//!    │
-//!    ├── plan         draws the keyspaces, the cluster version and the operator's jobs before the run
-//!    ├── checkers     verify the guarantees that every run must keep
-//!    ├── users        clients that speak the real protocol, and an operator
-//!    ├── node         real shards on a virtual disk, clock and network
-//!    ├── faults       draws what goes wrong, and when
-//!    └── network, disk, trace
-//! ```
+//! The modules are:
+//!
+//! * `run` builds a world from a seed, takes it through the phases of a run, and reports the result.
+//! * `world` holds the state of the run, and advances it from event to event.
+//! * `plan` draws the keyspaces, the cluster version and the operator's jobs before the run starts.
+//! * `checkers` verifies the guarantees that every run must keep.
+//! * `users` has the clients, which speak the real protocol, and a simulated operator.
+//! * `node` runs the real engine on a virtual disk, clock and network.
+//! * `faults` draws what goes wrong, and when.
+//! * `network` and `disk` are the virtual network and disk, and `trace` records what happens.
 //!
 //! Invariants:
 //! * The same seed and options give the same run.
-//! * Each module imports only modules that are drawn below it.
+//! * Each module imports only modules that come after it in the list above.
 
 pub mod checkers;
 pub mod disk;

@@ -1,11 +1,11 @@
 //! The command line of the simulator. For example, `margay-simulation --seeds 1..1000` simulates one cluster for each
 //! of these seeds.
 //!
-//! The same seed and options give the same run. So for each run that fails, the program prints the end of its trace and
-//! a command that repeats it. It then continues with the next seed, and exits with a failure at the end.
+//! For each run that fails, the program prints the end of its trace, and a command line with its seed that repeats it.
+//! The program then continues with the next seed, and exits with a failure at the end.
 //!
 //! With the feature `mutants`, a run can enable a *mutant*: a deliberate bug in Margay that the simulator should
-//! detect.
+//! detect. The printed command line does not name the mutant.
 
 use clap::Parser;
 use margay_simulation::faults::trials::{Trial, Trials};
@@ -64,6 +64,7 @@ struct Arguments {
     lines: usize,
 }
 
+/// Parses the value of `--seeds`, which is one number or a range `A..B`.
 fn seeds_of(text: &str) -> Option<std::ops::Range<u64>> {
     match text.split_once("..") {
         Some((from, to)) => Some(from.parse().ok()?..to.parse().ok()?),
@@ -165,11 +166,15 @@ fn run_measurement(
     })
 }
 
-/// Searches the seeds for a run that detects each selected mutant, and prints one line per mutant. Short runs are tried
-/// first, and with more seeds than long runs, because a short run makes a faster test.
+/// For each selected mutant, searches the seeds for a run that detects it, and prints one line with the result.
+///
+/// Short runs are tried first, because a short run makes a faster test. Long runs are then tried with only a part of
+/// the seeds.
 #[cfg(feature = "mutants")]
 fn find(arguments: &Arguments, seeds: &std::ops::Range<u64>) -> ExitCode {
+    /// How long faults occur in a short run, in virtual milliseconds.
     const SHORT_MS: u64 = 2_000;
+    /// Short runs are tried with about this many times as many seeds as long runs.
     const SHORT_PER_LONG: u64 = 5;
     std::panic::set_hook(Box::new(|_| {}));
     let is_wanted = |mutant: &Mutant| {

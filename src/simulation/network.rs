@@ -1,13 +1,9 @@
 //! A virtual network between the simulated nodes, clients and operator. It can delay, block, split, corrupt and lose
 //! their traffic.
 //!
-//! Each participant has a number, its *slot*. A *path* leads from one slot to another, and a fault can *cut* it. A
-//! connection joins two slots, and has a queue of packets for each direction:
-//!
-//! ```text
-//!   slot a ──direction 0──> [ packet | packet | End ] ──> slot b
-//!          <──direction 1── [ packet ]                <──
-//! ```
+//! Each participant has a number, its *slot*. A *path* leads from one slot to another. A fault can *cut* a path, or
+//! *clog* it, which holds back its packets until a given time. A connection joins two slots, and has a queue of packets
+//! for each direction. Direction 0 leads away from the slot that opened the connection.
 //!
 //! A *stream* connection behaves like TCP: it keeps its packets in order despite their different delays, and holds them
 //! back while the path is cut. A *datagram* connection may lose, duplicate and reorder packets. That is harsher than
@@ -15,7 +11,8 @@
 //!
 //! Invariants:
 //! * Nothing arrives over a path while it is cut.
-//! * Nothing arrives in a direction after its `End`, and only the `End` arrives after a packet that was truncated.
+//! * `Packet::End` is the last packet that arrives in its direction.
+//! * If a close truncates a packet, only `Packet::End` arrives after that packet.
 
 use margay_types::Random;
 use margay_wire::hello::MAGIC;
@@ -110,7 +107,7 @@ pub struct Network {
     cuts: BTreeSet<(NetworkSlot, NetworkSlot)>,
     /// For each clogged path, the time until which it holds back its packets.
     clogs: BTreeMap<(NetworkSlot, NetworkSlot), u64>,
-    /// Bits flip on the connections whose two slots are both below this number. Zero disables bit flips.
+    /// Bits may flip on a connection if both its slots are below this number. Zero disables bit flips.
     flips_below: NetworkSlot,
     flip_count: u64,
 }
@@ -118,7 +115,8 @@ pub struct Network {
 /// How long a packet on a cut path waits before the path is checked again.
 const CUT_RECHECK_NS: u64 = 3_000_000;
 
-/// The offset of the flags in the header of a frame. The lowest flag says that the frame has a checksum.
+/// The offset of the flags in the header of a frame (a message of Margay's protocol). Bit 0 says that the frame has a
+/// checksum.
 const FLAGS_AT: usize = 6;
 
 /// While bit flips are enabled, one in this many eligible sends is corrupted.
@@ -146,7 +144,7 @@ impl Network {
         self.options = options;
     }
 
-    /// Enables random bit flips on the connections whose two slots are both below `slot`. Zero disables them.
+    /// Enables random bit flips on each connection whose two slots are both below `slot`. Zero disables bit flips.
     pub fn flip_bits_below(&mut self, slot: NetworkSlot) {
         self.flips_below = slot;
     }
@@ -159,8 +157,9 @@ impl Network {
     /// Decides at random whether to corrupt `bytes`. If so, returns a copy in which one bit is flipped.
     fn maybe_flip_bit(&mut self, number: ConnectionNumber, bytes: &[u8]) -> Option<Vec<u8>> {
         let slots = self.connections.get(&number)?.slots;
-        // Only hellos (the first messages on a connection) and frames with a checksum are corrupted. Some clients send
-        // no checksums, because they treat their node as an older release.
+        // Corrupt only sends whose damage the receiver can detect: those that begin with a hello (the handshake
+        // message, which starts with `MAGIC`), or with a frame that has a checksum. Some simulated clients send no
+        // checksums.
         let has_checksum =
             bytes.starts_with(&MAGIC) || bytes.get(FLAGS_AT).is_some_and(|it| it & 1 == 1);
         let is_exposed = slots.iter().all(|it| *it < self.flips_below) && has_checksum;
@@ -275,6 +274,7 @@ impl Network {
         }
     }
 
+    /// Draws the arrival time of a packet that is sent at `now_ns`.
     fn draw_due_ns(&mut self, now_ns: u64) -> u64 {
         let options = self.options;
         let mut delay_ns = between(&mut self.random, options.delay_ns_min, options.delay_ns_max);
@@ -332,7 +332,7 @@ impl Network {
         self.wakes.insert((due_ns, number, at));
     }
 
-    /// Closes the side `by` of a connection, which then receives nothing more. The other side receives all or some of
+    /// Closes a connection at the slot `by`, which then receives nothing more. The other side receives all or some of
     /// the bytes in flight, depending on `mode`, and then `Packet::End`.
     pub fn close(
         &mut self,
@@ -410,6 +410,10 @@ impl Network {
         arrivals
     }
 
+    /// Moves the due packets of one direction of a connection to `arrivals`. `at` is the index of the direction.
+    ///
+    /// If the path is cut or clogged, the packets wait and are checked again later. On a cut path, the due data of a
+    /// datagram connection is lost instead.
     fn deliver_due(
         &mut self,
         now_ns: u64,
@@ -479,6 +483,7 @@ pub enum CloseMode {
     SomeBytes,
 }
 
+/// Returns the index of the direction in which the slot `from` sends.
 fn direction_from(connection: &Connection, from: NetworkSlot) -> usize {
     usize::from(connection.slots[0] != from)
 }
@@ -492,8 +497,8 @@ pub(crate) fn between(random: &mut Random, min: u64, max: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// A receiver would take the start of what follows for the rest of the torn frame, and see a message that nobody
-    /// has sent.
+    /// If more bytes followed a truncated packet, the receiver would read them as the rest of the truncated frame. It
+    /// would then see a message that was never sent.
     #[test]
     fn only_the_end_follows_torn_bytes() {
         let options = NetworkOptions {

@@ -1,8 +1,8 @@
 //! Checks Raft's safety properties on the simulated replicas: logs match, committed entries are never replaced, and
 //! state machines agree.
 //!
-//! The checker looks at a node's replicas after each turn (one round of the node's work), and compares them with
-//! everything that it has seen of their groups before:
+//! The checker looks at a node's replicas after each round of the node's work, and compares them with everything that
+//! it has seen of their groups before:
 //!
 //! * An index and a term identify an entry. All logs that contain the entry have the same bytes for it.
 //! * Each index has one committed entry, which is the same on every replica and after every restart.
@@ -11,8 +11,9 @@
 //! * A leader advances its commit index only to an entry of its own term, or to an entry that every member has (section
 //!   3.6.2 of the Raft thesis).
 //!
-//! Some runs contain a machine with a deliberate bug, called a *mistake* (see `faults::faulty_machine`). Such a machine
-//! is allowed to stop or to differ from the others, as far as its mistake explains that.
+//! Some runs contain a machine with a deliberate bug, called a *mistake* (see `faults::faulty_machine`). Depending on
+//! the mistake, that machine is allowed to stop or to compute other outputs. The *differing machine* is the one with
+//! `Mistake::Differs`, which computes other outputs.
 
 use crate::checkers::kept_entries::KeptStates;
 use crate::faults::faulty_machine::{Mistake, MistakePlan, PLANNED_PANIC};
@@ -46,23 +47,23 @@ pub struct ObservedGroup {
     pub entries: BTreeMap<(Index, Term), KnownEntry>,
     /// The term of each committed entry.
     pub committed: BTreeMap<Index, Term>,
-    /// For each session that an entry expires, how long the proposing leader had not heard from the session, in
-    /// nanoseconds. The key is the index and term of the entry, and the session.
+    /// For each proposed session expiry, how long the leader had not heard from the session, in nanoseconds. The key is
+    /// the index and term of the `Expire` entry, and the session.
     pub silences: BTreeMap<(Index, Term, SessionId), u64>,
-    /// When each entry that expires sessions was first seen, in nanoseconds. The value is the virtual time plus the sum
-    /// of all jumps that the nodes' clocks had made by then.
+    /// When each `Expire` entry was first seen, in nanoseconds. The value is the virtual time plus the sum of all jumps
+    /// that the nodes' clocks had made by then.
     pub proposed_ns: BTreeMap<(Index, Term), u64>,
-    /// The rules (cluster version) with which the group began. These are the highest rules seen on a machine that had
+    /// The cluster version (`Rules`) with which the group began. It is the highest version seen on a machine that had
     /// not applied any entry yet.
     pub first_rules: Option<Rules>,
     /// Digests of the machine's state, if the machine keeps log entries as part of its state.
     pub(crate) kept: KeptStates,
-    /// The effect chain that was first seen at each applied index.
+    /// The effect chain that was first seen at each applied index. The differing machine is left out.
     chains: BTreeMap<Index, [u8; 16]>,
-    /// The effect chains of the machine that deliberately computes different outputs.
+    /// The effect chain of the differing machine at each applied index.
     differing_chains: BTreeMap<Index, [u8; 16]>,
-    /// Whether the deliberately differing machine has sent its state to another replica before a majority could compare
-    /// that state. The chains of other replicas may then be wrong too.
+    /// Whether the differing machine has sent its state to another replica before other voters had confirmed that
+    /// state. The effect chains of other replicas may then be wrong too, and are no longer compared.
     is_mistake_copied: bool,
     /// The node of each replica that was a member of a committed configuration.
     replica_nodes: BTreeMap<ReplicaNumber, NodeId>,
@@ -93,6 +94,7 @@ impl ObservedGroup {
         Ok(())
     }
 
+    /// Records the effect chain of a machine. Fails if a different chain was recorded at the same applied index.
     fn note_chain(&mut self, host: &Host) -> Result<(), String> {
         let (applied, chain) = (host.applied_index(), host.chain());
         match *self.chains.entry(applied).or_insert(chain) == chain {
@@ -103,9 +105,10 @@ impl ObservedGroup {
         }
     }
 
-    /// Checks that a committed configuration does not reuse a replica number for a different node. Configurations after
-    /// a forced recovery (which continues a group without its quorum) are exempt, because the recovery cannot know all
-    /// numbers that were used.
+    /// Checks that a committed configuration does not reuse a replica number for a different node.
+    ///
+    /// Configurations after a forced recovery are exempt. Such a recovery continues a group that has lost its quorum,
+    /// and cannot know all numbers that were used.
     fn note_members(&mut self, configuration: &Configuration) -> Result<(), String> {
         let members = configuration
             .members()
@@ -121,9 +124,9 @@ impl ObservedGroup {
         Ok(())
     }
 
-    /// Returns whether the deliberately differing machine had a different effect chain than the other replicas. Only
-    /// the highest index with a chain from each side counts. Returns `false` if the differing state may have been
-    /// copied to other replicas.
+    /// Returns whether the effect chain of the differing machine disagrees with that of the other replicas. They are
+    /// compared at the highest index for which both chains are known. Returns `false` if the differing machine's state
+    /// may have been copied to other replicas.
     pub(crate) fn has_diverged(&self) -> bool {
         let mut newest_first = self.differing_chains.iter().rev();
         let differs = newest_first.find_map(|(at, chain)| Some(self.chains.get(at)? != chain));
@@ -172,8 +175,8 @@ struct ReplicaProgress {
     applied: Index,
     /// The term in which the replica is the leader, or `None` if it is not the leader.
     leader_term: Option<Term>,
-    /// The index at which the machine's state was last compared with that of other replicas. `None` unless the machine
-    /// keeps log entries as part of its state, and has all of them loaded.
+    /// The applied index at which `KeptStates::compare` last compared the machine's state. `None` if it could not, for
+    /// example because the machine keeps no log entries as part of its state.
     compared: Option<Index>,
 }
 
@@ -184,12 +187,14 @@ pub struct AgreementChecker {
     pub groups: BTreeMap<GroupId, ObservedGroup>,
     /// The deliberate bugs and the state size of each group that runs a `FaultyMachine`.
     pub mistake_plans: BTreeMap<GroupId, MistakePlan>,
-    /// The proposed session expiries that were first seen since the caller last emptied this list. The payload of every
-    /// `Expire` entry is read as a list of session ids, even if the entry only sets the owner of a session.
+    /// The newly seen proposals to expire a session. The caller empties this list.
+    ///
+    /// The list may contain false proposals. An `Expire` entry can also set a session's owner or revoke a session, but
+    /// its payload is always read here as a list of session ids.
     pub expiries: Vec<SessionExpiry>,
     /// The replicas that have, at some time, dropped their machine's state for lack of memory.
     pub unloaded: BTreeSet<(NetworkSlot, GroupId)>,
-    /// How many times a machine that had applied entries was built again from its checkpoint, which a node does to
+    /// How many times a machine that had already applied entries was rebuilt from its checkpoint. A node does this to
     /// defragment its memory.
     pub repacks: u64,
     /// The progress of each replica at its last check.
@@ -249,8 +254,8 @@ impl AgreementChecker {
         views.try_for_each(|view| self.check_replica(slot, shard, &view))
     }
 
-    /// Checks that a replica's machine has not stopped without a known cause, that not too many requests wait, and that
-    /// its log and state agree with those seen before.
+    /// Checks one replica. Fails if its machine has stopped without a known cause, if too many requests are waiting, or
+    /// if its log or state disagrees with what was seen before.
     pub(crate) fn check_replica(
         &mut self,
         slot: NetworkSlot,
@@ -260,21 +265,21 @@ impl AgreementChecker {
         let group = view.group;
         let mistake_plan = self.mistake_plans.get(&group);
         let may_stop = mistake_plan.is_some_and(|mistake_plan| mistake_plan.may_stop(slot));
-        // If one machine differs and too few of the others are reachable, the group cannot decide which is right, and
-        // all its machines stop.
+        // If the group has a differing machine and too few of the others are reachable, it cannot decide which state is
+        // right. Any of its machines may then stop.
         let differs =
             mistake_plan.is_some_and(|mistake_plan| mistake_plan.mistake == Some(Mistake::Differs));
         let may_stop_with = |it: &&Stopped| differs && it.reason == StopReason::Diverged;
-        // The checker may not know the group's planned mistake yet, because the response to the creation of the
-        // keyspace may still be on its way.
+        // A machine may panic on purpose before the checker knows the group's mistake. The checker learns the mistake
+        // from the response that confirms the group's creation, which may still be in flight.
         let is_unannounced =
             |it: &&Stopped| mistake_plan.is_none() && it.message.contains(PLANNED_PANIC);
         // The machine of a new replica may count as stopped while the replica waits for the state of another member.
         let is_uninitialized = |it: &&Stopped| {
             it.reason == StopReason::Refused && view.host.applied_index() == Index::ZERO
         };
-        // A flipped bit may have damaged an entry that the machine keeps as part of its state, and the other members
-        // may have dropped that entry already. This replica must then get their state before the run ends.
+        // A flipped bit may have damaged an entry that the machine keeps as part of its state. The other members may
+        // have dropped that entry already, so the machine stays stopped until it gets their state.
         let is_damaged = |it: &&Stopped| {
             it.reason == StopReason::Unreadable
                 && view.host.next_to_reinstate().is_some()
@@ -343,6 +348,8 @@ impl AgreementChecker {
         Ok(())
     }
 
+    /// Compares the log and the machine of a replica with its last check and with the other replicas. Then records the
+    /// replica's new progress.
     fn check_progress(
         &mut self,
         slot: NetworkSlot,
@@ -358,8 +365,8 @@ impl AgreementChecker {
             *seen = ReplicaProgress::of(number);
         }
         let observed = self.groups.entry(view.group).or_default();
-        // If the state was dropped for lack of memory, or is still being read, the machine starts again from its
-        // checkpoint. Its applied index may therefore go back.
+        // A machine starts again from its checkpoint if it is being rebuilt, or was dropped for lack of memory. Its
+        // applied index may then go back.
         let is_built = view.stopped.is_some_and(Stopped::is_being_built);
         let is_unloaded = is_built || view.stopped.is_some_and(Stopped::lacks_memory);
         self.repacks += u64::from(is_built && seen.applied > Index::ZERO);
@@ -433,6 +440,8 @@ fn check_commit_term(view: &ReplicaView<'_>, leader_term: Option<Term>) -> Resul
     ))
 }
 
+/// Passes the entries from `last` down to `first` to `note_records`. Stops at the first entry that is not in the
+/// shard's memory.
 fn note_entries(
     observed: &mut ObservedGroup,
     expiries: &mut Vec<SessionExpiry>,
@@ -455,6 +464,8 @@ fn note_entries(
     Ok(())
 }
 
+/// Records the entries among the log records in `piece`, and adds the new expiry proposals to `expiries`. Fails if a
+/// record is damaged, or if an entry differs from an earlier one with the same index and term.
 fn note_records(
     observed: &mut ObservedGroup,
     expiries: &mut Vec<SessionExpiry>,

@@ -1,4 +1,4 @@
-//! Checks that a backup which claims to show all its groups at a single point in time really does.
+//! Checks a backup's claim that it shows all its groups at a single point in time.
 //!
 //! Groups have independent logs, so a backup could contain a later write to one group but lack an earlier write to
 //! another. A backup saves each group up to one entry, the *pinned* entry. The claim is true if there was an instant at
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 pub(crate) struct CommitTimeline {
     /// The number of the current step of the simulation.
     step: u64,
-    /// For each group and each commit index that it had, the first step in which it had that index.
+    /// For each group, maps each observed commit index to the first step in which it was observed.
     reached: BTreeMap<GroupId, BTreeMap<Index, u64>>,
 }
 
@@ -31,8 +31,8 @@ impl CommitTimeline {
         }
     }
 
-    /// Checks that every group had committed its pinned entry before any group committed a later entry. Called for a
-    /// backup whose leaders all reported that it shows a single point in time.
+    /// Checks that every group had committed its pinned entry before any group committed an entry after its own pinned
+    /// entry. `pins` holds the index of each group's pinned entry.
     pub(crate) fn check_pins(&self, pins: &BTreeMap<GroupId, Index>) -> Result<(), String> {
         let step_at = |group: &GroupId, index: Index| {
             let first = self

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// against them.
 #[derive(Debug, Default)]
 pub struct DurabilityChecker {
-    /// The number and the durable index of each replica, as recorded at the end of a process.
+    /// The replica number and the durable index of each replica, as recorded at the end of a process. The key is the
+    /// node and the group.
     reported: BTreeMap<(NetworkSlot, GroupId), (ReplicaNumber, Index)>,
     /// The replicas that each node had when its current process started to serve.
     present_at_start: BTreeSet<(NetworkSlot, GroupId)>,
@@ -28,8 +29,8 @@ impl DurabilityChecker {
         replicas: impl Iterator<Item = ReplicaView<'a>>,
         damaged: &[GroupId],
     ) {
-        // Forget the old records of the undamaged replicas that this process started with. Those that still exist are
-        // recorded again below, and the others were deleted.
+        // Forget the old records of the replicas that this process started with. A replica that still exists is
+        // recorded again below, and any other was deleted. Damaged replicas keep their old records.
         let began_with = self
             .present_at_start
             .extract_if(.., |(known, _)| *known == slot);
@@ -69,11 +70,12 @@ impl DurabilityChecker {
         self.present_at_start.extend(here);
         let of_node = (slot, GroupId::SYSTEM)..(slot + 1, GroupId::SYSTEM);
         let reported = self.reported.range(of_node);
-        // Damage that the node has detected and reports is allowed. The other members repair such a replica.
+        // A replica may lack entries if the node has detected the damage. The other members repair such a replica.
         let reported = reported.filter(|((_, group), _)| !damaged.contains(group));
         for ((_, group), (reported_number, durable)) in reported {
             let (number, last) = found.get(group).copied().unwrap_or_default();
-            // A replica with a higher number has replaced the recorded one, and need not have its entries.
+            // A replica with a higher number has replaced the recorded one, and need not have its entries. A missing
+            // replica counts as number 0 with an empty log.
             if number <= *reported_number && (number, last) < (*reported_number, *durable) {
                 return Err(format!(
                     "node {slot} took group {group} for durable up to {durable} and comes back with {last}"

@@ -6,18 +6,19 @@
 //!
 //! * Each event has the number, log index and content that the model computed. This shows that timers fire once, on
 //!   time and in order.
-//! * Event numbers increase. A gap is allowed only for events that exceeded the session's limits on the number or the
-//!   age of unacknowledged events.
+//! * Event numbers increase. An event may be skipped only if it stayed unacknowledged for too long, or if the session
+//!   had too many unacknowledged events.
 //! * The response to a command is delivered after the events that precede the command, and before all other events.
 //! * The response to a query is delivered after the events of all entries that the query saw.
-//! * If a response says that all sessions have received the command's events, then each recipient had received them, or
-//!   had ended.
+//! * A *receipt* is a response which says that all sessions have received the command's events. When it arrives, each
+//!   recipient must have received those events, or must have ended.
 
 use crate::users::deliveries::{Deliveries, Delivery, Receipt};
 use crate::users::publisher::{EventPayload, SideEffect, is_last_repeat};
 use margay_types::{Index, LogTime, SessionId};
 use std::collections::BTreeMap;
 
+/// One millisecond, in nanoseconds.
 const MS: u64 = 1_000_000;
 /// The number of unacknowledged events that a session retains. Older ones may be dropped.
 const PENDING_MAX: u64 = 1_024;
@@ -28,8 +29,8 @@ struct Listener {
     /// The events for this session, each with the index and the time of the entry that caused it.
     events: Vec<(Index, LogTime, EventPayload)>,
     timeout_ns: u64,
-    /// The events up to this number may be missing, because at some time they were too old, or too many were
-    /// unacknowledged.
+    /// The events up to this number may be missing. At some time they were unacknowledged, and either older than the
+    /// session's timeout or beyond `PENDING_MAX`.
     droppable_up_to: u64,
     /// The number of the last event whose acknowledgement is in the log.
     received: u64,
@@ -45,12 +46,16 @@ pub(crate) struct EventModel {
     /// The time of the current entry.
     now: LogTime,
     listeners: BTreeMap<SessionId, Listener>,
-    /// The number, deadline and period of each timer, in the order in which the timers were set.
+    /// The timers, in the order in which they were set. Each is a number, a deadline and an optional period. The times
+    /// are in nanoseconds.
     timers: Vec<(u64, u64, Option<u64>)>,
 }
 
 impl EventModel {
     /// Advances the model to the entry at `index`, whose time is `now`, and fires the timers that are due.
+    ///
+    /// This mirrors `Publisher`: each firing publishes an event with the number of elapsed periods, a timer is
+    /// cancelled at certain indexes, and timer 0 sets timer 1.
     pub(crate) fn begin_entry(&mut self, index: Index, now: LogTime) {
         (self.index, self.now) = (index, now);
         while let Some(timer) = self
@@ -74,6 +79,7 @@ impl EventModel {
         }
     }
 
+    /// Adds a session, and publishes the event that announces it. The mark `'s'` means that a session has changed.
     pub(crate) fn on_opened(&mut self, session: SessionId, timeout_ns: u64) {
         self.listeners.entry(session).or_default().timeout_ns = timeout_ns;
         self.publish(None, ('s', session.number(), 0));
@@ -92,6 +98,8 @@ impl EventModel {
         }
     }
 
+    /// Applies a command's side effect. Its events are marked `'o'` if they go to the command's own session, and `'a'`
+    /// if they go to all sessions.
     pub(crate) fn on_command(&mut self, session: SessionId, payload: &[u8]) {
         match SideEffect::of(payload) {
             SideEffect::PublishToSession(count) => {
@@ -105,6 +113,7 @@ impl EventModel {
         }
     }
 
+    /// Sets or replaces a timer. A period below 10 ms is raised to 10 ms.
     fn set(&mut self, timer: u64, after_ms: u64, period_ms: Option<u64>) {
         self.timers.retain(|it| it.0 != timer);
         self.timers.push((
@@ -114,6 +123,7 @@ impl EventModel {
         ));
     }
 
+    /// Adds an event to the session `to`, or to all sessions if `to` is `None`. Sessions that have ended are skipped.
     fn publish(&mut self, to: Option<SessionId>, event: EventPayload) {
         for (session, listener) in &mut self.listeners {
             if listener.ended.is_none() && to.is_none_or(|to| to == *session) {
@@ -143,6 +153,7 @@ impl EventModel {
             .try_for_each(|receipt| self.check_receipt(receipt))
     }
 
+    /// Checks that each recipient of a command's events had received them, or had ended, when the receipt arrived.
     fn check_receipt(&self, receipt: &Receipt) -> Result<(), String> {
         for (session, listener) in &self.listeners {
             let (before, last) = (
@@ -165,6 +176,7 @@ impl EventModel {
 }
 
 impl Listener {
+    /// Updates `droppable_up_to` for the log time `now`.
     fn update_droppable(&mut self, now: LogTime) {
         let old = self
             .events
@@ -180,16 +192,17 @@ impl Listener {
         self.events.partition_point(|it| it.0 <= index) as u64
     }
 
-    /// Returns the number of the session's last event before the command at `index`. Timers (events marked `'t'`) fire
-    /// before the command of the same entry, so their events count.
+    /// Returns the number of the session's last event before the command at `index`. The timer events (marked `'t'`) of
+    /// that same entry are included, because timers fire before the command.
     fn last_event_before(&self, index: Index) -> u64 {
         self.events
             .partition_point(|it| it.0 < index || (it.0 == index && it.2.0 == 't')) as u64
     }
 
+    /// Checks the contents and the order of everything that the session delivered to its application.
     fn check(&self, delivered: &[Delivery]) -> Result<(), String> {
-        // `last` is the number of the last delivered event. Events up to the number `passed` must not be delivered any
-        // more.
+        // `last` is the number of the last delivered event. It is too late to deliver an event with a number up to
+        // `passed`, because that event, a later event or a later response has been delivered.
         let (mut last, mut passed) = (0, 0);
         for &delivered in delivered {
             let is_right = match delivered {

@@ -5,9 +5,9 @@
 //! requires only the following:
 //!
 //! * Within one history of a group, all checks of [`AgreementChecker`] hold.
-//! * The entries that a surviving node had committed stay in some replica on a surviving node, until an operator drops
-//!   the last such replica.
-//! * An entry that was appended after two histories diverged is in only one of them.
+//! * If a surviving node had committed an entry and made it durable, some surviving node still has that entry. An
+//!   operator may give up the entry by dropping the last replica that has it.
+//! * An entry that was appended after two histories diverged is in only one of them. No-op entries are exempt.
 
 use crate::checkers::agreement::AgreementChecker;
 use crate::network::NetworkSlot;
@@ -17,12 +17,12 @@ use margay_raft::{EntryKind, Lineage};
 use margay_types::{GroupId, History, Index, ReplicaNumber, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Identifies a group. After a recovery, group 0 (the metadata group) may assign a group id a second time. The stamp
-/// distinguishes such groups.
+/// Identifies a group. The id alone is not enough, because a recovered metadata group may assign an id a second time.
+/// Two groups with the same id have different stamps.
 type StampedGroup = (GroupId, Stamp);
 
 /// Distinguishes a replica from earlier replicas of the same group id on its node. The parts are the group's stamp, the
-/// number of its history, and the replica's number in that history.
+/// history number, and the replica number.
 type Identity = (Stamp, u32, ReplicaNumber);
 
 /// The entries of a log up to the index `last`. `lineage` gives the terms of these entries.
@@ -33,6 +33,7 @@ struct LogPrefix {
 }
 
 impl LogPrefix {
+    /// Returns whether this prefix has all entries of `other`.
     fn includes(&self, other: &Self) -> bool {
         self.last >= other.last && self.lineage.contradiction(&other.lineage).is_none()
     }
@@ -43,14 +44,15 @@ impl LogPrefix {
 pub struct HistoryChecker {
     /// The nodes that were lost. Entries that only these nodes have are allowed to disappear.
     pub(crate) lost: BTreeSet<NetworkSlot>,
-    /// A separate checker for each combination of a stamp and a history number.
+    /// A separate checker for each history. The key is the group's stamp and the history number.
     agreements: BTreeMap<(Stamp, u32), AgreementChecker>,
-    /// The list of recoveries that led to each history, as seen in the replicas' configurations.
+    /// The list of recoveries that led to each history, as seen in the replicas' configurations. The key is the group
+    /// and the history number.
     recovery_lists: BTreeMap<(StampedGroup, u32), History>,
     /// The durable part of each replica's log, when the replica was last seen.
     logs: BTreeMap<(NetworkSlot, GroupId), (Identity, LogPrefix)>,
-    /// The longest prefix of the log that each replica had both committed and made durable. The record stays after the
-    /// replica has ended.
+    /// The entries that must survive: for each replica, the longest prefix of its log that was seen both committed and
+    /// durable. The prefix stays here after the replica is gone.
     committed: BTreeMap<(NetworkSlot, GroupId, Identity), LogPrefix>,
     /// The replicas that an operator has dropped.
     dropped: BTreeSet<(NetworkSlot, GroupId, Identity)>,
@@ -63,7 +65,8 @@ impl HistoryChecker {
         agreements.for_each(|it| it.on_crash(slot));
     }
 
-    /// Records that the nodes in `lost` are gone, and stops requiring the entries that no other node has.
+    /// Records that the nodes in `lost` are gone. Stops requiring the prefixes that these nodes had committed, and
+    /// those that no surviving node has.
     pub(crate) fn on_lost(&mut self, lost: BTreeSet<NetworkSlot>) {
         self.lost = lost;
         let committed = std::mem::take(&mut self.committed).into_iter();
@@ -73,7 +76,7 @@ impl HistoryChecker {
         self.committed = kept.collect();
     }
 
-    /// Called before an operator drops a replica. Stops requiring the entries that only this replica has, because the
+    /// Called before an operator drops a replica. Stops requiring the prefixes that only this replica has, because the
     /// operator accepts their loss.
     pub(crate) fn on_drop(&mut self, slot: NetworkSlot, group: GroupId) {
         if let Some((identity, log)) = self.logs.remove(&(slot, group)) {
@@ -143,6 +146,7 @@ impl HistoryChecker {
         before.is_some_and(|it| it.0 != identity)
     }
 
+    /// Returns whether a replica of the group on a surviving node has all of `prefix` in its durable log.
     fn has_survived(&self, name: StampedGroup, prefix: &LogPrefix) -> bool {
         let mut logs = self.logs.iter();
         logs.any(|((slot, group), (identity, log))| {
@@ -150,9 +154,10 @@ impl HistoryChecker {
         })
     }
 
+    /// Fails if a prefix in `committed` is no longer on any surviving node.
     fn require_committed_kept(&self) -> Result<(), String> {
-        // This is checked only after nodes were lost. Before that, a replica may end normally while its entries are
-        // still being written to the disks of other nodes.
+        // Skip the check until nodes were lost. In normal operation, a replica may be removed while other nodes are
+        // still writing its entries to their disks.
         let mut committed = self.committed.iter().filter(|_| !self.lost.is_empty());
         match committed.find(|((_, group, it), prefix)| !self.has_survived((*group, it.0), prefix))
         {
@@ -164,8 +169,8 @@ impl HistoryChecker {
         }
     }
 
-    /// Checks at the end of a run that no entry has passed between diverged histories, and that the survivors still
-    /// have their committed entries.
+    /// Checks at the end of a run that diverged histories share no entry that was appended after they diverged. Also
+    /// checks that the surviving nodes still have the committed entries.
     pub(crate) fn check_at_end(&self) -> Result<(), String> {
         let entries = |(name, number): &(StampedGroup, u32)| {
             let observed = self.agreements.get(&(name.1, *number))?.groups.get(&name.0);
@@ -220,4 +225,5 @@ impl HistoryChecker {
     }
 }
 
+/// An item of `recovery_lists`: the group and the history number, and the recoveries that led to that history.
 type HistoryEntry<'a> = (&'a (StampedGroup, u32), &'a History);

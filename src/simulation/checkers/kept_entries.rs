@@ -2,12 +2,13 @@
 //! the data into checkpoints.
 //!
 //! A machine can keep a whole entry or only some *parts* of it. The kept entries and parts are called *live*. After a
-//! restart, a machine is rebuilt from its checkpoint and its live entries, so a wrong live set corrupts its state. This
-//! file checks the following:
+//! restart, a machine is rebuilt from its checkpoint and its live entries, so a wrong list of live entries corrupts its
+//! state. This file checks the following:
 //!
-//! * At the same index, all replicas have the same digest of their state. So a machine that was rebuilt equals those
-//!   that kept running.
-//! * At each index, the replicas keep exactly the parts that a separate model computes from the log.
+//! * At the same index, all replicas have the same digest of their state. This shows that a rebuilt machine equals
+//!   those that kept running.
+//! * At each index at which a replica was seen, its live parts are exactly those that a separate model computes from
+//!   the log.
 //! * Each entry that is live at a replica's newest checkpoint is still in the replica's log.
 
 use crate::node::node::Node;
@@ -25,8 +26,9 @@ pub(crate) struct KeptStates {
 }
 
 impl KeptStates {
-    /// Compares the state in `host` with the states that replicas had at the same index. Returns `false` without
-    /// comparing if the machine keeps no entries, has stopped, or is still being rebuilt.
+    /// Compares the state in `host` with the state that was first recorded at the same index. Fails if they differ, and
+    /// returns `true` otherwise. Returns `false` without comparing if the machine keeps no entries, has stopped, or is
+    /// still being rebuilt.
     pub(crate) fn compare(&mut self, host: &Host) -> Result<bool, String> {
         let is_intact = host.stopped().is_none() && host.next_to_reinstate().is_none();
         let Some(live) = host.live().filter(|_| is_intact) else {
@@ -79,8 +81,14 @@ struct StoredValue {
     value: Vec<u8>,
 }
 
-/// A model of a test machine that keeps entries (see `users::keepers`). It computes the state from the log alone, and
-/// is never rebuilt from a checkpoint.
+/// A model of a test machine that keeps entries. It computes the state from the log alone, and is never rebuilt from a
+/// checkpoint.
+///
+/// There are three such machines (see `users::keepers`), and each maps one-byte keys to values:
+///
+/// * `Shelf` has a compare-and-set command.
+/// * `Pallets` stores several keys with one command, each in its own part of the entry. It does not overwrite values.
+/// * `Rental` removes a value when its timer fires. For some keys, it also does so when the writer's session ends.
 #[derive(Debug)]
 pub(crate) struct KeeperModel {
     /// The test machine that is modelled.
@@ -100,8 +108,8 @@ impl KeeperModel {
         }
     }
 
-    /// Fires the timers that are due at an entry with the time `now`, up to the limit per entry. Each timer removes its
-    /// value.
+    /// Fires the timers that are due at the log time `now`, but at most `TIMERS_PER_ENTRY_MAX` of them. Each timer
+    /// removes its value.
     pub(crate) fn begin_entry(&mut self, now: LogTime) {
         let values = self.values.iter();
         let timers = values.filter_map(|(key, it)| Some((it.deadline?, it.index, *key)));
@@ -113,6 +121,7 @@ impl KeeperModel {
         }
     }
 
+    /// Called when a session ends. `Rental` then removes the session's values whose keys satisfy `ends_with_session`.
     pub(crate) fn on_ended(&mut self, session: SessionId) {
         if self.keeper == Keeper::Rental {
             let is_own =
@@ -122,6 +131,10 @@ impl KeeperModel {
     }
 
     /// Applies a command to the model, and returns the encoded output that the real machine must have returned.
+    ///
+    /// Operation 1 is a put, 2 is a delete, and 3 is a compare-and-set. Each byte of the command's `key` is a separate
+    /// key. The version of a value is the index of the entry that stored it, and version 0 means that the key has no
+    /// value.
     pub(crate) fn on_command(
         &mut self,
         (index, now, session): (Index, LogTime, SessionId),

@@ -1,15 +1,16 @@
 //! Replays the committed log of a group through a separate model, and compares the responses that clients received with
-//! the model's.
+//! those of the model.
 //!
 //! Comparing replicas with each other cannot reveal a bug that all of them share. The model therefore has its own
-//! implementation of sessions (open, replace, close, expire, refresh), of exactly-once commands, and of the machines
-//! that the simulated clients use. Its times are in *log time*, the replicated clock whose value each entry carries.
+//! implementation of sessions, of exactly-once commands, and of the machines that the simulated clients use. It
+//! measures time in *log time*, the replicated clock whose value each entry carries.
 //!
 //! Each response names a log index. A command that was answered with index `i` must be in the log at `i`, take effect
 //! there, and have the model's output. A query that saw index `i` must have the result that the model gives after `i`.
 //!
 //! `users::history` checks the real-time order of these indexes as the responses arrive. Together, the two checks show
-//! that each response fits one sequential execution. No acknowledged command is missing, and none took effect twice.
+//! that all responses fit one sequential execution. No acknowledged command is missing, and none took effect twice.
+//!
 //! This file also checks that sessions do not expire too early.
 
 use crate::checkers::agreement::{KnownEntry, ObservedGroup};
@@ -26,8 +27,8 @@ use margay_resources::map::{
 use margay_types::{Index, LogTime, Rules, SequenceNumber, SessionId, Term};
 use std::collections::BTreeMap;
 
-/// How much earlier than its timeout a session may expire because of clock jumps. When a node's clock jumps, log time
-/// jumps too, by a few heartbeat intervals each time.
+/// How much earlier than its timeout a session may expire. Each jump of a node's clock can advance log time by a few
+/// heartbeat intervals, which makes sessions age faster.
 const CLOCK_JUMP_ALLOWANCE_NS: u64 = 500_000_000;
 /// The operation number that marks a command as abandoned. Such a command only uses up its sequence number.
 const SKIP: u16 = u16::MAX;
@@ -43,7 +44,7 @@ struct ModelSession {
     applied: SequenceNumber,
     /// The number of the session's commands that the counting machines (`bench` and `Publisher`) have applied.
     count: u64,
-    /// The running hash of the commands in `count`.
+    /// The running hash of the commands that `count` counts.
     hash: u64,
 }
 
@@ -58,7 +59,8 @@ struct Model {
     rules: Rules,
     /// The log time of the last entry.
     time: LogTime,
-    /// No session's timeout counts from earlier than this time. The first entry of a term may raise it.
+    /// The earliest time from which a session's timeout counts. It gives all sessions more time after an election: the
+    /// first entry of a term may raise it to that entry's time.
     timeout_start_min: LogTime,
     /// The log time at which the latest term began.
     term_start: LogTime,
@@ -155,11 +157,13 @@ pub fn replay(
     }
 }
 
-/// Checks that the entry at `index` did not expire a session too early. The leader must not have heard from the session
-/// within its timeout, and the client must no longer have considered the session open.
+/// Checks that the entry at `index` did not expire a session too early. There are two conditions:
 ///
-/// Both are checked for the time at which the entry was proposed, because no replica applies it earlier. `led_ns` is
-/// the age of the current term at the entry, in log time.
+/// * The leader had not heard from the session for the length of its timeout.
+/// * The client no longer relied on the session being open.
+///
+/// Both must hold at the time at which the entry was proposed, which is the earliest time at which it could be applied.
+/// `led_ns` is the log time from the start of the term to the entry.
 fn check_expiry(
     index: Index,
     term: Term,
@@ -168,9 +172,8 @@ fn check_expiry(
     observed: &ObservedGroup,
     history: &GroupHistory,
 ) -> Result<(), String> {
-    // The first check is skipped while the term is younger than the timeout. A new term extends all sessions, but only
-    // up to a limit, and a session that has reached the limit may expire early in the term. Activity that an earlier
-    // leader saw but could not log does not prevent that.
+    // Skip the first condition while the term is younger than the timeout. During that period, a session may expire
+    // once the log shows no activity for twice its timeout, even if a leader has heard from it without logging that.
     if let Some(silence_ns) = observed.silences.get(&(index, term, session))
         && led_ns >= timeout_ns
         && silence_ns + CLOCK_JUMP_ALLOWANCE_NS < timeout_ns
@@ -232,6 +235,11 @@ fn check_command(index: Index, done: &DoneCommand, effect: Option<&Effect>) -> R
 }
 
 impl Model {
+    /// Applies a committed entry. Returns an `Effect` if the entry is a command that took effect.
+    ///
+    /// The payload of an `Expire` entry is a list of 8-byte session ids. That of a `Refresh` entry (which logs
+    /// keep-alives) has 24 bytes per session: the id is at offset 0, and the number of the last received event at
+    /// offset 16.
     fn apply(&mut self, index: Index, entry: &KnownEntry) -> Result<Option<Effect>, String> {
         let (now, payload) = (entry.log_time, entry.payload.as_slice());
         self.events.begin_entry(index, now);
@@ -289,6 +297,11 @@ impl Model {
         }
     }
 
+    /// Applies a request to open a session, which replaces the client's previous session. Opens nothing if the client
+    /// has already made this attempt or a later one.
+    ///
+    /// The payload holds the client id (16 bytes), the attempt number (8 bytes) and the timeout in milliseconds (4
+    /// bytes).
     fn open(&mut self, index: Index, now: LogTime, payload: &[u8]) {
         let mut client = [0; 16];
         client.copy_from_slice(&payload[..16]);
@@ -330,6 +343,8 @@ impl Model {
         }
     }
 
+    /// Ends a session if the log shows no activity for its timeout. While the term is younger than the timeout, the
+    /// session must have been inactive for twice as long.
     fn expire(&mut self, now: LogTime, id: SessionId) {
         let is_over = |session: &ModelSession| {
             let silence_ns = now.since_ns(session.last_active.max(self.timeout_start_min));
@@ -341,6 +356,8 @@ impl Model {
         }
     }
 
+    /// Applies a command entry. Returns `None` if the command has no open session, is not the next in its session's
+    /// sequence, or was abandoned.
     fn command(
         &mut self,
         index: Index,
@@ -420,6 +437,8 @@ impl Model {
         Ok(())
     }
 
+    /// Applies a command of the `map` machine, and returns its encoded output. Operation 1 is a put, 2 is a delete, and
+    /// any other is a compare-and-set. A value that is written gets the version `version`.
     fn map_command(
         &mut self,
         version: u64,

@@ -1,14 +1,16 @@
 //! Records when leaders last heard from each session, to check that no session expires while its client is active.
 //!
 //! The log does not show all activity of a session, so this file watches the frames between clients and nodes. A leader
-//! has *heard* from a session when a request arrives and the leader's response is not a refusal. The requests that
-//! count are commands, queries, keep-alives, and requests to open a session or to attach it to a connection.
+//! has *heard* from a session when a request arrives that the leader then answers with success. These requests count:
 //!
-//! When a leader proposes to expire a session, the simulator records how long that leader had not heard from it. Only
-//! the log shows the session's timeout, and whether the expiry takes effect, so `replay` makes the final check.
+//! * commands, queries and keep-alives;
+//! * requests to open a session, or to attach a session to a connection.
+//!
+//! When a leader proposes to expire a session, the simulator records how long that leader had not heard from it.
+//! `replay` makes the final check, because it knows the session's timeout and whether the expiry takes effect.
 //!
 //! Only activity at the proposing leader counts. A former leader whose process was paused may answer keep-alives long
-//! after its successor was elected, and cannot report them to the group.
+//! after its successor was elected, and the successor never learns of them.
 
 use crate::network::ConnectionNumber;
 use crate::node::input::OwnedFrame;
@@ -22,7 +24,8 @@ use std::collections::BTreeMap;
 /// Identifies a session in the cluster, by its group and its id in that group.
 pub type GroupSession = (GroupId, SessionId);
 
-/// A client's request that has no response yet. An `Attachment` names a session on one connection.
+/// A client's request that has no response yet. An `Attachment` is the number by which one connection refers to a
+/// session.
 #[derive(Debug)]
 enum PendingRequest {
     /// A request to open a new session in this group, or to attach an existing one.
@@ -75,8 +78,8 @@ impl SessionActivity {
         }
     }
 
-    /// Records the responses that a node sends to a client. `led_term` returns the term in which the node leads a
-    /// group, or `None` if it does not lead the group.
+    /// Matches the responses that a node sends to a client with their requests, and records the successful ones as
+    /// activity. `led_term` returns the term in which the node leads a group, or `None` if it does not lead the group.
     pub fn on_sent(
         &mut self,
         connection: ConnectionNumber,

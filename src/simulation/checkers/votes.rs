@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// Records the votes and the leader of each term of each group, and detects conflicts between them.
 #[derive(Debug, Default)]
 pub struct VoteChecker {
-    /// The candidate that each replica has voted for in each term.
+    /// The candidate that each replica has voted for. The key is the group, the voter and the term.
     votes: BTreeMap<(GroupId, ReplicaNumber, Term), ReplicaNumber>,
     leaders: BTreeMap<(GroupId, Term), ReplicaNumber>,
 }
@@ -34,7 +34,7 @@ impl VoteChecker {
                 self.note_leader(&envelope, append.term)?;
                 continue;
             }
-            // Other frames say nothing about votes.
+            // Apart from appends, only `PeerMessages` frames show votes or leaders.
             if frame.kind != AnyKind::PeerMessages {
                 continue;
             }

@@ -1,18 +1,18 @@
 //! Models the bytes of one file on a virtual disk, so that a simulated power cut loses what a real one could lose.
 //!
-//! A file has the *visible* bytes that reads return, the *durable* bytes that survive a power cut, and a list of writes
-//! that are not durable yet. A write passes through these stages:
+//! A file has the *visible* bytes that reads return, the *durable* bytes that survive a power cut, and a list of
+//! *pending* writes, which are not durable yet. A write starts in the stage `InFlight`, and moves on as follows:
 //!
-//! ```text
-//!   begin_write ──> InFlight ──finish_durable───────────────────────────> durable and visible
-//!                      │                                                      ^
-//!                      └──finish_write──> Written (visible) ──sync────────────┘
-//!                                             └──fail_sync──> SyncFailed (visible until a power cut, then lost)
-//! ```
+//! | From       | Call             | To                                                     |
+//! |------------|------------------|--------------------------------------------------------|
+//! | `InFlight` | `finish_durable` | durable and visible                                    |
+//! | `InFlight` | `finish_write`   | `Written`: visible, but only in the cache              |
+//! | `Written`  | `sync`           | durable and visible                                    |
+//! | `Written`  | `fail_sync`      | `SyncFailed`: visible until a power cut, and then lost |
 //!
-//! A power cut splits the writes in the stages `InFlight` and `Written` into sectors, and decides separately whether
-//! each sector is kept, lost, or left in the cache (`CrashOutcome::Readable`). A sector in the cache is in the stage
-//! `Written` after the restart: the next sync makes it durable, but another power cut may lose it first.
+//! A power cut splits the `InFlight` and `Written` writes into sectors. Each sector is separately kept, lost, or left
+//! in the cache (`CrashOutcome::Readable`). A sector that is left in the cache is `Written` after the restart. The next
+//! sync makes it durable, but another power cut may lose it first.
 
 use crate::disk::fault::{CrashOutcome, CrashOutcomes};
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,8 +135,8 @@ impl FileContents {
         self.supersede(&pending.range());
     }
 
-    /// Drops the sectors of earlier pending writes that overlap `range`, which has just been overwritten durably.
-    /// Writes that are still in flight are left alone.
+    /// Removes the sectors that overlap `range` from the pending writes, because a durable write has just replaced
+    /// them. Writes that are still in flight are left alone.
     fn supersede(&mut self, range: &Range<usize>) {
         let (start, end, sector_bytes) = (range.start, range.end, self.sector_bytes);
         let is_left = |offset: usize, length: usize| offset + length <= start || end <= offset;
@@ -168,6 +168,7 @@ impl FileContents {
         self.pending = split.collect();
     }
 
+    /// Makes the `Written` writes and the file's length durable.
     pub(crate) fn sync(&mut self) {
         let (written, rest): (Vec<_>, Vec<_>) = std::mem::take(&mut self.pending)
             .into_iter()
@@ -190,9 +191,9 @@ impl FileContents {
         }
     }
 
-    /// Simulates a power cut. `outcomes` first decides about the file's length, if its growth is not durable. It then
-    /// decides about each pending sector, in the order of the writes. Sectors in the stage `SyncFailed` are always
-    /// lost, and take no outcome.
+    /// Simulates a power cut. If the file's growth is not durable, the first outcome from `outcomes` decides the file's
+    /// length. Each further outcome decides one pending sector, in the order of the writes. `SyncFailed` sectors are
+    /// always lost, and consume no outcome.
     pub(crate) fn crash(&mut self, outcomes: &mut CrashOutcomes) {
         let mut size = self.durable.len();
         if self.visible.len() > size {
@@ -244,8 +245,8 @@ impl FileContents {
         }
     }
 
-    /// Returns how many outcomes a power cut would need now: one for each undecided sector, and one for the length if
-    /// its growth is not durable.
+    /// Returns how many outcomes `crash` would consume now: one for each sector of an `InFlight` or `Written` write,
+    /// and one more if the file's growth is not durable.
     pub(crate) fn undecided_count(&self) -> usize {
         let sectors = self
             .pending
@@ -288,6 +289,8 @@ impl FileContents {
         self.durable.truncate(size_bytes);
     }
 
+    /// Writes `bytes` to the visible bytes at `range`. Unreadable sectors that the range covers completely become
+    /// readable.
     fn make_visible(&mut self, range: Range<usize>, bytes: &[u8]) {
         self.extend(range.end);
         for sector in range.start.div_ceil(self.sector_bytes)..range.end / self.sector_bytes {

@@ -21,7 +21,7 @@ pub enum Fault {
     Full,
     /// The write stops after this many bytes, and reports the shorter length.
     Short(usize),
-    /// The write or the sync of a file reports success, but has no effect.
+    /// A write, or a sync of a file, reports success but has no effect.
     Lost,
     /// The write reports success, but its bytes land this many bytes after the requested offset.
     Misdirected(u64),
@@ -29,7 +29,7 @@ pub enum Fault {
     Slow(Duration),
 }
 
-/// The faults that a disk will have until its next restart, by the number of the operation.
+/// The faults that a disk will have until its next restart. Each fault belongs to one operation number.
 #[derive(Clone, Debug, Default)]
 pub struct FaultPlan {
     faults: BTreeMap<u64, Fault>,
@@ -73,8 +73,10 @@ pub enum CrashOutcome {
     Readable,
 }
 
-/// Decides the outcome of each item that was not durable at a power cut. The items are numbered in a fixed order: first
-/// the names, then for each file its length and its sectors, in the order of the writes.
+/// Decides the outcome of each item that was not durable at a power cut.
+///
+/// The items are numbered from 0 in a fixed order. The file names come first, and then the files, one by one. Within a
+/// file, its length comes first, and then its sectors in the order of the writes.
 #[derive(Clone, Debug)]
 pub enum CrashLoss {
     /// All items have this outcome.

@@ -14,7 +14,7 @@ pub(crate) enum WriteOutcome {
     Written {
         /// The file that is written.
         file: FileId,
-        /// The number of the pending write in that file.
+        /// The number by which the file's `FileContents` identifies this write.
         number: u64,
         /// The byte count that the write reports.
         reported: usize,
@@ -24,12 +24,16 @@ pub(crate) enum WriteOutcome {
         /// The byte count that the write reports.
         reported: usize,
     },
-    /// The write fails with this error. It may have left bytes pending in the file. With direct I/O, the next power cut
-    /// decides whether they stay. With buffered I/O, the next power cut loses them.
+    /// The write fails with this error.
+    ///
+    /// A write that fails with an I/O error may still change the file. With direct I/O, the next power cut decides
+    /// which of its sectors appear. With buffered I/O, its bytes are readable until the next power cut, which loses
+    /// them.
     Failed(io::ErrorKind),
 }
 
-/// A durable write that has not completed yet. It completes at the virtual time `due`.
+/// A durable write (one that needs no separate sync) that has not completed yet. It completes at the virtual time
+/// `due`.
 #[derive(Clone, Debug)]
 pub(crate) struct InFlightWrite {
     pub(crate) shard: ShardId,

@@ -1,13 +1,14 @@
 //! A virtual disk in memory, with the faults of a real one: power cuts, torn writes, writes that falsely report
 //! success, and corrupted data.
 //!
-//! ```text
-//!   shards ──> virtual_disk ──> state ──┬── namespace, contents   names and bytes, both visible and durable
-//!                   │                   ├── in_flight_write       writes that have not completed
-//!                   │                   ├── fault                 failing operations, and losses at a power cut
-//!                   │                   └── options               size and speed
-//!                   └── tasks                                     runs the futures that use the disk
-//! ```
+//! * `virtual_disk`: the handle through which shards and tests use the disk.
+//! * `state`: the state that all handles of one disk share.
+//! * `namespace`: the names of files and directories.
+//! * `contents`: the bytes of one file.
+//! * `in_flight_write`: the writes that have not completed.
+//! * `fault`: failing operations, and the losses at a power cut.
+//! * `options`: the size and the speed of the disk.
+//! * `tasks`: runs the futures that use the disk.
 
 pub(crate) mod contents;
 pub mod fault;

@@ -1,8 +1,8 @@
 //! Models the file and directory names of a virtual disk, so that a power cut can undo a creation or a removal.
 //!
 //! The disk has a set of *visible* names, which operations see, and a set of *durable* names. A change to a name
-//! becomes durable when its directory is synced. A power cut decides separately about each change that is not durable
-//! yet.
+//! becomes durable when its directory is synced. At a power cut, each change that is not durable yet is separately
+//! kept, lost, or left visible without becoming durable.
 
 use crate::disk::fault::{CrashOutcome, CrashOutcomes};
 use std::collections::BTreeMap;
@@ -57,6 +57,7 @@ impl Namespace {
         }
     }
 
+    /// Removes the visible name of a file. Fails for a directory.
     pub(crate) fn remove(&mut self, path: &Path) -> io::Result<()> {
         self.file(path)?;
         self.visible.remove(path);
@@ -78,6 +79,7 @@ impl Namespace {
             .collect())
     }
 
+    /// Makes the durable names directly inside `directory` equal to the visible ones.
     pub(crate) fn sync_directory(&mut self, directory: &Path) {
         let inside = |path: &PathBuf| path.parent() == Some(directory);
         self.durable.retain(|path, _| !inside(path));
@@ -86,8 +88,8 @@ impl Namespace {
             .extend(seen.map(|(path, node)| (path.clone(), *node)));
     }
 
-    /// Simulates a power cut. Each change that is not durable takes the next outcome from `outcomes`, in the order of
-    /// the paths.
+    /// Simulates a power cut. `outcomes` supplies the outcome of each change that is not durable, in the order of the
+    /// paths.
     pub(crate) fn crash(&mut self, outcomes: &mut CrashOutcomes) {
         let mut changed: Vec<PathBuf> = Vec::new();
         for path in self.visible.keys().chain(self.durable.keys()) {
@@ -143,6 +145,7 @@ fn is_root(path: &Path) -> bool {
     path == Path::new("") || path == Path::new("/")
 }
 
+/// Makes `to` agree with `from` about `path`. If `from` lacks the name, it is removed from `to`.
 fn copy(path: &Path, from: &BTreeMap<PathBuf, Entry>, to: &mut BTreeMap<PathBuf, Entry>) {
     match from.get(path) {
         Some(node) => to.insert(path.to_path_buf(), *node),

@@ -17,8 +17,8 @@ pub struct DiskOptions {
     /// The longest time that an operation takes without a fault. If it exceeds `latency_min`, operations may complete
     /// out of order.
     pub latency_max: Duration,
-    /// Whether files use direct or buffered I/O. With buffered I/O, the bytes of a durable write that failed with an
-    /// I/O error can be read until the next power cut.
+    /// Whether files use direct or buffered I/O. This matters when a write fails with an I/O error: with buffered I/O,
+    /// its bytes can still be read until the next power cut.
     pub access: FileAccess,
     /// Whether the disk supports allocating space for a file without writing it.
     pub can_allocate: bool,

@@ -41,17 +41,19 @@ pub(crate) struct DiskState {
     /// The contents of all files that were ever created, indexed by `FileId`.
     pub(crate) files: Vec<FileContents>,
     pub(crate) in_flight: Vec<InFlightWrite>,
-    /// New tasks that the executor has not taken yet.
+    /// Newly spawned tasks that have not been passed to the executor (`Tasks`) yet.
     pub(crate) spawned: Vec<Task>,
     /// The wakers of the `DiskTimer`s, each with the time at which it is due.
     waiting: Vec<(Duration, Waker)>,
+    /// The number of writes so far. It also numbers the pending writes of the files.
     write_count: u64,
     pub(crate) written_bytes: u64,
-    /// The number of imaginary shards that compete for the rate limit of background I/O.
+    /// The number of additional, simulated shards that are always busy. They slow down the background I/O of the real
+    /// shards, with which they share a rate limit.
     pub(crate) busy_shards: u32,
     /// The limits on IOPS and bandwidth that the node is configured with.
     pub(crate) budget: Option<Arc<DiskBudget>>,
-    /// The memory usage that the node is told it has.
+    /// The memory usage that is reported to the node, regardless of what it really uses.
     pub(crate) memory: Option<MemoryUse>,
     random: Random,
 }
@@ -84,6 +86,7 @@ impl DiskState {
         }
     }
 
+    /// Returns an independent copy of the state, without its tasks and timers.
     pub(crate) fn fork(&self) -> Self {
         Self {
             plan: self.plan.clone(),
@@ -99,7 +102,7 @@ impl DiskState {
     }
 
     /// Counts the start of an operation, and returns its planned fault. Fails if the process with `process_epoch` has
-    /// ended, or if the power is off or fails during this operation.
+    /// ended, if the power is off, or if the power fails during this operation.
     pub(crate) fn begin(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
         let fault = self.count_operation(process_epoch)?;
         if self.is_power_off {
@@ -109,8 +112,11 @@ impl DiskState {
         }
     }
 
-    /// Counts the start of a write, and returns its planned fault. Unlike `begin`, this succeeds if the power fails
-    /// during the operation, because parts of the write may still reach the disk.
+    /// Counts the start of a write operation, and returns its planned fault. The caller then passes that fault to
+    /// `start_write`.
+    ///
+    /// Unlike `begin`, this succeeds if the power fails during the operation, because parts of the write may still
+    /// reach the disk.
     pub(crate) fn begin_write(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
         self.count_operation(process_epoch)
     }
@@ -149,7 +155,8 @@ impl DiskState {
         self.now + latency_min + slow + Duration::from_nanos(drawn)
     }
 
-    /// Starts a write, and returns how it will end.
+    /// Adds a write to the file's pending writes, unless the disk is full or `fault` prevents it. Returns how the write
+    /// will end.
     pub(crate) fn start_write(
         &mut self,
         file: FileId,
@@ -208,6 +215,8 @@ impl DiskState {
         }
     }
 
+    /// Completes the durable writes that are due, and returns their results in the order in which they ended. Completes
+    /// nothing while the power is off.
     pub(crate) fn take_completions(&mut self) -> Vec<Completion> {
         if self.is_power_off {
             return Vec::new();
@@ -284,6 +293,7 @@ impl DiskState {
         sizes.sum()
     }
 
+    /// Sets the clock to `now`, and returns the wakers of the timers that are due.
     pub(crate) fn advance(&mut self, now: Duration) -> Vec<Waker> {
         assert!(
             now >= self.now,
@@ -298,6 +308,7 @@ impl DiskState {
         ready.into_iter().map(|(_, waker)| waker).collect()
     }
 
+    /// Returns the earliest time at which a durable write or a timer is due.
     pub(crate) fn next_event(&self) -> Option<Duration> {
         let in_flight = self.in_flight.iter().map(|write| write.due);
         in_flight.chain(self.next_timer()).min()
@@ -308,6 +319,7 @@ impl DiskState {
         self.waiting.iter().map(|(due, _)| *due).min()
     }
 
+    /// Ends the process with a power cut. `loss` decides what remains of the data that was not durable.
     pub(crate) fn crash(&mut self, loss: &CrashLoss) {
         let mut outcomes = loss.outcomes();
         self.names.crash(&mut outcomes);

@@ -1,8 +1,10 @@
 //! A small single-threaded executor for the futures that use a virtual disk.
 //!
 //! A simulated run must be repeatable, but should not rely on one particular order of tasks. The executor therefore
-//! polls its tasks in a random order that a seed determines. It has no run queue: a waker only sets the flag of its
-//! task. The simulator polls the flagged tasks until no flag is set, then advances the virtual time and polls again.
+//! polls its tasks in a random order that a seed determines.
+//!
+//! There is no run queue: a waker only sets the flag of its task. The simulator polls the flagged tasks until no flag
+//! is set, then advances the virtual time and polls again.
 
 use margay_types::Random;
 use std::future::Future;

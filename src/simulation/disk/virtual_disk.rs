@@ -6,19 +6,15 @@
 //! polls the tasks ([`VirtualDisk::turn`]), and collects the results of durable writes
 //! ([`VirtualDisk::take_completions`]). A *durable* write is one that needs no separate sync.
 //!
-//! The disk outlives the simulated processes that use it. Each process gets a new handle, and the operations of older
-//! handles fail:
-//!
-//! ```text
-//!   VirtualDisk::new ──> process 1 ──crash(loss)──> process 2 ──crash(loss)──> ...
-//!                          └ if operation n has Fault::Crash, it and all later operations of this process fail
-//! ```
+//! The disk outlives the simulated processes that use it. `crash` and `kill` end the current process, and return a new
+//! handle for the next one. The operations of older handles fail. If an operation has the planned fault `Fault::Crash`,
+//! that operation and all later operations of the process fail too.
 //!
 //! Invariants:
 //! * Equal seeds, fault plans and calls give equal bytes, completions and errors.
-//! * A durable write keeps the bytes that its completion reported through every power cut, provided that the file's
-//!   name is durable. The faults `Lost` and `Misdirected` are exceptions. A write whose completion was not taken is
-//!   still in flight, and a power cut may keep any of its sectors.
+//! * Once the completion of a durable write has been taken, the bytes that it reports survive every power cut. This
+//!   requires that the file's name is durable, and that the write did not have the fault `Lost` or `Misdirected`.
+//! * Until its completion is taken, a durable write is in flight, and a power cut may keep or lose each of its sectors.
 //! * A power cut decides what remains of everything that was written but not synced. This includes file names and file
 //!   lengths.
 
@@ -92,8 +88,10 @@ impl VirtualDisk {
         self.state.borrow_mut().plan = plan;
     }
 
-    /// Simulates `count` more shards that do background I/O all the time. The shards of a node share a rate limit for
-    /// such I/O, so each pause that a real shard books is delayed by `count` pauses of the same length.
+    /// Simulates `count` more shards that do background I/O all the time.
+    ///
+    /// The shards of a node limit the rate of such I/O by pausing, and their pauses wait in one shared queue. Each
+    /// pause of a real shard then waits behind `count` pauses of the same length.
     pub fn set_busy_shards(&self, count: u32) {
         self.state.borrow_mut().busy_shards = count;
     }
@@ -164,8 +162,8 @@ impl VirtualDisk {
         }
     }
 
-    /// Drops all tasks. The tasks hold handles of the disk, and the disk holds the tasks, so this reference cycle would
-    /// otherwise leak the disk's memory.
+    /// Drops all tasks. The tasks hold handles of the disk, and the disk holds the tasks. Without this call, that
+    /// reference cycle leaks the disk's memory.
     pub fn drop_tasks(&self) {
         let spawned = std::mem::take(&mut self.state.borrow_mut().spawned);
         drop(spawned);
@@ -288,14 +286,14 @@ impl VirtualDisk {
         self.state.borrow_mut().options.capacity_bytes = capacity_bytes;
     }
 
-    /// Sets the memory usage that the node measures, regardless of the data that it really holds. The value persists
-    /// across restarts. `None` means that the node has no memory limit.
+    /// Sets the memory usage that is reported to the node, regardless of the data that it really holds. The value
+    /// persists across restarts. `None` means that the node has no memory limit.
     pub fn set_memory(&self, memory: Option<MemoryUse>) {
         self.state.borrow_mut().memory = memory;
     }
 
-    /// Sets the values of the settings `disk.iops` and `disk.bandwidth`. Call this before the node starts, because a
-    /// shard configures the pacing of its log writes only once.
+    /// Sets the limits on the disk's IOPS and bandwidth, as the settings `disk.iops` and `disk.bandwidth` would. Call
+    /// this before the node starts, because a shard configures the rate limit of its log writes only once.
     pub fn set_limits(&self, iops: Option<u64>, bytes_per_second: Option<u64>) {
         self.state.borrow_mut().budget = DiskBudget::new(iops, bytes_per_second).map(Arc::new);
     }
@@ -323,6 +321,7 @@ impl VirtualDisk {
         }
     }
 
+    /// Waits until the virtual time `due`. Fails if the power is off by then, or if this handle's process has ended.
     async fn wait_until(&self, due: Duration) -> io::Result<()> {
         DiskTimer {
             state: Rc::clone(&self.state),
@@ -353,7 +352,7 @@ impl Disk for VirtualDisk {
         token: WriteToken,
     ) {
         let mut state = self.state.borrow_mut();
-        // A process that has ended gets no completion, so the write is ignored.
+        // Ignore the write if the process has ended or the power is off. No completion is reported for it.
         let Ok(fault) = state.begin_write(self.process_epoch) else {
             return;
         };
@@ -494,6 +493,7 @@ impl Disk for VirtualDisk {
         self.state.borrow().budget.clone()
     }
 
+    /// Returns how long a pause of background I/O waits behind the pauses of the busy shards (see `set_busy_shards`).
     fn book_pause(&self, _: BackgroundIo, pause: Duration) -> Duration {
         pause * self.state.borrow().busy_shards
     }

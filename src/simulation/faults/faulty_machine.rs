@@ -1,13 +1,16 @@
 //! A state machine with a deliberate bug and a state of configurable size. It tests how Margay copes with faulty
 //! machines and with large states.
 //!
-//! The machine counts commands as the built-in machine `bench` does, so the same model can check its outputs. Its
-//! options, a [`MistakePlan`], say which bug (*mistake*) it has, and where. A mistake on all replicas simulates a bug
-//! in the code, and a mistake on one node simulates faulty memory or a faulty processor. Except for `Mistake::New`, a
-//! mistake shows only once the machine has counted `COMMANDS_BEFORE_MISTAKE` commands.
+//! The machine counts commands as the built-in machine `bench` does, so the checker for `bench` can check its outputs
+//! too. The deliberate bug is called a *mistake*. The machine's options, a [`MistakePlan`], say which mistake it has,
+//! and on which nodes.
 //!
-//! The planned panics print nothing. Margay is supposed to catch the panics of machines. If a panic escapes, it ends
-//! the simulated run, which reports it as a failure.
+//! A mistake on all nodes simulates a bug in the code. A mistake on one node simulates faulty memory or a faulty
+//! processor. Except for `Mistake::New`, a mistake shows only once the machine has counted `COMMANDS_BEFORE_MISTAKE`
+//! commands.
+//!
+//! The planned panics print nothing, and Margay is supposed to catch them. A panic that escapes fails the simulated
+//! run.
 
 use crate::network::NetworkSlot;
 use margay_machine::{
@@ -56,7 +59,8 @@ pub enum Mistake {
     Restore,
     /// The machine writes a checkpoint that cannot be decoded.
     Unreadable,
-    /// The outputs of commands differ from those on other replicas.
+    /// The output of a command reports a total that is too high by one. If only one node has this bug, its outputs
+    /// differ from those of the other replicas.
     Differs,
 }
 
@@ -120,6 +124,7 @@ impl MistakePlan {
 }
 
 impl Encode for MistakePlan {
+    /// Writes four bytes: the mistake, the node, and two for the padding size. `Mistake::ALL.len()` means no mistake.
     fn encode(&self, out: &mut Vec<u8>) {
         let mistake = Mistake::ALL
             .iter()
@@ -166,6 +171,7 @@ impl Machine for FaultyMachine {
     type Event = Never;
 
     fn new(mistake_plan: MistakePlan) -> Self {
+        // A new machine has counted no commands, so pass a count at which the mistake shows.
         mistake_plan.panic_if_active(Mistake::New, COMMANDS_BEFORE_MISTAKE);
         Self {
             mistake_plan,
@@ -236,8 +242,15 @@ impl Answer<Total> for FaultyMachine {
     }
 }
 
-/// The state of a `FaultyMachine`, captured for a checkpoint. Its encoding consists of the `MistakePlan`, the total,
-/// the number of sessions, the id, count and hash of each session, and the padding.
+/// The state of a `FaultyMachine`, captured for a checkpoint.
+///
+/// It is encoded in this order:
+///
+/// * the `MistakePlan`;
+/// * the total number of commands;
+/// * the number of sessions;
+/// * three numbers for each session: its id, its command count and its hash;
+/// * the padding, whose bytes have an arbitrary value. `Mistake::Unreadable` adds one byte too many.
 pub struct FrozenFaultyMachine {
     mistake_plan: MistakePlan,
     total: u64,
@@ -334,7 +347,7 @@ mod tests {
         }
     }
 
-    /// The state of a machine without mistakes can be read, with all its padding. That of an `Unreadable` one cannot.
+    /// A padded state decodes, unless the machine has the mistake `Unreadable`.
     #[test]
     fn only_an_unreadable_state_is_not_read() {
         for (mistake, is_read) in [(None, true), (Some(Mistake::Unreadable), false)] {

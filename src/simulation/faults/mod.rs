@@ -1,5 +1,7 @@
-//! Describes the faults of a simulated run, and draws them from its seed. The module `world` carries them out, in
-//! `injection`, `flips` and `adversary`. The faults of single disk operations are in `disk::fault`.
+//! Describes the faults of a simulated run, and draws them from its seed.
+//!
+//! The modules `world::injection`, `world::flips` and `world::adversary` carry the faults out. The faults of individual
+//! disk operations are in `disk::fault`.
 
 pub mod faulty_machine;
 pub mod flip;

@@ -1,11 +1,12 @@
 //! Draws from the seed which kinds of faults a simulated run has, and when they occur.
 //!
-//! Faults that were active in every run would hide the bugs that show only without them. So each kind of fault is
-//! enabled in some runs and disabled in others, and its rate varies from run to run.
+//! Some bugs show only while a certain fault is absent. Each kind of fault is therefore enabled in some runs and
+//! disabled in others, and its rate varies from run to run.
 
 use crate::network::{NetworkOptions, between};
 use margay_types::Random;
 
+/// One millisecond, in nanoseconds.
 const MS: u64 = 1_000_000;
 
 /// A kind of fault. It affects one random node, unless its description says otherwise.
@@ -29,7 +30,8 @@ pub enum FaultKind {
     OneWayCut,
     /// The node's packets to one other node are delayed for a while.
     Clog,
-    /// The node's connections to one other node, or to the last client, break.
+    /// The node's connections to one other participant break. That participant is a random node, or the client with the
+    /// highest number.
     Break,
     /// The node is partitioned from all clients and from the operator for a while.
     ClientCut,
@@ -39,22 +41,23 @@ pub enum FaultKind {
     HungDisk,
     /// The node's disk is full for a while.
     FullDisk,
-    /// For a while, the node measures a memory usage at which it counts as low on memory, full or exhausted.
+    /// For a while, the node is told that it uses between 85% and 99% of its memory limit.
     ShortMemory,
-    /// For a while, all nodes measure that their memory is heavily fragmented.
+    /// For a while, all nodes are told that their memory is heavily fragmented (full of holes).
     Holes,
     /// The power fails during one of the next operations of the node's disk.
     CrashAtOperation,
-    /// The disks of all nodes hang, and then all hosts lose power.
+    /// The disks of all nodes hang, and all hosts lose power while they hang.
     Brownout,
     /// A bit flips in a log file of the node, and its process is restarted. This happens only if all nodes are healthy.
     Flip,
-    /// Leaders change in such an order that a follower replaces an entry with one of an earlier term. This needs five
+    /// A scripted succession of leaders makes a follower replace an entry with one of an earlier term. This needs five
     /// nodes.
     Succession,
 }
 
-/// The kinds of faults that any run may draw, each with a mean interval in milliseconds that the run scales at random.
+/// The kinds of faults that any run may draw, each with its mean interval in milliseconds. Each run scales that
+/// interval to between 50% and 300%.
 const KINDS: [(FaultKind, u64); 16] = [
     (FaultKind::Kill, 1_500),
     (FaultKind::PowerCut, 1_500),
@@ -85,7 +88,9 @@ pub struct FaultSchedule {
 }
 
 impl FaultSchedule {
-    /// Draws which kinds of faults the run has, and how often each occurs. One run in twelve gets none.
+    /// Draws which kinds of faults the run has, and how often each occurs. One schedule in twelve is *calm*, and has no
+    /// faults. Any other has each of `KINDS` with a chance of two in five, and has `Succession` if there are five
+    /// nodes.
     #[must_use]
     pub fn draw(random: &mut Random, node_count: usize) -> Self {
         let mut kinds = Vec::new();
@@ -108,7 +113,7 @@ impl FaultSchedule {
         }
     }
 
-    /// Adds a kind of fault with the mean interval `mean_ns`.
+    /// Adds a kind of fault with the mean interval `mean_ns`. It first occurs at the virtual time `mean_ns`.
     pub(crate) fn add(&mut self, kind: FaultKind, mean_ns: u64) {
         self.kinds.push((kind, mean_ns, mean_ns));
     }

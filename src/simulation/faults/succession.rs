@@ -1,23 +1,18 @@
 //! Describes a scripted fault: a succession of leaders that makes a follower replace an entry with one of an *earlier*
 //! term.
 //!
-//! Within one log, terms never decrease. But the term at a given index can decrease over time. That happens when the
-//! newest leader has an older entry at that index than the previous leader had. Random faults seldom cause this, so an
-//! *adversary* (`world::adversary`) watches the replicas, and cuts network paths at the right moments. It needs a group
-//! on five nodes. In the diagram, `5@2` is the entry with index 5 and term 2:
+//! Raft allows this when the newest leader has an older entry at some index than the previous leader had. Random faults
+//! seldom cause it, so an *adversary* (`world::adversary`) watches the replicas, and cuts network paths at the right
+//! moments. It needs a group on five nodes. For example, with `5@2` for the entry with index 5 and term 2:
 //!
-//! ```text
-//!              first leader    second leader   follower     two others
-//!   term 2     leads, 5@2
-//!              └ is cut off before 5@2 reaches another node
-//!   term 3                     leads, 5@3 ───> 5@3          vote
-//!                              └ reaches only the follower, and is then cut off completely
-//!   term 4     leads, 5@2 ───────────────────> 5@2 instead  vote
-//!                                              └ loses power at once, or is killed after 5@2 is durable
-//! ```
+//! 1. In term 2, the first leader appends `5@2`. It is cut off before the entry reaches another node.
+//! 2. In term 3, a second leader appends `5@3`. The entry reaches only one follower, and then this leader is cut off.
+//! 3. In term 4, the first leader is reconnected and elected again. The follower replaces `5@3` with `5@2`.
+//! 4. The follower either loses power at once, or is killed when `5@2` is durable.
 //!
-//! The follower never writes the two entries to its log in the same batch. It rejects the first append of term 4, and
-//! sends that rejection only when the new term is durable. By then, its earlier writes are durable too.
+//! The script does not cover the case that both entries are in the same write to the follower's log. The follower
+//! rejects the first append of term 4, and sends the rejection only when the new term is durable. So `5@3` is durable
+//! before `5@2` arrives.
 
 use crate::network::NetworkSlot;
 use margay_types::{GroupId, Index, Term};
@@ -30,7 +25,7 @@ pub(crate) struct Participants {
     pub(crate) first: NetworkSlot,
     /// The node of the follower that is to replace its entry.
     pub(crate) follower: NetworkSlot,
-    /// The term of the first leader.
+    /// The term in which the first leader led when the script began.
     pub(crate) term: Term,
 }
 
@@ -55,7 +50,7 @@ pub(crate) enum SuccessionStage {
 #[derive(Debug)]
 pub struct Succession {
     pub(crate) stage: SuccessionStage,
-    /// The virtual time at which the adversary gives up, unless it has reached the next stage.
+    /// The virtual time by which the adversary must reach the next stage. Otherwise it gives up.
     pub(crate) until_ns: u64,
     /// The network paths that the adversary has cut, each as sender and receiver.
     pub(crate) cuts: Vec<(NetworkSlot, NetworkSlot)>,

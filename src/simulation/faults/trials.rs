@@ -5,8 +5,8 @@
 //! them. Trials that are named on the command line replace this draw. A run with `Trial::Recovery` ignores all other
 //! trials except `Moving` and `Replacing`.
 //!
-//! Some tests rely on what happens in the run of a particular seed, and another trial would change that run. Several
-//! trials are therefore drawn only from a certain seed on.
+//! Some tests rely on what happens in the run of a particular seed, and an additional trial would change that run. To
+//! protect those seeds, several trials are drawn only for seeds from a certain minimum on.
 
 use crate::faults::faulty_machine::Mistake;
 use margay_types::Random;
@@ -54,30 +54,35 @@ pub enum Trial {
     Quiescence,
     /// A checker: a session does not expire if the leader has heard from it within its timeout.
     SessionActivity,
-    /// Clients have certificates, so their sessions have an owner. The commands of operators are audited.
+    /// Clients have certificates that give them an identity (a *principal*), which owns their sessions. The commands of
+    /// operators are audited.
     Principals,
-    /// A fault: the background work of each node shares its rate limits with 31 more shards that are always busy.
+    /// A fault: the background I/O of each node is slow, as if it shared its rate limits with 31 more shards that are
+    /// always busy.
     BusyShards,
     /// A fault: bits flip in the traffic between nodes, and between nodes and clients.
     DamagedFrames,
-    /// A fault: a second process is started on a copy of a node's disk, and takes the node's place while the node is
-    /// paused.
+    /// A fault: a second process (a *twin*) is started on a copy of a node's disk, and takes the node's place while the
+    /// node is paused.
     Twins,
     /// While other faults occur, an operator takes backups that are meant to show all their groups at a single point in
-    /// time.
+    /// time. For such a backup, each leader briefly *holds* its log, and appends nothing.
     Holds,
     /// A fault: nodes are short of memory, so they refuse commands, stop applying entries, or drop the states of their
     /// machines.
     ShortMemory,
-    /// An operator changes the size limit of a `map` machine to values that the clients' writes reach.
+    /// An operator changes one of the options of a `map` machine: it sets the size limit so low that the clients'
+    /// writes reach it.
     Options,
-    /// The test machine that uses events and timers sometimes stops partway through an entry, and resumes it later.
+    /// A test machine sometimes pauses partway through applying an entry, and resumes the entry later.
     Pauses,
-    /// The memory of all nodes is fragmented, so they rebuild their machines from checkpoints to defragment it.
+    /// A fault: the memory of all nodes is fragmented (full of holes). The nodes rebuild their machines from
+    /// checkpoints to defragment it.
     Holes,
     /// Logs reserve disk space for their next checkpoints.
     Reserve,
-    /// Nodes have limits on the IOPS or the bandwidth of their disks, or a minimum interval between writes.
+    /// Disk writes are rate-limited (*paced*). A node limits the IOPS or the bandwidth of its disk, or keeps a minimum
+    /// interval between writes.
     Paced,
 }
 
@@ -157,8 +162,8 @@ impl Trial {
         Self::ALL.into_iter().find(|trial| trial.name() == name)
     }
 
-    /// Returns `n` if one seed in `n` draws this trial. The expensive trials are so rare that all trials together make
-    /// the average run only about 50% longer.
+    /// Returns `n` such that one seed in `n` draws this trial. Expensive trials are rare, so that all trials together
+    /// make the average run only about 50% longer.
     const fn rarity(self) -> u64 {
         match self {
             Self::Mistake(_) | Self::LargeState | Self::SessionActivity => 1,
@@ -228,6 +233,7 @@ impl Trials {
     /// run's other random choices.
     #[must_use]
     pub fn drawn(seed: u64) -> Self {
+        // The constant is "trials" in ASCII. It separates this generator from the others of the same seed.
         let mut random = Random::new(seed ^ 0x7472_6961_6C73);
         let all = Trial::ALL.into_iter();
         let drawn = all.filter(|trial| random.below(trial.rarity()) == 0);

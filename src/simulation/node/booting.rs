@@ -14,7 +14,8 @@ fn data_directory() -> PathBuf {
     PathBuf::from("data")
 }
 
-/// Runs the part of the start that concerns the whole node, and then recovers the log of each shard.
+/// Boots a node: first reads and updates its manifest (the file with the node's identity and the list of its logs), and
+/// then recovers the log of each shard.
 pub(crate) async fn boot_all(
     disk: &VirtualDisk,
     process: Process,
@@ -33,8 +34,8 @@ pub(crate) async fn boot_all(
     Ok(restored)
 }
 
-/// Formats a data directory on `disk`. Writes both copies of the manifest (the file with a node's identity) for a node
-/// that belongs to no cluster yet.
+/// Formats a data directory on `disk`, for a node that belongs to no cluster yet. Writes both copies of the manifest,
+/// which holds the node's identity, `incarnation`.
 ///
 /// # Errors
 /// Fails if an operation of the disk fails.

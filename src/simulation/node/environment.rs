@@ -1,8 +1,8 @@
 //! Connects a real shard to the simulator. The engine reaches its disk, its clock and the network only through the
 //! trait `Environment`, which this file implements with virtual parts.
 //!
-//! The shard's *outbox* stands for the network. It collects what the shard sends during a *turn* (one round of its
-//! work), and the simulator then delivers that.
+//! A shard sends to the network through its *outbox*. The outbox collects the output of one *turn* (one round of the
+//! shard's event loop), and the simulator then delivers that output.
 
 use crate::disk::virtual_disk::VirtualDisk;
 use margay_engine::shard::{
@@ -16,8 +16,8 @@ use std::rc::Rc;
 
 /// The types that a simulated shard uses for its disk, clock and outbox.
 ///
-/// The clock and the outbox are boxed so that tests with their own implementations can use this environment too. The
-/// compiler then has to instantiate `Shard` only once.
+/// The clock and the outbox are trait objects, so tests can supply their own implementations without defining another
+/// environment. That saves compile time, because the generic `Shard` is instantiated only once.
 pub struct VirtualEnvironment;
 
 impl Environment for VirtualEnvironment {
@@ -26,8 +26,10 @@ impl Environment for VirtualEnvironment {
     type Clock = Box<dyn Clock>;
 }
 
-/// The clock of a simulated node. It shows the time that the simulator last set. If the second field is `true`, it also
-/// reports that time as the calendar date.
+/// The clock of a simulated node.
+///
+/// The first field is the time that the simulator last set, in nanoseconds. The second says whether `date_ms` reports
+/// that time as the wall-clock time, or returns `None`.
 #[derive(Clone, Debug, Default)]
 pub struct VirtualClock(Rc<Cell<u64>>, pub(crate) bool);
 

@@ -26,13 +26,14 @@ impl Node {
             settings: Vec::new(),
             services: margay_wire::admin::Services::default(),
             is_bare_metal: self.is_bare_metal,
-            // The delay varies from process to process. A third of the processes hand leadership over to a group's
-            // preferred leader very quickly.
+            // The delay before a leader hands leadership over to its group's preferred leader. It varies from process
+            // to process, and two of its three values are much shorter than in production.
             rebalance_delay_ticks: match self.current_boot_id().number() % 3 {
                 0 => 30,
                 1 => 300,
                 _ => margay_engine::limits::REBALANCE_DELAY_TICKS,
             },
+            // Each process gets its own seed. The odd multiplier spreads the boot id over the higher bits.
             seed: self.seed
                 ^ self
                     .current_boot_id()

@@ -14,12 +14,14 @@ impl Node {
         self.shards().flat_map(Shard::damaged_groups).collect()
     }
 
-    /// Returns whether the node is serving, has no damaged replica, and has a cluster version and a disk format that
-    /// allow repairs.
+    /// Returns whether the node is healthy, which requires all of the following:
     ///
-    /// In addition, each of its replicas must be a member of its group, and must see no membership change in progress.
-    /// Each must also have `Standing::Intact`, which a replica loses, for example, if it has forgotten a vote or an
-    /// entry.
+    /// * The node is serving, and has no damaged replica.
+    /// * The cluster version and the disk format are new enough to repair replicas.
+    /// * Each replica is a member of its group.
+    /// * Each replica has the status `Standing::Intact`. It loses that status if, for example, it forgets a vote.
+    /// * No replica sees a membership change in progress. A *passive* learner, which is not meant to become a voter,
+    ///   does not count as such a change.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
         let is_settled = |view: ReplicaView<'_>| {

@@ -1,5 +1,5 @@
-//! Supplies a simulated node's side of the connection handshake: the identity that it states in its *hello* (the first
-//! message on a connection), and the decision which other nodes may connect.
+//! Implements a simulated node's side of the connection handshake. The node states its identity in a *hello* (the first
+//! message on a connection), and decides which other nodes may connect.
 
 use crate::network::ConnectionNumber;
 use crate::node::node::{Node, Phase};
@@ -9,6 +9,9 @@ use margay_wire::Checksums;
 
 impl Node {
     /// Returns the boot id, by which other nodes distinguish this node's current process from its other processes.
+    ///
+    /// The id is built from the node's slot and its number of starts. `continued_boot_id` overrides it, to simulate a
+    /// process that was resumed from a snapshot of a virtual machine.
     #[must_use]
     pub fn current_boot_id(&self) -> ProcessLife {
         let own_boot_id = ProcessLife::new(((self.slot as u64 + 1) << 32) | self.start_count);
@@ -27,10 +30,14 @@ impl Node {
         }
     }
 
-    /// Handles bytes that arrived on a connection. If `detects_twins` is set, a shard may refuse a peer that could be a
-    /// *twin*, which is a process on a copy of another node's disk.
+    /// Handles bytes that arrived on a connection, and returns what the simulator must do in response.
     ///
-    /// That check is optional because it delays nodes after a power cut, which would change the runs of older seeds.
+    /// If `detects_twins` is set, a shard may refuse a peer that could be a *twin*: a process that runs on a copy of
+    /// another node's disk. The check is optional because it delays reconnecting after a power cut. That delay would
+    /// change the runs of seeds that tests rely on.
+    ///
+    /// Some refusals of a connection lead to an *introduction*, in which the two nodes exchange their tables of the
+    /// cluster's nodes. This node's table is then appended to the answer.
     pub(crate) fn on_bytes(
         &mut self,
         connection: ConnectionNumber,

@@ -17,12 +17,13 @@ pub enum Input {
     ClientFrame(ConnectionId, OwnedFrame),
     /// The connection of a client or an operator ended.
     ClientClosed(ConnectionId),
-    /// A peer (a shard of another node) has connected. The second field is the boot id of its process.
+    /// A peer (a shard of another node) has connected. The second field is the boot id, which identifies the peer's
+    /// current process.
     PeerUp(PeerId, ProcessLife),
     /// A frame arrived from a peer.
     PeerFrame(PeerId, OwnedFrame),
-    /// A frame with a table of the cluster's nodes arrived from a node that belongs to the cluster, but is not
-    /// connected as a peer.
+    /// Another node of the cluster has sent its table of the cluster's nodes. It does so when the two nodes could not
+    /// connect as peers.
     Introduction(OwnedFrame),
     /// The connection to a peer ended.
     PeerDown(PeerId),
@@ -60,7 +61,8 @@ impl OwnedFrame {
     }
 }
 
-/// Passes an input to `shard`. If `principal` is given, most client connections are authenticated with that identity.
+/// Passes an input to `shard`. If `principal` is given, three in four new client connections are authenticated with
+/// that identity.
 pub(crate) fn deliver(
     shard: &mut Shard<VirtualEnvironment>,
     input: Input,
@@ -69,8 +71,8 @@ pub(crate) fn deliver(
     match input {
         Input::ClientOpen(connection) => {
             shard.on_client_open(connection);
-            // Every fourth connection gets no identity, like the plaintext connections of a cluster that is changing
-            // its TLS mode.
+            // Every fourth connection gets no identity. That simulates the plaintext connections of a cluster that is
+            // switching to TLS.
             if let Some(principal) = principal.filter(|_| connection.number % 4 != 0) {
                 shard.on_client_principal(connection, principal.clone());
             }

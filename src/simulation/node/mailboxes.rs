@@ -13,7 +13,8 @@ const DELAY_NS_MAX: u64 = 2_000_000;
 /// The sending shard and the receiving one.
 type Pair = (ShardId, ShardId);
 
-/// The messages in flight between the shards of a node, each with its arrival time.
+/// The messages in flight between the shards of a node. Each pair of shards has a queue, in which each message is
+/// stored with its arrival time.
 pub(crate) struct Mailboxes {
     waiting: BTreeMap<Pair, VecDeque<(u64, SiblingMessage)>>,
     random: Random,
@@ -52,7 +53,7 @@ impl Mailboxes {
             let taken = (*receiver == to).then(|| waiting.pop_front_if(is_there))??;
             Some((*from, taken.1))
         })?;
-        // Remove an empty queue, because every shard searches all queues each time it runs.
+        // Remove the queue if it is empty. That keeps the search above short, which runs very often.
         if self.waiting[&(from, to)].is_empty() {
             self.waiting.remove(&(from, to));
         }

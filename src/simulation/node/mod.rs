@@ -1,11 +1,10 @@
-//! A simulated node: the real shards of Margay's engine, running on a virtual disk, with a virtual clock and virtual
-//! connections.
+//! A simulated node: the real shards (per-core event loops) of Margay's engine, running with a virtual disk, a virtual
+//! clock and virtual connections.
 //!
-//! ```text
-//!   network ──> sockets ──input──> node ──> shards ──environment──> disk, network
-//!                                    ^         │
-//!                                    └─────────┘ mailboxes, for messages between the shards
-//! ```
+//! * `sockets` turns the bytes from the network into inputs for the shards.
+//! * `node` runs the shards, and passes these inputs to them.
+//! * `environment` gives the shards their access to the disk and the network.
+//! * `mailboxes` carries the messages between the shards of one node.
 
 pub mod booting;
 pub mod environment;

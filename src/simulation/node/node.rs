@@ -1,12 +1,12 @@
-//! Runs one simulated node: a virtual disk that persists, and a series of processes that each boot from that disk and
-//! run real shards.
+//! Runs one simulated node. The node has a virtual disk that persists, and a series of processes that each boot from
+//! that disk. A process runs the server's real shards (per-core event loops).
 //!
 //! ```text
 //!   Down ──start──> Booting (a background task recovers the logs) ──> Running ──crash──> Down
 //! ```
 //!
-//! A shard works in *turns*. This file calls it in the same order as the real server's event loop does: `begin_turn`,
-//! then all inputs, then `end_turn`. The shard's output is sent afterwards.
+//! A *turn* is one iteration of a shard's event loop. As in the real server, it consists of `begin_turn`, all inputs,
+//! and `end_turn`. The shard's output is sent afterwards.
 
 use crate::disk::fault::CrashLoss;
 use crate::disk::in_flight_write::Completion;
@@ -58,7 +58,7 @@ pub struct Core {
 pub struct ProcessExit {
     /// A description of the cause.
     pub reason: String,
-    /// Whether an injected disk fault can explain the exit.
+    /// Whether an injected disk fault or power failure can explain the exit.
     pub is_excused: bool,
     /// Whether the node has left its cluster, or has learnt that it is no longer a member.
     pub has_left_cluster: bool,
@@ -78,8 +78,8 @@ pub struct Node {
     pub phase: Phase,
     /// How many processes the node has started.
     pub start_count: u64,
-    /// The boot id to use instead of the node's own. It simulates a process that was resumed from a snapshot of a
-    /// virtual machine, and so has the id of the original process.
+    /// If set, the process uses this boot id (the identity of a process) instead of its own. This simulates a process
+    /// that was resumed from a snapshot of a virtual machine, and so has the id of the original process.
     pub continued_boot_id: Option<ProcessLife>,
     /// The node's connections to clients, operators and other nodes.
     pub sockets: Sockets,
@@ -97,23 +97,24 @@ pub struct Node {
     pub clock_fast_ppm: u64,
     /// How much too slowly the node's clock runs, in parts per million. Its ticks are slowed equally.
     pub clock_slow_ppm: u64,
-    /// Whether the node believes that it runs without a hypervisor. The setting `auto` enables leader leases only on
-    /// such a node.
+    /// Whether the node believes that it runs without a hypervisor. If leader leases are set to `auto`, they are
+    /// enabled only on such a node.
     pub is_bare_metal: bool,
-    /// Whether the disk was full earlier in the current process, which may still cause errors.
+    /// Whether the disk has been full at some time since the process started, but has space again. The process may
+    /// still fail because of that episode.
     pub is_disk_faulty: bool,
     /// Whether bits have flipped on the node's disk, so that its replicas may be damaged.
     pub is_flipped: bool,
-    /// Whether the node's disk may lack votes or entries that were acknowledged in its name. That is so if the disk was
-    /// replaced by an older copy, or if a process on a copy of the disk has acted as this node.
+    /// Whether the node's disk may lack votes or entries that this node has acknowledged. There are two causes: the
+    /// disk was replaced by an older copy, or a process on a copy of the disk has acted as this node.
     pub is_rolled_back: bool,
     /// Whether the node's disk is currently full because of an injected fault.
     pub is_disk_full: bool,
-    /// Whether the checkers examine all replicas of the node after each turn.
+    /// Whether the invariants of the node's shards and replicas are checked when the node has run.
     pub is_checked: bool,
     /// What each shard has processed so far.
     pub(crate) work: BTreeMap<ShardId, WorkCounters>,
-    /// The identity that all clients share, if they have certificates.
+    /// The identity under which all clients are authenticated, or `None` if they have no certificates.
     principal: Option<Principal>,
     /// Whether the current process has not had its first turn yet.
     is_fresh: bool,
@@ -127,8 +128,8 @@ pub struct Node {
     pub(super) seed: u64,
 }
 
-/// Returns log options with small segments (log files), so that a run fills and reclaims segments. A batch is still
-/// large enough for one chunk of a checkpoint.
+/// Returns log options with small segments (log files), so that a run fills and reclaims segments. A batch (one write
+/// to the log) is still large enough for one chunk of a checkpoint.
 #[must_use]
 pub fn log_options() -> LogOptions {
     LogOptions {
@@ -212,8 +213,8 @@ impl Node {
         }
     }
 
-    /// Makes the node treat its clients as holders of one shared certificate, and makes its clock report a calendar
-    /// date. Call this before the first start.
+    /// Makes the node authenticate all clients as the same principal, as if they shared a certificate. Also makes its
+    /// clock report wall-clock time. Call this before the first start.
     pub(crate) fn use_principals(&mut self) {
         let mut principal = Principal::new("client".to_owned(), margay_types::PrincipalId::new(1));
         principal.skips_role_checks = true;
@@ -249,7 +250,7 @@ impl Node {
         self.phase = Phase::Booting(booted);
     }
 
-    /// Ends the process, and closes all its connections. `loss` decides what the disk retains of the data that was not
+    /// Ends the process, and closes all its connections. `loss` decides what happens to the writes that were not yet
     /// durable.
     pub fn crash(&mut self, now_ns: u64, loss: &CrashLoss, network: &mut Network) {
         self.phase = Phase::Down;
@@ -302,7 +303,7 @@ impl Node {
         (0..self.shard_count).map(ShardId::new)
     }
 
-    /// Returns, for each shard, the shards of other nodes to which it wants connections.
+    /// Returns, for each local shard, the shards of other nodes that it wants to be connected to.
     #[must_use]
     pub fn wanted(&self) -> Vec<Rc<[margay_engine::shard::PeerAddress]>> {
         self.outboxes.iter().map(VirtualOutbox::wanted).collect()
@@ -315,8 +316,8 @@ impl Node {
         let disk_ns = self.disk.next_event().map(nanoseconds);
         let own_ns = match &self.phase {
             Phase::Down => return None,
-            // A new process runs at once, and so does one whose recovery has finished. The recovery can finish outside
-            // a turn, because a fault that inspects the disk also runs the disk's tasks.
+            // Run a new process at once. Do the same if the log recovery has finished: a fault that inspects the disk
+            // also runs the disk's tasks, so the recovery can finish while the node is not being run.
             Phase::Booting(booted) if self.is_fresh || booted.borrow().is_some() => Some(0),
             Phase::Booting(_) => disk_ns,
             Phase::Running(_) => [
@@ -331,9 +332,11 @@ impl Node {
         own_ns.map(|at_ns| at_ns.max(self.paused_until_ns))
     }
 
-    /// Runs the node at the virtual time `now_ns`, until its shards have no work left for that time. Returns what the
-    /// shards have sent. A machine that has paused in the middle of an entry may be left paused. Does nothing if the
-    /// process is down or suspended.
+    /// Runs turns of the node's shards at the virtual time `now_ns`, until they have no work left for that time.
+    /// Returns what the shards have sent. Does nothing if the process is down or suspended.
+    ///
+    /// One kind of work may remain: a state machine that has paused partway through a log entry need not continue in
+    /// this call.
     ///
     /// # Errors
     /// Fails if the process ends by itself: it cannot boot, a shard stops, or a planned power failure occurs.
@@ -428,8 +431,8 @@ impl Node {
             if self.is_checked && has_worked {
                 shard.check();
             }
-            // If a machine has paused in the middle of an entry, it continues only at the next tick or input, so that
-            // faults can occur during the pause.
+            // A state machine that has paused partway through a log entry does not get another turn at once. That
+            // leaves time for faults to occur during the pause.
             has_more |= shard.has_pending_work() && !shard.replicas().any(|it| it.host.is_paused());
             failed = failed.or_else(|| shard.take_failure());
             let mut outgoing = self.outboxes[usize::from(number.number())].take();
@@ -462,6 +465,8 @@ impl Node {
         }
     }
 
+    /// Creates the shards and enters `Phase::Running`, if the log recovery has finished. Fails if the recovery has
+    /// failed, or has found damage although no bits were flipped.
     fn finish_boot(&mut self, registry: fn() -> Registry) -> Result<(), ProcessExit> {
         let Phase::Booting(booted) = &self.phase else {
             return Ok(());

@@ -1,12 +1,15 @@
 //! Manages the connections of one simulated node: performs their handshakes, and splits the received bytes into frames.
 //! It replaces the socket code of the real server.
 //!
-//! Each side of a connection first sends a *hello*. The accepting side checks this hello, and the dialing side checks
-//! the hello that it gets in response. A connection with an error is closed.
+//! In the handshake, the dialing side sends a *hello* message, and the accepting side answers with its own hello. Each
+//! side checks the hello that it receives. A connection with an error is closed.
 //!
-//! A *peer* is a shard of another node. If a node refuses a peer of its own cluster because it does not expect that
-//! peer, the two nodes may exchange their tables of the cluster's nodes. That is called an *introduction*, and
-//! `Hello::is_introduced` decides whether it happens.
+//! A node runs several *shards* (per-core event loops), and each connection belongs to one of them. A *peer* is a shard
+//! of another node.
+//!
+//! A node may refuse a peer of its own cluster because it does not know that peer. The two nodes may then exchange
+//! their tables of the cluster's nodes, which is called an *introduction*. `Hello::is_introduced` decides whether that
+//! happens.
 
 use crate::network::ConnectionNumber;
 use crate::node::input::{Input, OwnedFrame};
@@ -26,7 +29,7 @@ pub struct LocalIdentity {
     pub incarnation: Incarnation,
     /// The identity of the node's current process.
     pub boot_id: ProcessLife,
-    /// For each shard, the shards of other nodes to which it wants connections.
+    /// For each local shard, the peers that it wants to be connected to. The length is the node's number of shards.
     pub wanted: Vec<Rc<[PeerAddress]>>,
 }
 
@@ -61,7 +64,8 @@ enum RemoteEnd {
     Client,
     /// A peer whose hello was accepted.
     Peer(PeerId),
-    /// A node of the same cluster whose connection was refused. It may still send its table of nodes.
+    /// A node of the same cluster whose hello was refused. The connection remains only for the introduction, to receive
+    /// that node's table.
     Introduced,
 }
 
@@ -83,8 +87,8 @@ pub struct ReceiveEffects {
     pub inputs: Vec<(ShardId, Input)>,
     /// The hello to send in response. Empty if there is none.
     pub answer: Vec<u8>,
-    /// Whether the connection was refused in a way that calls for an exchange of node tables. The node's table is then
-    /// sent after `answer`.
+    /// Whether the handshake has failed and led to an introduction. The caller then sends the node's table after
+    /// `answer`.
     pub is_introduced: bool,
     /// The connections to close after `answer` was sent.
     pub close: Vec<ConnectionNumber>,
@@ -226,6 +230,8 @@ impl Sockets {
         effects
     }
 
+    /// Checks a complete hello, and accepts or refuses the connection. `dialed` is `Dialed` if this node has opened the
+    /// connection, and `Unknown` if the other end has.
     fn on_hello(
         &mut self,
         connection: ConnectionNumber,
@@ -269,8 +275,9 @@ impl Sockets {
                     decoded.is_ok_and(|it| it.is_introduced(identity.cluster, code));
                 effects.is_introduced = is_introduced;
                 socket.remote = RemoteEnd::Introduced;
-                // In an introduction, only the accepting side keeps the connection open, to receive the other's table.
-                // The dialing side can close, because the table of the accepting side comes together with its hello.
+                // In an introduction, the accepting side keeps the connection open, because the dialing side has yet to
+                // send its table. The dialing side closes it, because the other table has arrived together with the
+                // hello.
                 if !is_introduced || dialed != RemoteEnd::Unknown {
                     effects.close.push(connection);
                 }
@@ -321,8 +328,8 @@ fn validate_hello(
             validate_incoming(hello, shard, identity)?
         }
     };
-    // A twin is a process that may be running on a copy of a node's disk. It is refused with a code that does not lead
-    // to an exchange of node tables.
+    // A *twin* is a process that may be running on a copy of a node's disk. The code `TooManyConnections` refuses it
+    // without starting an introduction.
     let is_twin = peer.is_some_and(|peer| !admits(shard, peer, hello.life));
     if is_twin {
         Err(Code::TooManyConnections)

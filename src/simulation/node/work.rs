@@ -4,7 +4,8 @@
 use crate::node::input::Input;
 use margay_wire::frame::HEADER_BYTES;
 
-/// Counts what a shard has processed, summed over all processes of its node.
+/// Counts what a shard (one per-core event loop of a node) has processed. The counts continue across restarts of the
+/// node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WorkCounters {
     /// The number of turns (iterations of the event loop) in which the shard had work. Idle turns are not counted: the

@@ -7,11 +7,10 @@ use crate::plan::rules_plan::RulesPlan;
 use crate::users::keepers::Keeper;
 use margay_types::{Random, Rules};
 
-/// Returns the test machines that retain log entries in the run with these options. Each gets a keyspace with the
-/// machine's name.
+/// Returns the keepers of the run with these options.
 ///
-/// Only runs whose initial rules (cluster version) allow retained entries can have such machines, and half of those
-/// runs do.
+/// The run has none if its initial *rules* (the cluster's feature version) are older than `Rules::KEEPING`. Half of the
+/// other runs have at least one.
 #[must_use]
 pub fn keepers_of(options: &RunOptions) -> Vec<Keeper> {
     let mut random = Random::new(options.seed ^ 0x6B65_6570);

@@ -1,14 +1,14 @@
-//! Plans the keyspaces that the operator creates in a simulated run. A keyspace is a named set of groups that run the
-//! same state machine.
+//! Plans the keyspaces that the operator creates in a simulated run. A keyspace is a named set of Raft groups that run
+//! the same state machine.
 //!
 //! Every run has the keyspaces `first`, `second` and `late`. Only some runs have the following ones:
 //!
-//! * `idle`: no client uses it until the faults have ended. It shares its logs with busy groups, and its state may be
-//!   larger than several segments (log files).
-//! * `mistaken`: clients use it like any other, but its machine has a deliberate bug.
-//! * `shelf`, `pallets`, `rental`: their machines retain log entries as part of their state.
-//! * `herald`: its machine, `Publisher`, has events and timers. It exists only in runs that start at the newest
-//!   cluster version.
+//! * `idle`: no client uses it until the faults have ended. Its group shares log files with busy groups, and its state
+//!   may be larger than several of these files.
+//! * `mistaken`: clients use it like any other, but its machine has a deliberate bug (a `Mistake`).
+//! * `shelf`, `pallets`, `rental`: their machines (the *keepers*) retain log entries as part of their state.
+//! * `herald`: its machine, `Publisher`, has events and timers. It exists only in runs that start at the newest cluster
+//!   version.
 //!
 //! The optional keyspaces are drawn with their own random generators, so they do not shift the run's other random
 //! choices.
@@ -29,8 +29,8 @@ use margay_wire::admin::KeyspaceCreate;
 /// The name of the keyspace that no client uses until the faults have ended.
 pub(crate) const IDLE: &str = "idle";
 
-/// The longest fault phase with which a run may have the keyspace `mistaken`. If its machine stops, the unapplied
-/// entries stay in the log, and would fill the logs in a longer run.
+/// The keyspace `mistaken` is left out if the run's fault phase is longer than this. If its machine stops, the
+/// unapplied entries cannot be discarded, and would fill the logs in a longer run.
 const MISTAKEN_NS_MAX: u64 = 10_000_000_000;
 
 /// Plans the keyspaces that every run has: two that are created at the beginning, and one that is created at a random
@@ -64,8 +64,8 @@ pub(crate) fn plan_usual(
 /// The optional keyspaces of a run. A field is `None` or empty if the run does not have that keyspace.
 #[derive(Clone, Debug)]
 pub(crate) struct OptionalKeyspaces {
-    /// The options of the keyspace `idle`. It runs the same machine as `mistaken`, because that machine can pad its
-    /// state. These options set only the size of the padding, and turn on no bug.
+    /// The options of the keyspace `idle`. It uses the machine of `mistaken`, with no bug enabled, because that machine
+    /// can pad its state to a given size.
     idle: Option<MistakePlan>,
     /// The options of the keyspace `mistaken`, which name its deliberate bug.
     mistaken: Option<MistakePlan>,
@@ -104,8 +104,8 @@ impl OptionalKeyspaces {
                 .is_some_and(|mistake_plan| mistake_plan.padding_kib > 0)
     }
 
-    /// Returns whether the run has machines that retain log entries. Such a run uses small segments, so that the log
-    /// has to copy retained entries out of old segments.
+    /// Returns whether the run has machines that retain log entries. Such a run uses small log segments, so that
+    /// retained entries must be copied out of old segments.
     pub(crate) fn has_keepers(&self) -> bool {
         !self.keepers.is_empty()
     }
@@ -133,11 +133,12 @@ impl OptionalKeyspaces {
     }
 }
 
-/// Draws one of `mistakes`, and whether it shows on one node or on all.
+/// Draws one of `mistakes`, and whether it occurs on one node or on all. Two mistakes are always limited to one node:
 ///
-/// Two mistakes are always on one node only. With `New` on all nodes, the creation of the keyspace would be refused.
-/// With `Differs`, a replica needs another replica to differ from. Returns `None` if one of these two is drawn for a
-/// cluster of one node.
+/// * `New` panics when the machine is created. On all nodes, it would prevent the creation of the keyspace.
+/// * `Differs` makes a replica differ from the others, so the others must be correct.
+///
+/// Returns `None` if one of these two is drawn for a cluster of one node.
 fn draw_mistaken(
     random: &mut Random,
     mistakes: &[Mistake],
@@ -154,8 +155,8 @@ fn draw_mistaken(
     (node_count > 1 || !is_of_one).then_some(mistake_plan)
 }
 
-/// Plans the keyspace whose machine has events and timers. If `does_pause` is set, the machine yields while it applies
-/// some entries, and continues them in a later call.
+/// Plans the keyspace of the `Publisher` machine. If `does_pause` is set, the machine stops partway through some
+/// entries, and resumes them in a later call.
 pub(crate) fn plan_publisher(operator: &mut Operator, does_pause: bool) {
     plan_plain(operator, PUBLISHER, Vec::from_iter(does_pause.then_some(1)));
 }

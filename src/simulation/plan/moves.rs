@@ -10,11 +10,11 @@ use crate::users::operator::Operator;
 use margay_types::{GroupId, NodeId, Random};
 use margay_wire::admin::{Cause, Order};
 
-/// Plans some moves of replicas, changes of the number of replicas, and rebalancings, if the run has `Trial::Moving`.
-/// The operator cancels about a third of them.
+/// Plans the operator's jobs that move replicas, if the run has `Trial::Moving` and more than three nodes. A job moves
+/// one replica, changes a keyspace's number of replicas, or rebalances the cluster. The operator cancels about a third
+/// of the jobs.
 ///
-/// Groups keep at least three voters, because the other faults rely on that. Nothing is planned unless the cluster has
-/// more than three nodes.
+/// No job asks for fewer than three voters, because the injected faults assume at least three.
 pub(crate) fn plan_moves(operator: &mut Operator, options: &RunOptions, node_count: usize) {
     if node_count <= 3 || !options.trials.has(Trial::Moving) {
         return;

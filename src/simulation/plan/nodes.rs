@@ -1,4 +1,5 @@
-//! Draws which nodes join the cluster, are drained, get new addresses, leave and are removed during a simulated run.
+//! Draws the changes to the cluster's nodes during a simulated run. A node may join, be drained of its replicas, get a
+//! new address, leave in an orderly way, or be removed.
 //!
 //! The draw uses its own random generator, so it does not shift the run's other random choices.
 
@@ -13,14 +14,14 @@ use margay_types::{NodeId, Random, Rules};
 use margay_wire::admin::{AddressesSet, MapNode, NodeAddress, NodeChange, NodeRow, NodeState};
 use margay_wire::genesis::GenesisNode;
 
-/// Returns how many nodes the run has in addition to the founders of the cluster. These spare nodes join later.
+/// Returns the number of *spare* nodes, which join the cluster later. The cluster's initial nodes are its *founders*.
 pub(crate) fn spare_count(options: &RunOptions) -> usize {
     let has_table = RulesPlan::draw(options).eventual() >= Rules::MEMBERS;
     2 * usize::from(has_table && options.trials.has(Trial::Nodes))
 }
 
 /// Plans one job that changes the cluster's nodes, if the run has spare nodes. `nodes` lists the founders and then the
-/// spare nodes, in the order of their network slots.
+/// spare nodes. A node's index in it is its *slot*, its address in the simulated network.
 ///
 /// First the spare nodes join. Then a node is drained, addresses change, the drain is undone, and a node leaves. In
 /// some runs, another node is removed at the end.
@@ -51,7 +52,8 @@ pub(crate) fn plan_nodes(operator: &mut Operator, options: &RunOptions, nodes: &
     let leaving = random.pick(nodes);
     steps.push(Step::Change(NodeChange::Leave(leaving.incarnation)));
     steps.push(Step::Await(leaving.incarnation, NodeState::Leaving));
-    // A removal needs at least three founders. A group with only one replica would be lost with its node.
+    // Remove a node only if there are at least three founders. With fewer, a group may have a single replica, which
+    // would be lost with its node.
     let (slot, removed) = draw_node(&mut random, nodes);
     if founder_count >= 3 && removed.incarnation != leaving.incarnation {
         steps.push(Step::Remove(slot, removed.incarnation));

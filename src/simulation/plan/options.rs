@@ -20,13 +20,13 @@ pub struct RunOptions {
     pub has_faults: bool,
     /// The optional faults, operator activities and checkers that the run has.
     pub trials: Trials,
-    /// Whether the trace is printed during the run.
+    /// Whether the trace (the run's event log) is printed during the run.
     pub echo: Verbosity,
 }
 
 impl RunOptions {
-    /// Returns the options that tests start from. The cluster's size is drawn from `seed`, faults are injected for
-    /// `faulty_ms`, only the trials that are always on are enabled, and nothing is printed.
+    /// Returns the default options for tests. The cluster's size is drawn from `seed`, and faults are injected for
+    /// `faulty_ms`. `trials` is `Trials::always_on`, and nothing is printed.
     #[must_use]
     pub fn of_seed(seed: u64, faulty_ms: u64) -> Self {
         Self {

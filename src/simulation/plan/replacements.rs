@@ -9,12 +9,12 @@ use crate::users::operator::Operator;
 use margay_types::{GroupId, NodeId, Random};
 use margay_wire::admin::{Intent, ReplicaReplace};
 
-/// Only groups with an id below this number are chosen. Every run has these groups, because it has group 0 (the
-/// metadata group) and creates two keyspaces at the beginning.
+/// Only groups with an id below this number are chosen. Every run has them: group 0 is the metadata group, and the two
+/// keyspaces that are created at the beginning add at least one group each.
 const GROUP_ID_END: u32 = 3;
 
-/// Plans up to four replacements, if the run has `Trial::Replacing` and at least three nodes. In a cluster of one node,
-/// no other member could send the state to a new replica.
+/// Plans up to four replacements, if the run has `Trial::Replacing` and at least three nodes. A new replica needs other
+/// members from which it can get its state.
 pub(crate) fn plan_replacements(operator: &mut Operator, options: &RunOptions, node_count: usize) {
     if node_count < 3 || !options.trials.has(Trial::Replacing) {
         return;

@@ -17,8 +17,8 @@ use crate::users::operator::Operator;
 use margay_types::{Random, Rules};
 use margay_wire::admin::Raise;
 
-/// The machines that a cluster with the first rules may run. The upgrade must name them, because a group adopts new
-/// rules only when the version of its machine is raised too.
+/// The state machines that a cluster with the first rules may run. The upgrade must list them, because a Raft group
+/// adopts the new rules only if its machine is part of the upgrade.
 const MACHINES: [&str; 3] = ["bench", "map", MISTAKEN];
 
 /// The rules (cluster version) of a simulated cluster over its whole run.
@@ -58,6 +58,7 @@ impl RulesPlan {
         }
     }
 
+    /// Gives the operator the job of upgrading the rules, if this plan has an upgrade.
     pub(crate) fn plan(self, operator: &mut Operator) {
         if let Self::Raised(at_ns) = self {
             let raise = Raise {

@@ -10,8 +10,8 @@ use crate::users::operator::Operator;
 use margay_types::{Random, Rules};
 use margay_wire::admin::KeyspaceCreate;
 
-/// Plans up to three temporary keyspaces, if the run has `Trial::Deleting` and reaches a cluster version that can
-/// delete keyspaces.
+/// Plans up to three temporary keyspaces, if the run has `Trial::Deleting` and its cluster version reaches
+/// `Rules::HEALING`. Older versions cannot delete keyspaces.
 pub(crate) fn plan_temporary_keyspaces(
     operator: &mut Operator,
     options: &RunOptions,

@@ -15,15 +15,14 @@ use margay_engine::limits::LEASE_PERCENT;
 use margay_types::{Random, Rules};
 use margay_wire::admin::ClusterSetting;
 
-/// The largest slowdown of a clock, in parts per million. It is the lease's margin for drift, less an allowance for
-/// other clocks that run slightly fast.
+/// The largest slowdown of a clock, in parts per million. The lease tolerates a drift of `100 - LEASE_PERCENT` percent.
+/// Of that, 1,000 ppm are left for other clocks that run slightly fast.
 const SLOW_PPM_MAX: u64 = (100 - LEASE_PERCENT) * 10_000 - 1_000;
 
-/// Decides whether the run uses leases. Half of the runs with a recent enough cluster version use them. In half of the
-/// runs with leases, the operator also raises the election timeout and later resets it.
+/// Decides whether the run uses leases. Half of the runs whose cluster version reaches `Rules::READERS` do. In some of
+/// the runs with leases, the operator also raises the election timeout and later resets it.
 ///
-/// Returns by how many parts per million the clock of each node is slow. Returns an empty vector for a run without
-/// leases.
+/// Returns the slowdown of each node's clock, in parts per million. Returns an empty vector for a run without leases.
 pub(crate) fn plan_timing(
     operator: &mut Operator,
     options: &RunOptions,
@@ -35,8 +34,8 @@ pub(crate) fn plan_timing(
     }
     let slow = (0..node_count).map(|_| *random.pick(&[0, SLOW_PPM_MAX / 10, SLOW_PPM_MAX]));
     let slow = slow.collect();
-    // A run with a forced recovery keeps its timeout. No setting can be changed while group 0, which stores the
-    // settings, has lost its quorum.
+    // Do not change the timeout in a run with a forced recovery. There, the Raft group that stores the settings loses
+    // its quorum, so a change could not be committed.
     if options.trials.has(Trial::Recovery) || random.chance(1, 2) {
         return slow;
     }

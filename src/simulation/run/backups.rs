@@ -1,24 +1,20 @@
 //! Simulates an operator who takes backups while faults are injected, and checks these backups.
 //!
-//! A backup of several groups may claim to be *of one moment*: there was an instant at which the committed log of each
-//! group ended at that group's saved checkpoint. The leaders achieve that as follows:
+//! A backup saves one checkpoint of each of several Raft groups. It is *consistent* if, at some instant, the committed
+//! log of every group ended exactly at the saved checkpoint. The operator takes these steps, each for all groups:
 //!
-//! * Each leader appends a checkpoint entry and then *holds*: it appends nothing more until the operator releases it,
-//!   or until a timeout.
-//! * The leader *pins* the checkpoint, so that the checkpoint stays available for reading.
-//! * A hold is *unbroken* if the leader had appended nothing when the release arrived, and a quorum then confirms that
-//!   it still leads.
+//! 1. `Prepare`: it waits until the leader is ready.
+//! 2. `Hold`: the leader appends a checkpoint entry, and then appends nothing more until it is released or times out.
+//!    It also *pins* the checkpoint, which keeps it available for reading.
+//! 3. `Release`: the leader reports the hold as *unbroken* if it has appended nothing, and a quorum confirms that it
+//!    still leads.
+//! 4. If all holds were unbroken, the backup claims to be consistent. This file checks the claim against the commits
+//!    that the simulator has observed, and downloads the checkpoints.
+//! 5. `Drop`: the leader drops the pin.
 //!
-//! If all leaders report unbroken holds, this file checks the claim against the commits that the simulator has
-//! observed.
-//!
-//! ```text
-//!   Prepare ──> Hold, until all are Committed ──> Release, until all are Unbroken ──> check ──> read ──> Drop
-//! ```
-//!
-//! The claim must not depend on the speed of the operator, so this operator behaves worse than `margay backup create`.
-//! It asks the groups one after another, uses any replica that believes itself to be the leader, stalls between its
-//! steps, and sometimes dies without dropping its pins.
+//! Consistency must not depend on the speed of the operator, so this operator behaves worse than
+//! `margay backup create`. It asks the groups one after another, and uses any replica that believes itself to be the
+//! leader. It also stalls between its steps, and sometimes dies without dropping its pins.
 
 use crate::checkers::commit_timeline::CommitTimeline;
 use crate::network::NetworkSlot;
@@ -37,8 +33,8 @@ const MS: u64 = 1_000_000;
 /// The longest pause between two backups.
 const PAUSE_NS_MAX: u64 = 400 * MS;
 
-/// The longest stall of the operator between two steps. With the default election timeout, it is longer than a hold's
-/// timeout plus an election.
+/// The longest stall of the operator between two steps. It is long enough for a hold to time out and for a new leader
+/// to be elected, given the default election timeout.
 const STALL_NS_MAX: u64 = 1_500 * MS;
 
 /// The maximum number of times that a step is sent for one group before the backup is abandoned.
@@ -58,8 +54,8 @@ struct Backup<'a> {
     leaders: BTreeMap<GroupId, NetworkSlot>,
 }
 
-/// Runs the world for about `time_ns` while an operator takes backups. Returns the world, and the number of backups of
-/// several groups that claimed to be of one moment. Fails if a claim is wrong.
+/// Runs the simulation for about `time_ns` while an operator takes backups. Returns the world, and the number of
+/// consistent backups that had more than one group. Fails if a backup wrongly claims to be consistent.
 pub(crate) fn run_with_backups(
     world: World,
     seed: u64,

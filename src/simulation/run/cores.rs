@@ -25,17 +25,20 @@ const STEP_NS: u64 = MS;
 const NODES: usize = 3;
 const GROUPS_PER_SHARD: u32 = 6;
 const COMMAND_INTERVAL_NS: u64 = 10 * MS;
-/// The number of commands that each session submits during the measurement. Together they take a whole number of
-/// heartbeat intervals.
+/// The number of commands that each session submits during the measurement. It is chosen so that the measurement lasts
+/// a whole number of heartbeat intervals.
 const ROUNDS: usize = 120;
 /// The time that new groups are given to elect their leaders.
 const ELECTION_WAIT_NS: u64 = 1_000 * MS;
 /// How long the cluster may take to form, or to answer the commands.
 const TIMEOUT_NS: u64 = 20_000 * MS;
 
-/// The names of the counters, as the table's headings. A *turn* is one iteration of a shard's event loop. A *peer* is a
-/// shard of another node, and a *sibling* is another shard of the same node. A *hop* is a request that is forwarded to
-/// a sibling.
+/// The names of the counters, which are the table's headings.
+///
+/// * A *turn* is one iteration of a shard's event loop.
+/// * A *peer* is a shard of another node.
+/// * A *sibling* is another shard of the same node.
+/// * A *hop* is a request that is forwarded to a sibling.
 pub const COLUMNS: [&str; 7] = [
     "turns",
     "peer frames",
@@ -54,13 +57,17 @@ pub type Row = [u64; COLUMNS.len()];
 pub struct WorkCounts {
     /// The work of all shards, per thousand commands.
     pub all: Row,
-    /// The work of shard 0, summed over the nodes, and multiplied by the number of shards per node. Like `all`, it is
-    /// given per thousand commands, so the two are equal if shard 0 does an average share.
+    /// What `all` would be if every shard did as much work as shard 0. The two are equal if shard 0 does an average
+    /// share.
     pub first: Row,
 }
 
-/// Measures the work with 1, 2, 4 and so on up to `most` shards per node, and returns it as a Markdown table. Further
-/// rows show shard 0 alone, nodes with unequal numbers of shards, and a client that names no shard.
+/// Measures the work with 1, 2, 4 and so on up to `most` shards per node, and returns it as a Markdown table. Three
+/// more rows show:
+///
+/// * the work of shard 0 alone;
+/// * a cluster in which one node has one shard fewer;
+/// * a client that sends everything to shard 0.
 ///
 /// # Errors
 /// Fails if a call of [`measure`] fails.
@@ -100,7 +107,8 @@ pub fn table(seed: u64, most: u16, trace: &Trace) -> Result<String, String> {
 }
 
 /// Counts the work of three nodes with the given numbers of shards. The load is proportional to the number of shards of
-/// the first node. If `names_shards` is false, the client sends all its frames to shard 0.
+/// the first node. `names_shards` says whether the client addresses individual shards. If not, it sends all its frames
+/// to shard 0.
 ///
 /// # Errors
 /// Fails if a checker finds a violation, or if the cluster does not finish its work in time.
@@ -170,6 +178,7 @@ async fn run_load(terminal: Terminal<'_>, rounds: usize) -> Result<(), String> {
     terminal.wait_for(TIMEOUT_NS, left).await
 }
 
+/// Runs `ROUNDS` rounds of the load, and returns the work that they caused.
 async fn count_work(terminal: Terminal<'_>) -> Result<WorkCounts, String> {
     let forwarded_before = fetch_forwarded(terminal).await?;
     for node in &mut terminal.world.borrow_mut().nodes {

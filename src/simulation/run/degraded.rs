@@ -1,8 +1,8 @@
 //! Checks that the cluster serves clients while one fault persists.
 //!
-//! A run normally ends by repairing all faults, which would hide a cluster that waits for a broken node. This phase
-//! comes before that end. It repairs everything, and then either breaks one node or fills all disks. Clients must still
-//! be served.
+//! A simulated run ends by repairing all faults. That alone would not reveal a cluster that makes no progress until a
+//! broken node returns. So some runs have this phase first. It repairs all faults, and then either breaks one node or
+//! fills all disks. Clients must still be served.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome};
 use crate::network::NetworkSlot;
@@ -42,30 +42,32 @@ const LASTING_FAULTS: [LastingFault; 7] = [
 ];
 
 impl World {
-    /// Repairs all faults, injects one lasting fault, and checks that the pending work completes and that every group
-    /// accepts a command. This happens for at most half of the seeds whose cluster can spare a node. It is skipped, for
-    /// example, if a node is damaged.
+    /// Repairs all faults, and injects one lasting fault. Then checks that the pending work completes, and that every
+    /// group accepts a command.
+    ///
+    /// The phase is skipped for half of the seeds. It is also skipped if the cluster might not tolerate the fault, for
+    /// example because it has fewer than three nodes or a damaged node.
     ///
     /// # Errors
     /// Fails if a checker finds a violation, or if some work waits for the broken node.
     pub fn run_degraded(&mut self, seed: u64) -> Result<(), String> {
         let mut random = Random::new(seed ^ 0x6C69_6D70);
         let has_spare = self.nodes.len() > 2 && self.operator.is_idle() && !self.offered.is_empty();
-        // If a node has left or was removed, the cluster may not be able to spare another.
+        // If a node has left or was removed (`dismissed`), the cluster may not tolerate the loss of another.
         if !has_spare || !self.dismissed.is_empty() || random.chance(1, 2) {
             return Ok(());
         }
         self.heal();
-        // If one node has lost data and a second node breaks, the cluster may need an operator. This condition is
-        // tested after `heal`, because `heal` carries out the bit flips that were still scheduled.
+        // If one node has lost data and a second node breaks, the cluster may need an operator. Test for damage after
+        // `heal`, because `heal` also carries out any disk corruption that was still scheduled.
         if self.has_damaged_node() {
             return Ok(());
         }
         let fault = *random.pick(&LASTING_FAULTS);
         let is_full = match fault {
             LastingFault::AllFull | LastingFault::AllFullAndRestarted => true,
-            // Under the first rules (the oldest cluster version), a leader with a full disk does not hand over to a
-            // member that has free space.
+            // One full disk can block a group only in the oldest cluster version (`Rules::FIRST`). There, a leader with
+            // a full disk does not hand over to a member that has free space.
             LastingFault::Full => self.rules_plan.eventual() == Rules::FIRST,
             LastingFault::Off
             | LastingFault::Stopped
@@ -81,8 +83,8 @@ impl World {
         self.inject_lasting(slot, fault);
         self.degraded = vec![slot];
         if let LastingFault::OneWayCut = fault {
-            // The two nodes have no working connection. If either is a leader, the other never catches up, so the run
-            // waits for neither node.
+            // `inject_lasting` has cut the link from the first other node, which is node 1 if `slot` is 0, and else
+            // node 0. If one of the two nodes leads, the other never catches up. So wait for neither.
             self.degraded.push(usize::from(slot == 0));
         }
         let served = self.serve_all();

@@ -1,20 +1,21 @@
 //! Simulates the permanent loss of a majority of the nodes, and its repair by two operators who run `margay recover` at
 //! the same time.
 //!
-//! A forced recovery lets a group continue without its quorum, and begins a new *history* of the group's log. Committed
-//! entries may be lost. If survivors that cannot reach each other recover the same group, its log *forks* into two
-//! histories. The run has these phases:
+//! A forced recovery lets a Raft group continue without its quorum, and begins a new *history* of the group's log.
+//! Committed entries may be lost. If survivors that cannot reach each other recover the same group, its log *forks*
+//! into two histories. After the usual random faults, the run has these phases:
 //!
-//! ```text
-//!   random faults ──> the majority is lost ──> both operators try to recover, under faults
-//!     ──> the faults end, and both operators finish ──> the survivors are reconnected
-//!     ──> the lost nodes may return ──> one operator chooses between forks ──> the groups must serve
-//! ```
+//! 1. The majority is lost, and the survivors may be partitioned.
+//! 2. Both operators try to recover the groups, while faults continue.
+//! 3. The faults end, and both operators finish their recoveries.
+//! 4. The survivors are reconnected. In some runs, the lost nodes restart.
+//! 5. One operator chooses one history for each group.
+//! 6. The groups must accept commands.
 //!
-//! The usual checkers assume that each group has a single log. After the loss, `checkers::recovery_checker` therefore
+//! The usual checkers assume that each group has a single log. After the loss, `checkers::histories` therefore
 //! checks the logs instead. The existing clients then only generate load, and their answers are not checked.
 //!
-//! Group 0 is the metadata group, which records the cluster's nodes and keyspaces.
+//! Group 0, the *system* group, records the cluster's nodes and keyspaces.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome};
 use crate::faults::trials::{Trial, Trials};
@@ -36,14 +37,15 @@ use std::cell::RefCell;
 const MS: u64 = 1_000_000;
 /// How long the cluster may take to reach an expected state when there are no faults.
 const TIMEOUT_NS: u64 = 20_000 * MS;
-/// The nodes are not lost until the clients have completed this many commands.
+/// The loss of the majority is delayed until the clients have completed this many commands.
 const COMMANDS_MIN: u64 = 10;
 /// How many times an operator runs `margay recover` in each of the two rounds with faults.
 const FAULTY_RUNS: u32 = 3;
-/// The maximum number of attempts to recover after the faults have ended. The first attempts may still fail from the
-/// effects of the last faults.
+/// The maximum number of attempts to recover after the faults have ended. Several are needed, because the last faults
+/// may still affect the first attempts.
 const CALM_RUNS_MAX: u32 = 10;
-/// Part of the error with which `margay recover` refuses a group that has only new replicas, which never caught up.
+/// Part of the error with which `margay recover` refuses a group that has no *filled* replica. A new replica is filled
+/// once it has caught up with its group.
 const NO_FILLED_REPLICA: &str = "no node that answers has a filled replica";
 
 /// Says whether the surviving nodes can reach each other during the recovery.
@@ -52,12 +54,13 @@ enum SurvivorLinks {
     Together,
     /// The survivors are partitioned into two sides. Each operator reaches one side, and recovers all groups there.
     Apart,
-    /// The survivors are partitioned into two sides, but group 0 is recovered only after they have been reconnected.
+    /// The survivors are partitioned as in `Apart`, but the operators do not recover group 0. It is recovered after the
+    /// survivors have been reconnected.
     ApartButSystem,
 }
 
 /// Adapts the options to a run with `Trial::Recovery`. Most other trials (optional faults and checks) are removed,
-/// because the history checker cannot handle damaged disks, deleted keyspaces or faulty state machines.
+/// because `recovery_checker` cannot handle damaged disks, deleted keyspaces or faulty state machines.
 pub(crate) fn adapt_options(options: &RunOptions) -> RunOptions {
     let trials = [Trial::Recovery, Trial::Moving, Trial::Replacing].into_iter();
     let trials = trials.filter(|it| options.trials.has(*it));
@@ -76,8 +79,8 @@ struct Disaster<'a> {
     survivors: Vec<NetworkSlot>,
     lost: Vec<NetworkSlot>,
     links: SurvivorLinks,
-    /// The pairs of network slots that cannot reach each other. They are cut again before every step, so they stay cut
-    /// when other faults are repaired.
+    /// The pairs of endpoints (nodes or clients) that cannot reach each other. Their links are cut again before every
+    /// step of the simulation, so that `World::heal` does not end the partition.
     partitions: &'a RefCell<Vec<(NetworkSlot, NetworkSlot)>>,
 }
 
@@ -140,8 +143,8 @@ impl<'a> Disaster<'a> {
         self.lose_majority();
         let had_system_log = [0, 1].map(|number| self.has_system_log(self.side(number)));
         let [mut one, mut other] = [0, 1].map(|number| self.make_operator(number, has_faults));
-        // Few attempts get far under heavy faults, so the random faults end after the first round. In the second round,
-        // the operators only suffer their own faults: killed commands and power cuts.
+        // Under the random faults, few attempts get far. `heal` therefore ends these faults after the first round. The
+        // second round has only the faults that the operators inject: killed commands and power cuts.
         for _ in 0..2 {
             join_scripts(try_recoveries(&mut one), try_recoveries(&mut other)).await;
             self.terminal.world.borrow_mut().heal();
@@ -150,8 +153,8 @@ impl<'a> Disaster<'a> {
         for (operator, had_log) in [&mut one, &mut other].into_iter().zip(had_system_log) {
             (operator.keep, operator.suffers_faults) = (None, false);
             let outcome = recover_until_done(operator).await;
-            // A survivor's replica of group 0 may have been in the middle of a replacement when the nodes were lost.
-            // There is then no log to recover from, and the refusal is correct.
+            // If a survivor's replica of group 0 was being replaced when the nodes were lost, there may be no log to
+            // recover from. The refusal is then correct.
             let is_refused = outcome
                 .as_ref()
                 .is_err_and(|why| why.contains(NO_FILLED_REPLICA));
@@ -164,7 +167,8 @@ impl<'a> Disaster<'a> {
         self.terminal.note("the survivors can see each other");
         self.terminal.pause(1_500 * MS).await;
         if self.links == SurvivorLinks::Apart {
-            // Each side has declared the other side's nodes lost, so one side is stopped.
+            // Each side has declared the other side's nodes lost, so they cannot form one cluster again. Stop the
+            // second side.
             self.stop(&other.reachable);
         } else {
             (one.reachable, one.recovers_all) = (self.survivors.clone(), true);
@@ -233,7 +237,7 @@ impl<'a> Disaster<'a> {
         }
     }
 
-    /// Returns the survivors that the operator with this number can reach.
+    /// Returns the survivors that operator `number` (0 or 1) can reach.
     fn side(&self, number: usize) -> &[NetworkSlot] {
         match (self.links, number) {
             (SurvivorLinks::Together, _) => &self.survivors,
@@ -276,8 +280,8 @@ impl<'a> Disaster<'a> {
         world.scheduled.retain(|_, repair| !starts(repair));
     }
 
-    /// Restarts the lost nodes, and waits until their processes have exited. Although they are a majority of the old
-    /// configuration, they must find out that the cluster has given them up.
+    /// Restarts the lost nodes, and waits until their processes have exited. They must find out that the recovery has
+    /// excluded them from the cluster, even though they form a majority of the old configuration.
     async fn bring_lost_back(&self) -> Result<(), String> {
         for slot in &self.lost {
             let mut world = self.terminal.world.borrow_mut();
@@ -292,8 +296,8 @@ impl<'a> Disaster<'a> {
         self.terminal.wait_for(TIMEOUT_NS, running).await
     }
 
-    /// Replaces all clients with a single new client, whose answers are checked again. That client starts no work on
-    /// its own.
+    /// Replaces all clients with a single new client, and resumes the checking of answers. The new client sends only
+    /// what this script tells it to.
     fn renew_clients(&mut self) {
         let world = &mut *self.terminal.world.borrow_mut();
         let endpoints: Vec<String> = world.nodes.iter().map(|it| it.address.clone()).collect();
@@ -318,7 +322,8 @@ impl<'a> Disaster<'a> {
         self.run_work(|world| {
             let mut offered = std::mem::take(&mut world.offered);
             offered.append(&mut world.idle);
-            // The event checker needs the complete past of a group, which a recovery may have lost.
+            // Skip the `Publisher` groups. The checker of their events needs a group's complete log, part of which a
+            // recovery may have lost.
             offered
                 .retain(|(group, kind)| groups.contains(group) && *kind != MachineKind::Publisher);
             world.offered = offered;
@@ -383,9 +388,11 @@ async fn recover_until_done(operator: &mut RecoveryOperator<'_>) -> Result<(), S
     outcome.map_err(|why| format!("the recovery fails in a calm world: {why}"))
 }
 
-/// Drops unwanted replicas once their nodes have set them aside (quarantined them). A replica is unwanted if its
-/// history is not the chosen one, or if group 0 does not know its group. Continues until each group has one history and
-/// all its replicas are up to date. Returns the ids of the groups.
+/// Deletes unwanted replicas, until each group has one history and all its replicas are up to date. Returns the ids of
+/// the groups.
+///
+/// A replica is unwanted if its history is not the chosen one, or if group 0 does not know its group. It is deleted
+/// only after its node has *set it aside*, which means stopped it but left it on disk.
 async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<GroupId>, String> {
     let end_ns = operator.terminal.now_ns() + TIMEOUT_NS;
     let mut was_converged = false;
@@ -407,8 +414,8 @@ async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<Gro
                 lack = Some(format!("group {group} does not heal: {replicas:?}"));
             }
         }
-        // Require convergence twice in a row. A node with a new replica of group 0 notices only at its next tick which
-        // of its groups are unknown to group 0.
+        // Require convergence twice in a row, because a node may be about to set more replicas aside. After it gets a
+        // new replica of group 0, it takes until the next tick to notice which of its groups group 0 does not know.
         let is_confirmed = std::mem::replace(&mut was_converged, lack.is_none());
         match lack {
             None if is_confirmed => return Ok(groups.into_iter().collect()),
@@ -418,15 +425,19 @@ async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<Gro
     }
 }
 
-/// Returns the number of the history to keep: the one with the most recoveries among those that have a leader.
+/// Returns the number of the history to keep. The candidates are the histories of the replicas that know a leader, and
+/// the one with the most recoveries wins.
 fn chosen_history(replicas: &[Survivor]) -> Option<u32> {
     let led = replicas.iter().filter(|it| it.remains.leader.is_some());
     let ranks = led.map(|it| (it.history.recoveries().len(), it.history.number()));
     ranks.max().map(|(_, number)| number)
 }
 
-/// Returns whether these replicas agree on their history, their leader and what is committed, and none is set aside.
-/// There must also be at least as many replicas as there are voters on the `reached` nodes.
+/// Returns whether the surviving `replicas` of a group have converged:
+///
+/// * They agree on their history, on what is committed, and on a leader.
+/// * None of them is set aside.
+/// * They are at least as many as the group's voters on the `reached` nodes.
 fn is_converged(replicas: &[Survivor], reached: &[NetworkSlot]) -> bool {
     let Some(first) = replicas.first() else {
         return false;

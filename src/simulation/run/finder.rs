@@ -1,9 +1,8 @@
 //! Finds a seed with which the simulator detects a *mutant*, which is a bug that is switched on deliberately. Such a
 //! seed shows that the checkers can catch the bug.
 //!
-//! Seeds are tried in order, short runs before long ones, until a run fails. Which seed fails depends on every random
-//! draw of the simulation, so the search must be repeated when the simulation changes. Each result is saved as a line,
-//! which a test replays:
+//! Seeds are tried in order until a run fails. Which seed fails depends on every random draw of the simulation, so the
+//! search must be repeated when the simulation changes. Each result is saved as a line, which a test replays:
 //!
 //! ```text
 //!   vote-not-durable 7 2000 two votes in term 3 of group 5
@@ -91,8 +90,8 @@ pub fn complaint(broken: Option<Mutant>, seed: u64, faulty_ms: u64) -> Option<St
     outcome.err()
 }
 
-/// Returns the first run that detects the mutant `broken`. Each item of `lengths` consists of the duration of the
-/// faults in milliseconds, and the seeds to try with that duration.
+/// Returns the first run that detects the mutant `broken`. Each item of `lengths` is a pair: for how many milliseconds
+/// to inject faults, and which seeds to try with that duration.
 #[must_use]
 pub fn find(broken: Mutant, lengths: &[(u64, RangeInclusive<u64>)]) -> Option<Detection> {
     let runs = lengths

@@ -1,15 +1,16 @@
-//! Drives simulated runs. A run builds a world (nodes, clients, an operator and their network) from a seed, and takes
-//! it through these phases. It fails as soon as a checker finds a violation.
+//! Drives simulated runs. A run builds a world (nodes, clients, an operator and their network) from a seed. It fails as
+//! soon as a checker finds a violation. The module `phases` takes the world through these phases:
 //!
-//! ```text
-//!   setup ──> random faults ──> degraded ──> settling ──> quiescence ──> report
-//!             (world::steps)    one fault    all work     an idle cluster
-//!                               persists     must end     writes almost nothing
-//! ```
+//! 1. `setup` builds the world.
+//! 2. Random faults are injected.
+//! 3. `degraded` checks that clients are served while one fault persists.
+//! 4. `settling` repairs all faults, and checks that all work ends.
+//! 5. `quiescence` checks that the idle cluster writes almost nothing.
 //!
-//! `phases` calls the phases in this order. Only some runs have `degraded` and `quiescence`, or the additional
-//! scenarios `backups`, `older_disk` and `twin`. In a run that loses most of its nodes, `disaster` replaces all phases
-//! after the random faults. `scale`, `cores` and `upgrade` are separate runs without faults.
+//! Only some runs have phases 3 and 5. Some runs add the scenarios `backups`, `older_disk` or `twin` to phase 2. In a
+//! run that loses most of its nodes, `disaster` replaces phases 3 to 5.
+//!
+//! `scale`, `cores` and `upgrade` are separate runs without faults.
 
 mod backups;
 pub mod cores;

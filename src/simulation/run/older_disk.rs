@@ -4,14 +4,13 @@
 //! asks the other members what they remember about it. If it has forgotten something, it becomes *fenced*, and does not
 //! vote until its leader readmits it.
 //!
-//! ```text
-//!   faults ──> the disk is copied ──> faults ──> the faults end ──> the copy is restored
-//!     ──> no faults until the node's replicas have asked the other members ──> faults
-//! ```
+//! 1. The disk is copied, and the run continues with faults.
+//! 2. The faults end, and the copy is restored.
+//! 3. The node's replicas ask the other members.
+//! 4. The faults resume.
 //!
-//! Only the other members can reveal what a replica has forgotten. So they must be healthy when the copy is restored,
-//! and stay healthy until they have been asked. Otherwise a majority could forget an entry, and the group would need an
-//! operator's decision.
+//! Steps 2 and 3 have no faults, because only the other members can reveal what a replica has forgotten. If they were
+//! damaged too, a majority could forget an entry, and the group would need an operator's decision.
 //!
 //! A replica that was created after the copy may be lost entirely. The node reports that, and the simulated operator
 //! replaces the replica.
@@ -29,7 +28,7 @@ use margay_wire::admin::{Intent, ReplicaReplace};
 use std::collections::BTreeMap;
 
 const MS: u64 = 1_000_000;
-/// The time that members are given to write to disk what they remember about each other.
+/// The time that members are given to persist what they remember about each other's votes and entries.
 const MEMORY_FLUSH_NS: u64 = 2_000 * MS;
 /// How long the cluster is given to reach an expected state when there are no faults.
 const TIMEOUT_NS: u64 = 10_000 * MS;
@@ -37,9 +36,8 @@ const TIMEOUT_NS: u64 = 10_000 * MS;
 const POLL_INTERVAL_NS: u64 = 500 * MS;
 
 impl World {
-    /// Runs the scenario that the module header describes. The phases with faults after the copy and after the rollback
-    /// each last `faulty_ns`. Returns the number of replicas that were fenced. The rollback is skipped if the cluster
-    /// might not be able to recover from it.
+    /// Runs the scenario that the module header describes. Steps 1 and 4 each last `faulty_ns`. Returns the number of
+    /// replicas that were fenced. The rollback is skipped if the cluster might not be able to recover from it.
     pub(crate) fn put_older_disk_back(&mut self, faulty_ns: u64) -> Result<u64, String> {
         let slot = self.draw_node();
         if self.nodes.len() < 3 || self.nodes[slot].membership().is_none() {
@@ -91,29 +89,29 @@ impl World {
         self.nodes.iter().all(Node::is_healthy) && self.operator.is_idle()
     }
 
-    /// Returns whether this node is the only voter of a group. A copy of its disk would elect itself without asking
-    /// any peer, even if the group has grown to three voters by the time the copy is put back.
+    /// Returns whether the node in `slot` is the only voter of a group. After a rollback to this state, it would elect
+    /// itself without asking anyone, even if the group had gained voters meanwhile.
     fn is_only_voter(&self, slot: NetworkSlot) -> bool {
         let mut replicas = self.nodes[slot].replicas().map(|view| view.replica);
         replicas.any(|it| it.committed_configuration().is_only_voter(it.number()))
     }
 
-    /// Returns whether every group has at least three voters. A cluster that was founded with one or two nodes may have
-    /// groups in which no other member remembers what a replica forgets.
+    /// Returns whether every group has at least three voters. In a smaller group, there may be no other member that
+    /// remembers what a replica has forgotten.
     pub(super) fn all_have_three_voters(&self) -> bool {
         let mut replicas = self.nodes.iter().flat_map(Node::replicas);
         replicas.all(|view| view.replica.configuration().voters.len() >= 3)
     }
 
-    /// Returns whether every replica has reached its group's index in `commits`. A replica with a faulty state machine
-    /// may lag forever, and could then not make up for a replica that forgets entries.
+    /// Returns whether every replica's commit index has reached its group's index in `commits`. A replica with a faulty
+    /// state machine may lag forever. It would then lack the entries that the rolled-back replica forgets.
     fn have_all_reached(&self, commits: &BTreeMap<GroupId, Index>) -> bool {
         let mut replicas = self.nodes.iter().flat_map(Node::replicas);
         replicas.all(|view| Some(&view.replica.commit_index()) >= commits.get(&view.group))
     }
 
-    /// Lets the operator replace the replicas that the node reports as lost, until `has_checked_rollback` holds. `had`
-    /// lists the node's replicas before the rollback. Returns `false` on a timeout.
+    /// Lets the operator replace the replicas that the node reports as lost, until `has_checked_rollback` is true.
+    /// `had` lists the node's replicas before the rollback. Returns `false` on a timeout.
     fn replace_lost_replicas(
         &mut self,
         slot: NetworkSlot,
@@ -129,8 +127,8 @@ impl World {
                 return Ok(true);
             }
             if let Some((_, node)) = self.nodes[slot].membership() {
-                // A copy from just after the node joined has no replica of group 0 (the metadata group). Without it,
-                // the node cannot know which replicas it has lost.
+                // A copy from just after the node joined has no replica of group 0 (the metadata group). Replace that
+                // replica first, because the node needs it to find out which other replicas it has lost.
                 let job = match self.replica(slot, GroupId::SYSTEM) {
                     Some(_) => Job::ReplaceLost(slot, node),
                     None => Job::Replace(ReplicaReplace {
@@ -147,8 +145,11 @@ impl World {
         Ok(false)
     }
 
-    /// Returns whether the node again has the replicas in `had` or their replacements, and each of its replicas knows
-    /// whether it has forgotten something.
+    /// Returns whether the node has dealt with the rollback:
+    ///
+    /// * It has each replica in `had` again, or a replacement for it.
+    /// * Its shards are able to repair replicas.
+    /// * Each of its replicas has finished asking the other members, or is fenced.
     fn has_checked_rollback(
         &self,
         slot: NetworkSlot,

@@ -29,7 +29,7 @@ pub struct Report {
     pub events: u64,
     /// How many sessions expired or failed to open. Sessions that their client closed do not count.
     pub lost_sessions: u64,
-    /// Counters of reads at followers, of read tokens, and of suspended sessions.
+    /// Counters of three client features: reads at followers, read tokens, and the suspension of sessions.
     pub read_counters: ReadCounters,
     /// How many entries were committed.
     pub entries: u64,
@@ -37,29 +37,30 @@ pub struct Report {
     pub checkpoints: u64,
     /// How many times a replica received the state of another replica. Only the replicas that exist at the end count.
     pub state_transfers: u64,
-    /// How many of the committed entries are commands that a state machine may keep as part of its state.
+    /// How many of the committed entries are commands that a state machine may retain as part of its state.
     pub keeping_entries: u64,
-    /// How many bytes of kept entries were copied in order to free log segments. Only the processes that run at the end
-    /// count.
+    /// How many bytes of retained entries were copied in order to free log segments. Copies by processes that have
+    /// since ended are not counted.
     pub copied_bytes: u64,
-    /// How many replicas were fenced (excluded from quorums because they had forgotten votes or entries). This counts
-    /// the replicas of a node whose disk was rolled back, or in whose name a process on a copy of its disk had acted.
+    /// How many replicas were *fenced*: excluded from quorums because they had forgotten votes or entries. Only two
+    /// scenarios are counted. `Trial::OlderDisk` rolls a node's disk back, and `Trial::Twins` runs a second process on
+    /// a copy of a node's disk.
     pub fences: u64,
     /// How many bits flipped in the network.
     pub flipped_bits: u64,
-    /// How many backups of several groups claimed, correctly, to show all their groups at a single point in time.
+    /// How many backups of several groups were verified to show all their groups at a single point in time.
     pub consistent_backups: u64,
     /// How many replicas dropped their state for lack of memory.
     pub unloads: u64,
     /// How many times a replica rebuilt its state in order to defragment its memory.
     pub repacks: u64,
-    /// How many changes of a state machine's options the operator saw take effect.
+    /// How many times the operator changed a state machine's options, and saw the change take effect.
     pub alterations: u64,
     /// How many times the simulator made a follower replace an entry with an entry of a lower term.
     pub term_decreases: u64,
     /// How many times a group was recovered by force.
     pub recoveries: u64,
-    /// How many pairs of log histories have forked, through separate forced recoveries of the same group.
+    /// How many forks there are. A fork is a pair of diverging logs of one group, caused by separate forced recoveries.
     pub forks: u64,
     /// How many replicas an operator dropped after the loss of a majority.
     pub drops: u64,
@@ -104,8 +105,8 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     world.settle()?;
     if options.trials.has(Trial::Quiescence) {
         if options.trials.has(Trial::Holds) {
-            // If the operator died during a backup, the nodes keep the backup's checkpoints, and therefore their log
-            // segments, until this timeout.
+            // A backup keeps checkpoints, and with them log segments, from being freed. If the operator died during a
+            // backup, they are freed only after this timeout.
             world.advance_time(BACKUP_PIN_TIMEOUT_NS)?;
         }
         world.check_quiescence()?;

@@ -1,50 +1,52 @@
 //! Checks that an idle cluster writes almost nothing, and that its logs do not grow. The clients keep their sessions
 //! open, but send no commands or queries.
 //!
-//! The check measures how many bytes each node writes and stores, and compares them with allowances. Most allowances
-//! are multiples of the size of a log segment, or of the *large states*, which are the machine states that the run has
-//! padded on purpose. *Kept entries* are log entries that a machine retains as part of its state. They get an allowance
-//! of their own.
+//! The check measures how many bytes each node writes and stores, and compares them with allowances. The allowances are
+//! based on three sizes:
+//!
+//! * A *segment* is one file of a log. Each shard (per-core event loop) of a node has its own log.
+//! * A *large state* is the state of a machine that the run has padded on purpose.
+//! * *Kept entries* are log entries that a machine retains as part of its state.
 
 use crate::node::node::Node;
 use crate::world::world::World;
 use margay_machine::LiveSet;
 
 const MS: u64 = 1_000_000;
-/// How long earlier work may still cause writes, through checkpoints, new segments, or the return of leadership to the
-/// preferred leaders.
+/// How long to wait before the measurement, so that earlier work stops causing writes. Such writes come from
+/// checkpoints, new segments, and transfers of leadership back to the preferred nodes.
 const CALM_NS: u64 = 5_000 * MS;
 /// How long the idle cluster is measured.
 const QUIESCENCE_NS: u64 = 10_000 * MS;
 
-/// How long the check waits for logs to free their spare segments. A log does that after ten quiet seconds, and a
-/// checkpoint restarts that period.
+/// How long the check waits for logs to free their spare segments. A log does that after ten quiet seconds, counted
+/// anew after each checkpoint.
 const GIVE_BACK_NS: u64 = 15_000 * MS;
 
-/// The maximum number of bytes written per entry. An entry that refreshes or ends a session may need two separate
-/// writes: its own batch, and a later record that confirms the batch as durable.
+/// How many bytes may be written for each new log entry. An idle cluster still appends entries that refresh or end
+/// sessions. Such an entry may need two writes: the entry itself, and a later record that confirms it as durable.
 const WRITTEN_PER_ENTRY_BYTES: u64 = 16 << 10;
 /// How many segments each shard may write while idle. This covers preallocating segments, and a small checkpoint.
 const SEGMENTS_WRITTEN: u64 = 4;
-/// How much a large state may add to the writes while idle, in multiples of its size. The state may be written once
-/// more, together with the surrounding entries, into segments that are first filled with zeros.
+/// How much a large state may add to the writes while idle, in multiples of its size. This allows for one more
+/// checkpoint, the entries around it, and the zeros with which new segments are first filled.
 const STATES_WRITTEN: u64 = 4;
-/// How many segments each shard may keep, including spare and reserved segments.
+/// How many segments each shard may store, including spare and reserved segments.
 const SEGMENTS_STORED: u64 = 10;
 /// How much disk space a large state may take, in multiples of its size. This covers its checkpoint, and the entries
 /// that accumulate until the next checkpoint is due.
 const STATES_STORED: u64 = 4;
-/// The additional disk space for a large state while its next checkpoint is written, in multiples of its size. The
-/// smallest segments of the simulator fit only one chunk of a checkpoint, so half of each segment stays unused.
+/// The additional disk space for a large state while its next checkpoint is written, in multiples of its size. It is 2
+/// because a checkpoint is written in chunks, and one chunk may leave half of a small segment unused.
 const STATES_IN_PROGRESS: u64 = 2;
-/// How many segments a shard with kept entries may use in addition to twice the size of those entries. They cover the
-/// garbage that the log cleaner tolerates, and the reserve for the entries that it copies.
+/// A shard with kept entries may use twice their size, plus this many segments. The segments cover the garbage that the
+/// log cleaner tolerates, and the cleaner's reserve for copying entries.
 const SEGMENTS_FOR_KEEPING: u64 = 3;
-/// The disk space that a log with `reserves_checkpoints` reserves, in multiples of the size of the states. The log
-/// reserves nine eighths of that size, and assumes that less than half of each segment is usable.
+/// How much disk space a log with `reserves_checkpoints` may reserve for a large state, in multiples of its size. The
+/// log reserves 9/8 of the size, and more than doubles that for the unusable part of each segment.
 const STATES_RESERVED: u64 = 3;
-/// The additional segments that each shard reserves with `reserves_checkpoints`: one from rounding up, and one for
-/// deletions.
+/// How many more segments each shard may reserve with `reserves_checkpoints`. One is for rounding up to whole segments,
+/// and one is for deletions.
 const SEGMENTS_RESERVED: u64 = 2;
 
 /// How much a node has written so far, and how much it stores.
@@ -54,7 +56,8 @@ struct DiskUsage {
     used_bytes: u64,
     /// The sum of the last log indexes of the node's replicas.
     entries: u64,
-    /// The disk space that the node's kept entries may take. Copying them may also write this many bytes.
+    /// The allowance for the node's kept entries. It is added to both the limit on stored bytes and the limit on
+    /// written bytes.
     keeping_bytes: u64,
 }
 
@@ -97,14 +100,15 @@ impl World {
                 + STATES_STORED * self.large_states_bytes()
                 + after.keeping_bytes;
             if after.used_bytes > kept_bytes && !self.agreement.may_machine_stop() {
-                // Allow one more segment: a segment that was just freed may exist beside the spare that replaces it.
+                // Tolerate a temporary excess: a checkpoint in progress, and one more segment per shard. A segment that
+                // was just freed may still exist beside the spare that replaces it.
                 let under_way_bytes =
                     segments_bytes + STATES_IN_PROGRESS * self.large_states_bytes();
                 self.check_used_bytes(slot, kept_bytes + under_way_bytes)?;
                 oversized.push((slot, kept_bytes));
             }
         }
-        // The measurement may have ended in the middle of a checkpoint. The additional space must be freed later.
+        // The temporary excess must disappear. Wait, and check these nodes again without it.
         if !oversized.is_empty() {
             self.advance_time(GIVE_BACK_NS)?;
         }
@@ -151,6 +155,7 @@ impl World {
     }
 }
 
+/// Returns the allowance for the node's kept entries, in bytes. A replica's `LiveSet` lists these entries.
 fn keeping_bytes(node: &Node) -> u64 {
     let of_shards = node.shards().filter_map(|shard| {
         let live = shard.replicas().filter_map(|it| it.host.live());

@@ -1,9 +1,10 @@
-//! Simulates an operator who runs `margay recover`, which forces groups to continue without their quorum.
+//! Simulates an operator who runs `margay recover`, which forces Raft groups to continue without their quorum.
 //!
-//! The operator sends the same requests as the real command, and uses the command's own `Decisions` to choose the logs
-//! that are kept. Each attempt has a number, its *ballot*. Before the attempt recovers a group, the reachable nodes
-//! must promise to reject lower ballots. The ballot must therefore be higher than those of their earlier promises.
-//! Group 0, the metadata group, is recovered before the other groups.
+//! The operator sends the same requests as the real command, and chooses the logs to keep with the command's own logic,
+//! `Decisions`. Group 0, the *system* group with the cluster's metadata, is recovered before the other groups.
+//!
+//! Each attempt picks a *ballot*, a number above those of earlier attempts. Before the attempt recovers a group, the
+//! reachable nodes must promise to reject lower ballots.
 
 use crate::network::NetworkSlot;
 use crate::run::terminal::{PAUSE_NS, Terminal};
@@ -17,8 +18,8 @@ use margay_wire::admin::{
 };
 use std::collections::BTreeSet;
 
-/// The maximum number of times that a step is repeated while the replica still believes in its last leader, or has not
-/// become the leader yet.
+/// The maximum number of retries in two waits: for a replica to stop believing in its last leader, and for a restarted
+/// group to get a leader.
 const TRIES_MAX: u32 = 100;
 /// The maximum delay between a request and the power cut that is injected for it.
 const POWER_CUT_NS: u64 = 40_000_000;
@@ -32,7 +33,8 @@ pub(crate) struct RecoveryOperator<'a> {
     pub(crate) random: Random,
     /// The nodes that the operator can reach. It declares all other nodes lost.
     pub(crate) reachable: Vec<NetworkSlot>,
-    /// Whether the operator also recovers group 0, and restarts the groups that have no data left as empty groups.
+    /// Whether the operator also handles two special cases: it recovers group 0, and it restarts groups without any
+    /// surviving data as empty groups.
     pub(crate) recovers_all: bool,
     /// The node whose logs the operator keeps, even if that loses committed entries (`--keep`).
     pub(crate) keep: Option<NetworkSlot>,
@@ -54,7 +56,7 @@ impl RecoveryOperator<'_> {
     /// Runs `margay recover apply` once, for all groups that cannot continue on their own. After a failure, the call
     /// can be repeated.
     pub(crate) async fn apply(&mut self) -> Result<(), String> {
-        // A recovered group 0 may create groups, which need a second pass.
+        // Once group 0 is recovered, it may create more groups. A second pass recovers those.
         if self.run_pass().await? {
             self.terminal.pause(CREATION_NS).await;
             self.run_pass().await?;
@@ -62,7 +64,8 @@ impl RecoveryOperator<'_> {
         Ok(())
     }
 
-    /// Recovers the groups that are stuck at the moment. Returns whether group 0 was among them.
+    /// Recovers the groups that are *stuck*, that is, cannot continue on their own. Returns whether group 0 was
+    /// recovered.
     async fn run_pass(&mut self) -> Result<bool, String> {
         let (mut decisions, groups) = self.cluster_snapshot().await?;
         let system = self.find_survivors(&decisions, GroupId::SYSTEM, Ballot::default());
@@ -105,9 +108,10 @@ impl RecoveryOperator<'_> {
         Ok(has_system)
     }
 
-    /// Returns the surviving replicas of a group. The list is empty if the group is stuck and all its replicas are new,
-    /// so that none has caught up. That rule does not apply to group 0. With `recovers_all`, those replicas are
-    /// dropped, as the real command advises, so that the group can be restarted.
+    /// Returns the surviving replicas of a group, or an empty list if they are useless for a recovery.
+    ///
+    /// They are useless if the group is stuck, is not group 0, and has only new replicas that never caught up (were
+    /// never *filled*). With `recovers_all`, such replicas are also dropped, so that the group can restart empty.
     async fn find_filled_replicas(
         &mut self,
         decisions: &Decisions,
@@ -174,6 +178,7 @@ impl RecoveryOperator<'_> {
         Ok(replicas)
     }
 
+    /// Picks a new ballot, and makes the nodes promise it. Fails if a concurrent attempt has a higher ballot.
     async fn obtain_promises(&mut self, decisions: &Decisions) -> Result<Run, String> {
         let mut run = Run::new(decisions.cluster(), Ballot::default());
         let promised = self.request_promises(decisions, run).await?;
@@ -184,6 +189,7 @@ impl RecoveryOperator<'_> {
         }
     }
 
+    /// Asks the nodes to promise the ballot of `run`. Returns the highest ballot that any of them has promised.
     async fn request_promises(
         &mut self,
         decisions: &Decisions,
@@ -230,6 +236,7 @@ impl RecoveryOperator<'_> {
         }
     }
 
+    /// Sends one step of a recovery, and repeats it while the replica answers that it still has a leader (`Led`).
     async fn take_step(&mut self, node: NetworkSlot, request: &RecoveryStep) -> Result<(), String> {
         let mut answer = self.send_change(&[node], request).await?;
         for _ in 0..TRIES_MAX {
@@ -242,8 +249,8 @@ impl RecoveryOperator<'_> {
         (answer == DONE).then_some(()).ok_or(format!("{answer:?}"))
     }
 
-    /// Tells group 0 what it may have forgotten. It marks the group ids up to `last` as taken, restores the rows of the
-    /// node table, and reports which nodes are given up.
+    /// Brings group 0 up to date after a recovery. Marks the group ids up to `last` as taken, restores missing rows in
+    /// its table of nodes, and records which nodes are lost.
     async fn update_system_group(
         &mut self,
         decisions: &Decisions,

@@ -29,22 +29,24 @@ use std::fmt::Write;
 
 const MS: u64 = 1_000_000;
 const STEP_NS: u64 = 5 * MS;
-/// The checks after a node's turn visit every replica of the node, which is slow. So they run only during one 10 ms
-/// tick in each period of this length.
+/// The invariant checks after an iteration of a node's event loop visit all its replicas, which is slow. They therefore
+/// run only during the first 10 ms of each period of this length.
 const CHECK_NS: u64 = 500 * MS;
+/// The number of nodes that found the cluster.
 const FOUNDERS: usize = 5;
-/// How long each phase may take.
+/// The timeout of each wait for the cluster, such as the wait for all groups to elect leaders.
 const PHASE_NS: u64 = 120_000 * MS;
 /// The time that idle groups are given to quiesce, which means that they stop sending their own heartbeats.
 const CALM_NS: u64 = 3_000 * MS;
 /// How long the idle cluster is measured. This is a whole number of heartbeat intervals.
 const QUIESCENCE_NS: u64 = 3_000 * MS;
 
-/// Grows a cluster to `size`, which is a number of nodes and a number of groups. Returns the counts of each phase as
-/// lines of text.
+/// Grows a cluster to `size`, which is `(number of nodes, number of groups)`. Returns a text report with the duration
+/// and traffic of each phase.
 ///
 /// # Errors
-/// Fails if `size` has fewer than five nodes, if a checker finds a violation, or if a phase does not end in time.
+/// Fails if `size` has fewer than five nodes, if a request fails, if a checker finds a violation, or if a phase does
+/// not end in time.
 pub fn measure(seed: u64, size: (usize, u32), trace: &Trace) -> Result<String, String> {
     let (node_count, group_count) = size;
     if node_count < FOUNDERS {
@@ -68,11 +70,12 @@ pub fn measure(seed: u64, size: (usize, u32), trace: &Trace) -> Result<String, S
     Ok(scale_run.report)
 }
 
+/// Builds a world of `node_count` nodes with empty disks, without faults or clients.
 fn make_blank(seed: u64, node_count: usize, trace: &Trace) -> World {
     let mut random = Random::new(seed);
     let make = |slot| {
         let mut node = Node::format(slot, random.next_number(), 1, DiskOptions::default());
-        // The segment size limits how many groups a shard can have.
+        // Double the size of log segments, because that size limits how many groups a shard can have.
         node.log_options.segment_bytes *= 2;
         node
     };
@@ -101,8 +104,12 @@ pub(super) fn make_calm(
 struct ScaleRun<'a> {
     terminal: Terminal<'a>,
     report: String,
-    /// The counters at the end of the previous phase: milliseconds, sends between nodes, their bytes, and the entries
-    /// of group 0 (the metadata group).
+    /// Four totals at the end of the previous phase, in this order:
+    ///
+    /// * the virtual time in milliseconds;
+    /// * the number of sends between nodes;
+    /// * the bytes of these sends;
+    /// * the number of committed entries of group 0 (the metadata group).
     before: [u64; 4],
 }
 
@@ -125,6 +132,7 @@ impl ScaleRun<'_> {
         Ok(())
     }
 
+    /// Gives `jobs` to the simulated operator, and waits until it has finished all its jobs.
     async fn run_jobs(&self, jobs: impl IntoIterator<Item = Job>) -> Result<(), String> {
         for job in jobs {
             self.terminal.world.borrow_mut().operator.add(0, job);
@@ -205,6 +213,7 @@ impl ScaleRun<'_> {
         self.terminal.wait_for(PHASE_NS, lack).await
     }
 
+    /// Adds a line to the report with the numbers of connections and replicas, and the sizes of the cluster's metadata.
     async fn report_sizes(&mut self) -> Result<(), String> {
         let map = self.terminal.ask_for_bytes(&[0], &MapRequest).await?;
         let table = self
@@ -232,6 +241,7 @@ impl ScaleRun<'_> {
         Ok(())
     }
 
+    /// Adds a line to the report with the time, traffic and entries of group 0 since the previous phase ended.
     fn end_phase(&mut self, name: &str) {
         let world = self.terminal.world.borrow();
         let system = world.replica(0, GroupId::SYSTEM);
@@ -252,6 +262,8 @@ impl ScaleRun<'_> {
     }
 }
 
+/// Returns the jobs that create `group_count` groups in as few keyspaces as possible. A keyspace is a named set of
+/// groups that run the same state machine.
 pub(super) fn keyspaces(group_count: u32) -> impl Iterator<Item = Job> {
     let firsts = (0..group_count).step_by(GROUPS_PER_KEYSPACE_MAX as usize);
     firsts.map(move |first| {

@@ -1,13 +1,14 @@
 //! Ends a run: repairs all faults, waits until all work has completed, and checks the answers that clients received.
 //!
 //! This is the simulator's liveness check. Without faults, pending requests must complete, replicas must catch up, and
-//! every group must accept one more command.
+//! every group must accept one more command. There are two exceptions:
 //!
-//! Some runs have a state machine with a deliberate bug, its *mistake*, which no repair removes. Such a machine may
-//! stop, and the entries that it has not applied may then fill the node's log. A group that may be unable to serve for
-//! such a reason is *given up*, and is not required to make progress (see `is_given_up`).
+//! * A node is *degraded* while a lasting fault affects it. Its replicas need not catch up.
+//! * Some runs have a state machine with a deliberate bug, called a *mistake*. Such a machine may stop, and its
+//!   unapplied entries may then fill the node's log. If that can keep a group from serving, the group is *given up*: it
+//!   need not make progress (see `is_given_up`).
 //!
-//! The *rules* of a group are the cluster version under which it runs. `Rules::FIRST` is the oldest version.
+//! A group's *rules* are the cluster version under which it runs. `Rules::FIRST` is the oldest version.
 
 use crate::checkers::kept_entries::describe_missing_entry;
 use crate::checkers::replay::replay;
@@ -25,8 +26,7 @@ use std::collections::BTreeMap;
 const MS: u64 = 1_000_000;
 /// How long the cluster may take to complete all work after the faults were repaired.
 const COMPLETION_TIMEOUT_NS: u64 = 60_000 * MS;
-/// How long `run_until_done` waits, after all other work has ended, for a moment in which all replicas are fully caught
-/// up.
+/// How long `run_until_done` waits for all replicas to catch up fully, once all other work has ended.
 const CONVERGENCE_NS: u64 = 2_000 * MS;
 
 impl World {
@@ -52,9 +52,9 @@ impl World {
 
     /// Runs the world until no work is pending, and fails if that takes longer than `COMPLETION_TIMEOUT_NS`.
     ///
-    /// Open sessions keep producing entries, and followers learn of each commit with a delay. So there may never be a
-    /// moment in which all replicas are fully caught up. If no such moment comes within `CONVERGENCE_NS` after all
-    /// other work has ended, the replicas only have to apply the entries that were committed by then.
+    /// Replicas may never be fully caught up at the same moment, because open sessions keep producing entries. Once all
+    /// other work has ended, this function therefore waits at most `CONVERGENCE_NS` for such a moment. It then records
+    /// each group's commit index in `due`, and only requires the replicas to reach that index.
     fn run_until_done(&mut self) -> Result<(), String> {
         let end_ns = self.now_ns + COMPLETION_TIMEOUT_NS;
         let (mut done_ns, mut due) = (None, BTreeMap::new());
@@ -80,9 +80,12 @@ impl World {
         }
     }
 
-    /// Cancels the operator's jobs that would wait forever for a new replica. A new replica cannot install a state if
-    /// its machine panics when it is created or restored, or cannot decode the state. It also receives no state if the
-    /// only two other replicas disagree with each other.
+    /// Cancels the operator's jobs that could wait forever for a new replica. A group may be unable to get one in two
+    /// cases:
+    ///
+    /// * Its machine panics when it is created or restored, or cannot decode a saved state.
+    /// * One of its machines diverges, and the group is given up. If the only two existing replicas disagree, the new
+    ///   replica receives no state.
     fn give_up_replacing(&mut self) {
         use Mistake::{New, Restore, Unreadable};
         for (group, mistake_plan) in &self.agreement.mistake_plans {
@@ -95,6 +98,8 @@ impl World {
 
     /// Checks that every group accepts one more command, including the groups that no client has used so far. Groups
     /// that are given up are skipped.
+    ///
+    /// A successful command shows as a rise of the group's `floor`, the highest log index in any answer to a client.
     fn require_command_in_each_group(&mut self) -> Result<(), String> {
         let all = self.offered.iter().chain(&self.idle);
         let all: Vec<OfferedGroup> = all
@@ -132,8 +137,8 @@ impl World {
                 self.operator.unfinished_jobs()
             ));
         }
-        // Two nodes are degraded during a one-way cut. The node that misses messages may lead groups, and never learn
-        // that their rules were raised.
+        // Only a one-way network cut degrades two nodes. One of them misses messages, and may never learn of an upgrade
+        // of the rules. It may also lead groups, so the rules are not checked during such a cut.
         let hears_all = self.degraded.len() < 2;
         let groups = self.agreement.groups.iter();
         for (group, observed) in groups.filter(|(group, _)| !self.is_given_up(**group)) {
@@ -197,8 +202,8 @@ impl World {
         left
     }
 
-    /// Describes the problem if a session is still suspended, or if it sends its queries to another node than `read_at`
-    /// asks for. A client suspends a session when the group has not confirmed the session for too long.
+    /// Describes the problem if a session is still suspended, or reads at the wrong node for its `read_at` setting. A
+    /// client suspends a session when the group has not confirmed it for too long.
     fn session_problem(&self, client: &Client, session: &ClientSession) -> Option<String> {
         let (group, id) = (session.group, session.id.filter(|_| session.is_renewed())?);
         if self.is_given_up(group) {
@@ -230,8 +235,8 @@ impl World {
             .then(|| format!("session {group}.{id} reads at {at:?}, not at one of {wanted:?}"))
     }
 
-    /// Describes the open sessions whose application has not received all their events yet, or whose group still has a
-    /// timer to fire.
+    /// Describes each open session that still waits for events. Either some published events have not reached its
+    /// application, or its group has a pending timer.
     fn pending_events(&self) -> impl Iterator<Item = String> {
         let sessions = self.clients.iter().flat_map(Client::listeners);
         sessions
@@ -258,8 +263,11 @@ impl World {
     /// Describes the problem if a replica's results differ from those of the other replicas, but its machine was not
     /// stopped.
     ///
-    /// That is tolerated on a degraded node, and under the first rules, which do not compare replicas. It is also
-    /// tolerated if nodes exchange datagrams, because a difference is reported only once, and that report may be lost.
+    /// A missed divergence is tolerated in three cases:
+    ///
+    /// * The replica's node is degraded.
+    /// * The run stays at `Rules::FIRST`, under which replicas are not compared.
+    /// * Nodes exchange datagrams. A divergence is reported only once, and that report may be lost.
     fn unstopped_divergence(&self, group: GroupId) -> Option<String> {
         let slot = self.diverging_node(group)?;
         let is_left_alone = self.degraded.contains(&slot)
@@ -293,13 +301,13 @@ impl World {
         Ok(())
     }
 
-    /// Returns whether the run expects no progress from this group, because of a faulty state machine. That is the case
-    /// if:
+    /// Returns whether the run expects no progress from this group. That is so in each of these cases:
     ///
-    /// * the machines of all its replicas may stop;
-    /// * too few of its voters are certain to work, or its leader may be stuck with a full log; or
-    /// * one machine diverges, and a correct machine has stopped because the replicas could not tell which result is
-    ///   right.
+    /// * Its machine may stop on all nodes.
+    /// * Some machine of the run may stop, and no majority of this group's voters is certain to work.
+    /// * The run stays at `Rules::FIRST`, and a voter's log may stay full.
+    /// * Its machine diverges on one node, and has stopped on another. That happens if the replicas cannot tell which
+    ///   result is right.
     fn is_given_up(&self, group: GroupId) -> bool {
         let mistake_plan = self.agreement.mistake_plans.get(&group);
         let may_all_stop = mistake_plan.is_some_and(|mistake_plan| {
@@ -311,7 +319,7 @@ impl World {
         let may_serve = |slot: &&NetworkSlot| {
             let may_stop = mistake_plan.is_some_and(|mistake_plan| mistake_plan.may_stop(**slot));
             // A replica that has forgotten entries is fenced: it cannot vote until the other voters have committed
-            // without it. A voter with a full log may prevent that.
+            // without it. If a voter's log is full, that commit may never happen.
             let stays_fenced = has_full
                 && self
                     .replica(**slot, group)
@@ -323,7 +331,7 @@ impl World {
         };
         let is_short = self.agreement.may_machine_stop()
             && members.iter().filter(may_serve).count() <= members.len() / 2;
-        // Under the first rules, a leader with a full log does not hand over to a member that has free space.
+        // Under `Rules::FIRST`, a leader with a full log does not hand over to a member that has free space.
         let is_led_by_full = self.rules_plan.eventual() == Rules::FIRST && has_full;
         may_all_stop
             || is_short
@@ -337,8 +345,8 @@ impl World {
             })
     }
 
-    /// Returns whether a log of this node may stay full forever, because it holds entries that a stopped machine has
-    /// not applied.
+    /// Returns whether a log of this node may stay full forever. That is assumed if the node is short of space and some
+    /// machine of the run may stop, because unapplied entries stay in the log.
     fn is_full_for_good(&self, slot: NetworkSlot) -> bool {
         self.agreement.may_machine_stop() && self.nodes[slot].is_short_of_space()
     }

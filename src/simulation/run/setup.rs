@@ -1,4 +1,5 @@
-//! Builds the simulated world for a seed: its nodes, clients and keyspaces, and the schedule of its faults.
+//! Builds the simulated world for a seed: its nodes, clients and keyspaces (named sets of Raft groups), and the
+//! schedule of its faults.
 //!
 //! All random values are drawn in a fixed order, so that the same seed and options always give the same world. The
 //! options include the run's *trials*, which are optional faults and checks.
@@ -32,15 +33,16 @@ const MS: u64 = 1_000_000;
 const CLUSTER_NAME: &str = "simulated";
 /// The mean interval between two bit flips on disks.
 const FLIP_INTERVAL_NS: u64 = 1_500 * MS;
-/// The mean interval of each of the two memory faults, shortage and fragmentation.
+/// The mean interval between two memory shortages, and also between two fragmentations of memory (`FaultKind::Holes`).
 const MEMORY_FAULT_INTERVAL_NS: u64 = 1_200 * MS;
-/// The maximum padding of a command in runs whose log segments must fill up.
+/// The maximum size of the filler bytes in a command, in runs whose log segments must fill up.
 const LARGE_FILLER_BYTES: u64 = 16_000;
-/// The number of busy shards with which `Trial::BusyShards` makes background work compete. These are the other shards
-/// of a node with 32 cores.
+/// The number of additional shards that `Trial::BusyShards` simulates, all of which compete for background I/O.
+/// Together with one real shard, they stand for a node with 32 cores.
 const BUSY_SHARDS: u32 = 31;
 
-/// Applies the node settings that the trials require.
+/// Applies the node settings that the trials require. For `Trial::Paced`, it draws each disk's limits on IOPS and
+/// bandwidth, and the interval between log writes.
 fn configure(nodes: &mut [Node], options: &RunOptions) {
     let mut random = Random::new(options.seed ^ 0x7061_6365);
     for node in nodes {
@@ -117,7 +119,9 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     world
 }
 
-/// Schedules the operator's jobs that depend on the trials and on the rules (the cluster version).
+/// Schedules the operator's jobs that change the running cluster: the upgrade, replacements and moves of replicas, and
+/// temporary keyspaces. Also schedules the keyspace that publishes events, if the initial rules (the cluster version)
+/// support events.
 fn plan_changes(
     operator: &mut Operator,
     options: &RunOptions,
@@ -158,6 +162,7 @@ pub(crate) fn start_nodes(world: &mut World) {
     }
 }
 
+/// Describes `nodes` in the form that the genesis (the initial configuration of the cluster) uses.
 pub(crate) fn genesis_nodes(nodes: &[Node]) -> Vec<GenesisNode> {
     let members = nodes.iter().map(|node| GenesisNode {
         incarnation: node.incarnation,
@@ -167,12 +172,15 @@ pub(crate) fn genesis_nodes(nodes: &[Node]) -> Vec<GenesisNode> {
     members.collect()
 }
 
+/// Builds the genesis of a cluster that consists of `nodes`.
 pub(crate) fn genesis_of(nodes: &[Node]) -> Genesis {
     Genesis::new(CLUSTER_NAME.to_owned(), genesis_nodes(nodes)).expect("legal names")
 }
 
-/// Builds the genesis (the initial configuration of the cluster). In a run with a forced recovery, node ids follow the
-/// order of the network slots, because the recovering operators name nodes by id.
+/// Builds the genesis of the run, with the initial rules of `rules_plan`.
+///
+/// In a run that tests the forced recovery of a lost quorum, node ids follow the order of the network slots. The
+/// scripts of that test name nodes by id.
 fn first_genesis(nodes: &[Node], options: &RunOptions, rules_plan: RulesPlan) -> Genesis {
     let rules = rules_plan.initial();
     match options.trials.has(Trial::Recovery) {

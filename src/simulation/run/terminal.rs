@@ -22,7 +22,7 @@ use std::task::{Context, Poll, Waker};
 const MS: u64 = 1_000_000;
 /// How long a request may take, including all its retries.
 const TIMEOUT_NS: u64 = 3_000 * MS;
-/// The pause before a request is retried after a transient refusal, and between two checks of `wait_for`.
+/// The pause before a retry after a transient refusal. `wait_for` also polls at this interval.
 pub(crate) const PAUSE_NS: u64 = 30 * MS;
 
 /// Runs a script to its end. Calls `step` to advance the world whenever the script waits.
@@ -57,7 +57,7 @@ pub(crate) async fn join_scripts(one: impl Future<Output = ()>, other: impl Futu
     .await;
 }
 
-/// The endpoint in the simulated network from which a script sends its requests.
+/// The endpoint in the simulated network from which a script sends its requests. `slot` is its address in that network.
 #[derive(Clone, Copy)]
 pub(crate) struct Terminal<'a> {
     pub(crate) world: &'a RefCell<World>,
@@ -73,7 +73,8 @@ enum RequestFailure {
 }
 
 impl<'a> Terminal<'a> {
-    /// Creates the terminal with this number. The network slots of terminals follow the slot of `World::operator`.
+    /// Creates a terminal. `number` counts the run's terminals from 0, and selects one of the network slots after that
+    /// of `World::operator`.
     pub(crate) fn new(world: &'a RefCell<World>, number: usize) -> Self {
         let slot = world.borrow().operator.slot() + 1 + number;
         Self { world, slot }
@@ -83,6 +84,7 @@ impl<'a> Terminal<'a> {
         self.world.borrow().now_ns
     }
 
+    /// Adds a line to the trace of the run.
     pub(crate) fn note(self, what: &str) {
         let line = format!("operator {}: {what}", self.slot);
         self.world.borrow().trace.note(self.now_ns(), &line);
@@ -109,8 +111,8 @@ impl<'a> Terminal<'a> {
             .await;
     }
 
-    /// Waits until `lacks` returns `None`. Until then, `lacks` returns a description of what is still missing. Fails
-    /// with the last description after `time_ns`.
+    /// Waits for a condition. `lacks` describes what is still missing, and returns `None` once the condition holds.
+    /// Fails with the last description after `time_ns`.
     pub(crate) async fn wait_for(
         self,
         time_ns: u64,
@@ -127,8 +129,8 @@ impl<'a> Terminal<'a> {
         }
     }
 
-    /// Sends a request to the first of `nodes`, and returns the decoded answer. After a transient refusal, it tries the
-    /// next node, in a cycle, until `TIMEOUT_NS` has passed. Any other failure ends the call.
+    /// Sends a request to the first of `nodes`, and returns the decoded answer. Each transient refusal moves on to the
+    /// next node, round robin, until `TIMEOUT_NS` has passed. Any other failure ends the call.
     pub(crate) async fn ask<R: Request>(
         self,
         nodes: &[NetworkSlot],
@@ -176,6 +178,8 @@ impl<'a> Terminal<'a> {
         world.at_terminals.retain(|it| it.0 != connection);
     }
 
+    /// Sends `request` as soon as the connection is established, skips the node's hello (its first message), and
+    /// returns the output of the response.
     async fn exchange(
         self,
         connection: ConnectionNumber,

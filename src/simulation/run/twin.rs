@@ -4,16 +4,20 @@
 //! place and acknowledge entries. The original lacks those entries when it resumes, so its replicas must become
 //! *fenced*: they must stop voting until their leaders readmit them.
 //!
-//! ```text
-//!   the faults end ──> the twin starts, and is refused ──> the node is paused, and the twin takes its place
-//!     ──> the twin is killed ──> the node resumes, is fenced, and catches up ──> faults
-//! ```
+//! The scenario has these steps:
 //!
-//! If the node has an even network slot, the twin also inherits the node's boot id, and never runs beside the node. To
-//! the other nodes, it then looks as if the node were reverted to a snapshot of both its memory and its disk.
+//! * Fault injection stops, and the cluster heals.
+//! * The twin starts beside the original, and must be refused.
+//! * The original is paused, and the twin takes its place.
+//! * The twin is killed. The original resumes, must be fenced, and catches up.
+//! * Fault injection resumes.
 //!
-//! No other faults are injected meanwhile. A fault could prevent every node from seeing the twin and the original at
-//! once, and the two processes could then make a group's log diverge.
+//! For half of the nodes (those with an even network slot), the twin also inherits the boot id that identifies the
+//! original's process, and the second step is skipped. The other nodes then see what looks like one VM that is reverted
+//! to a snapshot of its memory and disk.
+//!
+//! Other faults are off because they could hide from all nodes that two processes exist. The two could then make a
+//! group's log diverge.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome, FaultPlan};
 use crate::disk::options::DiskOptions;
@@ -56,8 +60,10 @@ struct Twin {
 }
 
 impl World {
-    /// Runs the scenario that the module header describes. Returns the number of the node's replicas that had to be
-    /// fenced, and were.
+    /// Runs the scenario of the module header, and then continues the run for `faulty_ns`. Returns the number of the
+    /// original's replicas that were checked to be fenced.
+    ///
+    /// Skips the scenario and returns 0 unless the cluster heals, nodes use streams, and `all_have_three_voters` holds.
     pub(crate) fn run_twin(&mut self, faulty_ns: u64) -> Result<u64, String> {
         let slot = self.draw_node();
         let faults = std::mem::replace(&mut self.schedule, FaultSchedule::none());
@@ -71,8 +77,8 @@ impl World {
                 .all(|it| is_linked(it) && it.shards().all(Shard::can_repair))
         };
         let is_calm = self.run_until(|it| it.are_all_healthy() && has_links(it))?;
-        // When the node reconnects, each member sends it a single reminder of what it has acknowledged. With datagrams,
-        // that reminder could be lost, and so could all heartbeats for an election timeout.
+        // The check needs streams. When the original reconnects, each member tells it only once what was acknowledged
+        // in its name. With datagrams, that message could be lost, and so could all heartbeats of an election timeout.
         if !is_calm || self.peer_transport != Transport::Stream || !self.all_have_three_voters() {
             return Ok(0);
         }
@@ -103,8 +109,8 @@ impl World {
     }
 
     /// Discards the unread bytes of the connections that ended while the node was paused, as a connection reset would.
-    /// These bytes could contain the entries that the twin has acknowledged. The node would then lack nothing, and
-    /// would correctly not be fenced.
+    /// These bytes could contain the entries that the twin has acknowledged. A node that read them would lack nothing,
+    /// and would need no fencing.
     fn drop_unread_bytes(&mut self, slot: NetworkSlot) {
         let held = &mut self.unread_packets[slot];
         let ends = held
@@ -116,8 +122,8 @@ impl World {
         });
     }
 
-    /// Runs the world until each of the node's replicas of these `groups` has left `Standing::Intact`, as it does when
-    /// it is fenced. Returns the number of groups, or fails after `FENCE_TIMEOUT_NS`.
+    /// Runs the world until the node's replica of each of `groups` is no longer `Standing::Intact`, which is taken to
+    /// mean that it is fenced. Returns the number of groups, or fails after `FENCE_TIMEOUT_NS`.
     fn require_fences(
         &mut self,
         slot: NetworkSlot,
@@ -142,6 +148,7 @@ impl World {
 }
 
 impl Twin {
+    /// Copies the disk of the node in `slot`, without its unsynced writes, and starts a twin on the copy.
     fn of(world: &mut World, slot: NetworkSlot) -> Self {
         let (original, own) = (
             &world.nodes[slot],
@@ -193,6 +200,7 @@ impl Twin {
         counted.map(|it| it.group).collect()
     }
 
+    /// Runs the world and the twin for `time_ns`. The twin is not in `world.nodes`, so its I/O is done here.
     fn run_for(&mut self, world: &mut World, time_ns: u64) -> Result<(), String> {
         for _ in 0..time_ns / TURN_NS {
             world.run_for(TURN_NS)?;
@@ -240,7 +248,8 @@ impl Twin {
         }
     }
 
-    /// Connects the twin to all its peers. No other node has the twin's address, so the twin must always dial.
+    /// Connects the twin to the peers to which it has no connection. The twin must dial, because no other node can
+    /// reach it.
     fn dial(&mut self, world: &mut World) {
         if world.now_ns < self.next_dial_ns {
             return;

@@ -1,8 +1,8 @@
 //! Checks that a node does not report an upgrade as complete too early.
 //!
-//! An upgrade raises the *rules* (the cluster version) of each group. This run polls a node with several shards during
-//! the upgrade, as `margay upgrade finalize` does. As soon as the node reports that no group is behind, the run counts
-//! the replicas that still have older rules.
+//! An upgrade raises the *rules* (the cluster version) of each group. This check upgrades a single node with four
+//! shards, and polls it as `margay upgrade finalize` does. As soon as the node reports that no group is behind, the
+//! check counts the replicas that still have older rules.
 
 use crate::plan::options::RunOptions;
 use crate::plan::rules_plan::RulesPlan;
@@ -16,10 +16,10 @@ use std::cell::RefCell;
 /// The virtual time by which the upgrade must be complete.
 const END_NS: u64 = 20_000_000_000;
 
-/// Upgrades the cluster of this seed. Returns how many replicas still have older rules (an older cluster version) when
-/// the node first reports that no group is behind. The correct number is 0.
+/// Upgrades the simulated cluster that `seed` determines. Returns how many replicas still have older rules (an older
+/// cluster version) when the node first reports that no group is behind. The correct number is 0.
 ///
-/// Returns `None` if the seed's cluster starts with the newest rules, or already plans an upgrade of its own.
+/// Returns `None` if the seed is unsuitable: its cluster starts with the newest rules, or is upgraded anyway.
 ///
 /// # Errors
 /// Fails if a checker finds a violation, if a request fails, or if the upgrade does not finish in time.

@@ -1,6 +1,6 @@
 //! A simulated client. It runs the same `Protocol` as real clients, but on virtual connections and in virtual time.
 //!
-//! On top of the protocol, a random application opens sessions, submits commands and sends queries. The application
+//! On top of the protocol, a simulated *application* opens sessions, submits commands and sends queries at random. It
 //! remembers its requests, checks each answer, and records the answers in the `History` that all clients share.
 
 use crate::network::{
@@ -30,8 +30,8 @@ const QUERIES_AT_ONCE_MAX: u64 = 3;
 
 /// A simulated client: the real client protocol, and the application that uses it.
 pub struct Client {
-    /// Whether the client's hello (the first message on a connection) names a shard. Simpler clients name none, so the
-    /// node has to forward their frames to the right shard.
+    /// Whether the client's hello (the first message on a connection) names a shard. If not, the client imitates a
+    /// simpler client library, and the node has to forward its frames to the right shard.
     names_shards: bool,
     /// The client's slot in the simulated network.
     pub slot: NetworkSlot,
@@ -41,7 +41,7 @@ pub struct Client {
     node_count: usize,
     /// The nodes whose hellos are rewritten, so that they appear to run an older release, as during an upgrade.
     older_nodes: Vec<NetworkSlot>,
-    /// The bytes received so far on each connection to a node in `older_nodes` whose hello is still incomplete.
+    /// Buffers for the incomplete hellos of `older_nodes`, by connection.
     partial_hellos: BTreeMap<ConnectionNumber, Vec<u8>>,
     options: WorkloadOptions,
     random: Random,
@@ -54,10 +54,10 @@ pub struct Client {
     queries: QueryTracker,
     /// The virtual time of the application's next random action.
     next_action_ns: u64,
-    /// A counter from which the contents of commands are derived.
+    /// A counter that is incremented for each command, and is used to generate the command's content.
     command_counter: u64,
-    /// Whether the client starts no new work on its own, and only completes its pending requests. This is set at the
-    /// end of a run, and for a client that a script controls.
+    /// Whether the client's random actions are switched off. It still completes its pending requests. This is set at
+    /// the end of a run, and for a client that a script controls.
     pub is_finishing: bool,
     /// The virtual time until which the client's process is stopped. `drive` does nothing before then.
     pub paused_until_ns: u64,
@@ -117,8 +117,9 @@ impl Client {
         }
     }
 
-    /// Opens one session with the default strategy in each group, and switches off the client's random actions. The
-    /// client then submits commands only through [`Self::submit_last`].
+    /// Prepares the client for a script: opens one session with the default strategy in each group of `offered`, and
+    /// switches off random actions and the rewriting of nodes' hellos. The client then submits commands only through
+    /// [`Self::submit_last`].
     pub(crate) fn with_steady_sessions(
         mut self,
         offered: &[OfferedGroup],
@@ -217,6 +218,8 @@ impl Client {
         Ok(self.exchange(now_ns, network))
     }
 
+    /// Performs the I/O that the protocol asks for: closes connections, opens connections, and sends bytes. Returns the
+    /// new connections, each with the slot of its node.
     fn exchange(
         &mut self,
         now_ns: u64,
@@ -254,12 +257,14 @@ impl Client {
         dialed
     }
 
+    /// Performs one action of the application. It opens a session if the client has too few. Otherwise it picks a
+    /// session, and closes it, resends its pending commands, sends queries or submits commands.
     fn act(&mut self, now_ns: u64, history: &mut History, offered: &[OfferedGroup]) {
         if offered.is_empty() {
             return;
         }
-        // Some machines keep log entries as part of their state. That is best tested when log segments fill up, so each
-        // group with such a machine gets an additional session.
+        // A *keeper* is a machine that keeps log entries as part of its state. It is best tested with full log
+        // segments, so each keeper's group gets an additional session to write more.
         let keepers = || offered.iter().filter(|it| it.1.keeper().is_some());
         if let Some(unused) = keepers().find(|it| self.sessions.iter().all(|own| own.group != it.0))
         {
@@ -293,6 +298,8 @@ impl Client {
         }
     }
 
+    /// Submits a random command in the session with index `at`, unless that session is closing or has too many commands
+    /// in flight.
     fn submit(&mut self, now_ns: u64, at: usize, history: &History) {
         let session = &mut self.sessions[at];
         let is_full = session.submitted.len() >= self.options.in_flight_max;
@@ -351,7 +358,7 @@ impl Client {
         }
     }
 
-    /// Opens one more session, in the group `offered`. [`Self::submit_last`] can then submit a command in it.
+    /// Opens one more session, in the given group. [`Self::submit_last`] can then submit a command in it.
     pub fn open_one(&mut self, offered: OfferedGroup) {
         let strategy = draw_strategy(&mut self.random, self.node_count);
         let key = self.protocol.open_session_as(offered.0, strategy);
@@ -428,6 +435,8 @@ impl Client {
         }
     }
 
+    /// Handles the completion of a command. A successful command is checked and recorded in `history`. A failed command
+    /// is noted in the trace.
     fn on_command(
         &mut self,
         now_ns: u64,
@@ -471,8 +480,8 @@ impl Client {
         history.on_command(session.group, (index, submitted.floor), done)
     }
 
-    /// Returns whether some nodes appear to this client to run an older release. Sessions cannot read at followers on
-    /// such nodes.
+    /// Returns whether some nodes appear to this client to run an older release. Such nodes do not offer reads at
+    /// followers.
     pub(crate) const fn meets_older_nodes(&self) -> bool {
         !self.older_nodes.is_empty()
     }
@@ -482,7 +491,7 @@ impl Client {
         &self.sessions
     }
 
-    /// Returns the client's sessions that receive events.
+    /// Returns the sessions that receive events, which are those with the machine `Publisher`.
     pub(crate) fn listeners(&self) -> impl Iterator<Item = &ClientSession> {
         self.sessions
             .iter()

@@ -1,7 +1,7 @@
 //! Converts the completions of the client protocol into owned values, which do not borrow the protocol's buffers.
 //!
-//! Some completions are never correct in the simulation, whatever faults were injected, and become `Broken`. In
-//! particular, an open session may end only because it was closed or has expired.
+//! A completion that no injected fault can justify becomes `Broken`. For example, an open session may end only because
+//! it was closed or has expired.
 
 use crate::users::deliveries::Delivery;
 use margay_client::{Completion, Outcome, QueryKey, SessionKey};
@@ -12,13 +12,12 @@ use margay_wire::Code;
 pub(crate) enum ClientEvent {
     /// A session has been opened.
     Opened(SessionKey, SessionId),
-    /// A session has ended or could not be opened, for the given reason. The flag is false if the client itself closed
-    /// the session, and true otherwise.
+    /// A session has ended or could not be opened. The string is the reason. The flag is true unless the client itself
+    /// closed the session.
     Gone(SessionKey, String, bool),
-    /// A command has completed, with the index of its entry and its output, or with the reason for its failure.
+    /// A command has completed. The fields are its session, its number, its log index, and its output or error.
     Command(SessionKey, SequenceNumber, Index, Result<Vec<u8>, String>),
-    /// A query has completed, with the index of the state that it saw and its output, or with the reason for its
-    /// failure.
+    /// A query has completed. The fields are its key, the log index of the state that it saw, and its output or error.
     Query(QueryKey, Index, Result<Vec<u8>, String>),
     /// A command was applied, but its output is not available. `ClientSession::on_no_output` decides whether that is a
     /// bug.

@@ -13,7 +13,7 @@ const DRIFT_PPM_MAX: u64 = 30_000;
 /// The staleness bounds that a query may have. They range from less than a round trip to more than an election takes.
 const STALENESS_MS: [u64; 5] = [0, 3, 20, 100, 700];
 
-/// The clock of a client.
+/// A client's clock, which may run faster or slower than the simulation's virtual time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DriftingClock {
     /// How many nanoseconds the clock advances per million nanoseconds of virtual time.
@@ -31,7 +31,8 @@ impl DriftingClock {
         now_ns * self.pace / MILLION
     }
 
-    /// Returns the first virtual time at which this clock shows at least `shown_ns`, or `u64::MAX` for never.
+    /// Returns the first virtual time at which this clock shows at least `shown_ns`. Returns `u64::MAX`, which stands
+    /// for never, if the computation overflows.
     pub(crate) fn virtual_ns_at(self, shown_ns: u64) -> u64 {
         let scaled = shown_ns.checked_mul(MILLION);
         scaled.map_or(u64::MAX, |it| it.div_ceil(self.pace))
@@ -66,7 +67,7 @@ pub(crate) fn draw_strategy(random: &mut Random, node_count: usize) -> Strategy 
 mod tests {
     use super::*;
 
-    /// Otherwise a client would be woken before its timer is due, again and again.
+    /// If `virtual_ns_at` returned too early a time, a client would be woken repeatedly before its timer is due.
     #[test]
     fn a_clock_shows_a_time_when_it_says_that_it_will() {
         for pace in [MILLION - DRIFT_PPM_MAX, MILLION, MILLION + DRIFT_PPM_MAX] {

@@ -6,18 +6,18 @@ use crate::users::publisher::EventPayload;
 use margay_types::{Index, SessionId};
 use std::collections::BTreeMap;
 
-/// An event, a command's answer or a query's answer that a session has delivered to its application. Each has the log
-/// index that it belongs to.
+/// Something that a session has delivered to its application: an event, or the answer to a command or query. The
+/// `Index` is the position in the log at which it was produced.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Delivery {
-    /// An event, with its number within the session.
+    /// An event. The `u64` is its number within the session.
     Event(u64, Index, EventPayload),
     Answer(Index),
     QueryAnswer(Index),
 }
 
-/// A record of which events had arrived when a `Linearizable` command was answered. The answer stated that all sessions
-/// had received the command's events, and this record serves to check that.
+/// A snapshot that is taken when a `Linearizable` command is answered. Such an answer promises that the command's
+/// events have reached their recipients. The checker compares that promise with this snapshot.
 #[derive(Debug)]
 pub(crate) struct Receipt {
     /// The log index of the command.
@@ -46,6 +46,7 @@ impl Deliveries {
         self.sessions.entry(session).or_default().push(delivery);
     }
 
+    /// Records a `Receipt` for the command at `index`, which has just been answered.
     pub(crate) fn note_receipt(&mut self, index: Index) {
         self.receipts.push(Receipt {
             index,

@@ -7,8 +7,8 @@ use margay_types::ClientId;
 use margay_types::{Rules, ShardId};
 use margay_wire::hello::{HELLO_BYTES, Hello};
 
-/// Returns the network slot of the node that has this address, or had it before it moved to another port. Returns
-/// `None` if this is not the address of a node.
+/// Returns the network slot of the node at an address of the form `node-SLOT:PORT`, or `None` for another form. The
+/// port is ignored.
 pub(crate) fn node_at(address: &str) -> Option<NetworkSlot> {
     let (slot, _) = address.strip_prefix("node-")?.split_once(':')?;
     slot.parse().ok()
@@ -26,9 +26,11 @@ pub(crate) fn clear_hello_shard(bytes: &mut [u8]) {
     }
 }
 
-/// Rewrites a node's hello so that the node appears to run an older release, without session renewals and reads at
-/// followers. `head` buffers the received bytes until the hello is complete. Returns the bytes to pass to the client,
-/// which are empty until then.
+/// Rewrites a node's hello so that the node appears to run an older release. That release supports neither session
+/// renewals nor reads at followers.
+///
+/// `bytes` are newly received, and are collected in `head`. Returns an empty vector while the hello is incomplete. Once
+/// it is complete, returns all collected bytes for the client.
 pub(crate) fn downgrade_hello(head: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
     head.extend_from_slice(bytes);
     let Some(hello) = head.first_chunk_mut::<HELLO_BYTES>() else {
@@ -45,8 +47,8 @@ pub(crate) fn downgrade_hello(head: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
     std::mem::take(head)
 }
 
-/// Creates the protocol of a simulated client. It accepts its first cluster map without cross-checking it at the other
-/// endpoints, because the saved seeds were recorded without those connections.
+/// Creates the protocol state of a simulated client. Unlike a real client, it does not compare its first cluster map
+/// with those of the other endpoints. The extra connections would change the runs of the seeds that tests rely on.
 pub(super) fn new_protocol(
     options: Options,
     endpoints: Vec<String>,

@@ -1,10 +1,11 @@
 //! Records the requests of all clients with their answers, in order to check that they are linearizable.
 //!
-//! The check needs no search over possible orders, because every answer names a log index: that of the command's entry,
-//! or of the state that the query saw. Two conditions remain:
+//! The check needs no search over possible orders, because each recorded answer has a log index. For a command, it is
+//! the index of the command's entry. For a query, it is the index of the state that the query saw. Two conditions
+//! remain:
 //!
-//! * The order of the indexes must agree with real time. This is checked as each answer arrives, against the group's
-//!   *floor*, which is the highest index that any answer has shown so far.
+//! * The order of the indexes must agree with real time. Each answer is checked against the group's *floor* at the time
+//!   of the request. The floor is the highest index in any answer so far.
 //! * The outputs must be those of a replay in that order. `checkers::replay` checks this at the end of the run.
 
 use crate::users::deliveries::Deliveries;
@@ -15,9 +16,11 @@ use std::ops::Range;
 /// A command that a client submitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientCommand {
-    /// A command for the machine `bench` or a machine that answers like it, with the payload that the machine hashes.
+    /// A command for the test machine `bench`, or for a machine that answers like it. It holds the payload, which the
+    /// machine hashes.
     Append(Vec<u8>),
-    /// A command for the machine `map` or a machine with the same operations, as its operation id and encoded bytes.
+    /// A command for the machine `map`, or for a machine with the same operations. It holds the operation id and the
+    /// encoded command.
     Map(u16, Vec<u8>),
 }
 
@@ -63,8 +66,8 @@ pub struct AnsweredQuery {
 pub struct GroupHistory {
     /// Each value that the group's floor has had, with the virtual time at which the floor rose to it.
     floors: Vec<(u64, Index)>,
-    /// For each renewed session, the virtual time until which its client relied on the session being open. Clock jumps
-    /// make sessions expire earlier, so the time includes the nodes' clock jumps up to the last confirmed request.
+    /// For each session that its client renews, the time until which the client relied on the session being open. The
+    /// session must not expire earlier. `History::on_confirmed` adds the nodes' clock jumps to this time.
     pub open_until_ns: BTreeMap<SessionId, u64>,
     /// The commands that were answered, by index.
     pub commands: BTreeMap<Index, DoneCommand>,
@@ -77,8 +80,8 @@ pub struct GroupHistory {
 /// Counters that show how often a run exercised reads at followers, suspended sessions and read tokens.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadCounters {
-    /// The number of queries whose session was reading at a follower both when the query was sent and when it was
-    /// answered.
+    /// The number of queries that were served by a follower. A query counts if its session was reading at a follower
+    /// both when the query was sent and when it was answered.
     pub follower_reads: u64,
     /// How many of the `follower_reads` had the level `Linearizable`.
     pub linearizable_follower_reads: u64,
@@ -96,12 +99,13 @@ pub struct ReadCounters {
 #[derive(Debug, Default)]
 pub struct History {
     now_ns: u64,
-    /// The total by which the nodes' clocks have jumped ahead, as pairs of a virtual time and the total from then on.
+    /// The nodes' clock jumps so far. Each pair is a virtual time, and the sum of all jumps up to that time.
     jumps: Vec<(u64, u64)>,
-    /// The token that a client last published for each group. A client that takes the token must not read an older
-    /// state than the publisher has seen.
+    /// The read token that was last published for each group. Clients pass such tokens to each other: a client that
+    /// takes a token must not read a state older than the token's index.
     ///
-    /// A token consists of the group's recovery number, which changes with each forced recovery, and a log index.
+    /// A token consists of the group's recovery number and a log index. The recovery number changes whenever an
+    /// operator forces a recovery from a lost quorum.
     pub(crate) tokens: BTreeMap<GroupId, (u32, Index)>,
     /// Counters for the report of the run.
     pub read_counters: ReadCounters,
@@ -125,8 +129,8 @@ impl History {
         &mut self.groups.entry(group).or_default().deliveries
     }
 
-    /// Sets the virtual time for the answers that are recorded next, and the total by which the nodes' clocks have
-    /// jumped ahead by then.
+    /// Sets the virtual time for the answers that are recorded next. `jumped_ns` is the sum of the nodes' clock jumps
+    /// so far.
     pub(crate) fn advance(&mut self, now_ns: u64, jumped_ns: u64) {
         self.now_ns = now_ns;
         raise(&mut self.jumps, now_ns, jumped_ns);
@@ -145,8 +149,10 @@ impl History {
         known.map_or(Index::ZERO, |it| value_at(&it.floors, at_ns))
     }
 
-    /// Records that a client relies on a session being open during `open`, in virtual time. The range begins when the
-    /// confirmed request was sent, and ends when the client would suspend the session.
+    /// Records that a group has confirmed a request of this session. The client then relies on the session being open
+    /// during `open`: from the sending of that request until the client's deadline for the next confirmation.
+    ///
+    /// The clock jumps up to the start of `open` are added to its end, because the nodes' clocks include them.
     pub(crate) fn on_confirmed(&mut self, group: GroupId, session: SessionId, open: Range<u64>) {
         let until_ns = open.end + value_at(&self.jumps, open.start);
         let known = self.groups.entry(group).or_default();
@@ -182,8 +188,9 @@ impl History {
         Ok(())
     }
 
-    /// Checks that a sequential query, which saw the state at index `saw`, reflects its session's commands up to the
-    /// number `issued`. Only the commands that were already answered are checked.
+    /// Checks that a query saw the earlier commands of its own session, as the levels above `Causal` require. `saw` is
+    /// the index of the state that the query saw. `issued` is the number of the last command that it must reflect.
+    /// Commands that are still unanswered are not checked.
     ///
     /// # Errors
     /// Fails if one of these commands has an index above `saw`.
@@ -205,8 +212,8 @@ impl History {
         }
     }
 
-    /// Records an answered query. It raises the floor at every consistency level, because queries see only committed
-    /// state.
+    /// Records an answered query, and raises the group's floor to its index. That is right for every consistency level,
+    /// because queries see only committed state.
     pub(crate) fn on_query(&mut self, group: GroupId, answered: AnsweredQuery) {
         self.answered_count += 1;
         let known = self.groups.entry(group).or_default();
@@ -215,13 +222,14 @@ impl History {
     }
 }
 
-/// Appends `value` to a time series that never falls, if it is greater than the last value.
+/// Appends `value` to a rising time series, unless it is at most the last value.
 fn raise<T: Copy + Default + Ord>(series: &mut Vec<(u64, T)>, now_ns: u64, value: T) {
     if value > series.last().map_or_else(T::default, |it| it.1) {
         series.push((now_ns, value));
     }
 }
 
+/// Returns the value that a time series had at `at_ns`, or the default before its first value.
 fn value_at<T: Copy + Default>(series: &[(u64, T)], at_ns: u64) -> T {
     let count = series.partition_point(|it| it.0 <= at_ns);
     series[..count].last().map_or_else(T::default, |it| it.1)

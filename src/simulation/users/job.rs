@@ -22,8 +22,8 @@ use margay_wire::admin::{
     UpgradeRequest, read_answer, write_request,
 };
 
-/// The answer with which older rules (cluster versions) refuse a keyspace while some of its groups would have no
-/// quorum.
+/// The refusal to create a keyspace while some of its groups would have no quorum. Only a cluster with older *rules*
+/// (an older cluster version) answers so.
 const TOO_FEW_NODES_UP: KeyspaceCreated =
     KeyspaceCreated::Refused(KeyspaceRefusal::BadReplicaCount { max: 0 });
 
@@ -36,11 +36,11 @@ pub enum Job {
     Keyspace(KeyspaceCreate),
     /// Find out whether an earlier request, whose answer was lost, has created this keyspace.
     ConfirmKeyspace(KeyspaceCreate),
-    /// Upgrade the cluster to these rules (cluster version) and state machine versions.
+    /// Upgrade the cluster to these rules and state machine versions.
     Raise(Raise),
     /// Replace a node's replica of a group with a new replica.
     Replace(ReplicaReplace),
-    /// Ask the node in this network slot for its health, and replace a replica that it reports as lost.
+    /// Ask a node for its health, and replace a replica that it reports as lost. Both fields identify that node.
     ReplaceLost(NetworkSlot, NodeId),
     /// Change the members of groups.
     Move(MoveJob),
@@ -108,8 +108,8 @@ impl Job {
 
     /// Returns how long the operator waits before it sends this job's next request.
     ///
-    /// The pauses differ between jobs because the operator asks the nodes round robin. With three nodes and three jobs
-    /// with equal pauses, each job would always reach the same node.
+    /// The exact values are arbitrary, but many differ on purpose. The operator asks the nodes round robin. If three
+    /// jobs had equal pauses on three nodes, each job would always reach the same node.
     pub(crate) fn pause_ns(&self) -> u64 {
         match self {
             Self::Bootstrap(_)
@@ -124,15 +124,15 @@ impl Job {
             Self::Move(move_job) => move_job.pause_ns(),
             Self::ChangeLimits(limit_job) => limit_job.pause_ns(),
             Self::ChangeNodes(_) => 13_000_000,
-            // With equal pauses, two jobs for the same setting would keep overwriting each other's value before either
-            // is confirmed.
+            // One job may set a setting while another resets it. With equal pauses, each would keep overwriting the
+            // other's value before that value is confirmed.
             Self::Set(_, Some(_)) => 37_000_000,
             Self::Set(_, None) => 410_000_000,
             Self::TemporaryKeyspace(temporary) => (20 + 70 * u64::from(temporary.left)) * 1_000_000,
         }
     }
 
-    /// Appends the frame with this job's request to `out`.
+    /// Appends the frame with this job's request to `out`. Only `Bootstrap` uses `genesis`.
     pub(crate) fn write(&self, out: &mut Vec<u8>, genesis: &[u8]) -> Result<(), WireError> {
         match self {
             Self::Bootstrap(_) => {
@@ -190,8 +190,8 @@ impl Job {
         )
     }
 
-    /// Decides what the answer in `output` means for this job. Refusals at the protocol level do not get here. The
-    /// operator handles them itself, usually by repeating the request.
+    /// Decides what the answer in `output` means for this job. This is not called for refusals at the protocol level,
+    /// which the operator handles itself, usually by repeating the request.
     pub(crate) fn evaluate(&self, output: &[u8]) -> Verdict {
         match self {
             Self::Bootstrap(node) => match answer_of::<Bootstrap>(output) {
@@ -216,7 +216,8 @@ impl Job {
                 Some(KeyspaceCreated::Refused(KeyspaceRefusal::Exists)) => {
                     Verdict::Then(Self::ConfirmKeyspace(create.clone()))
                 }
-                // The leader's node cannot create this keyspace's state machine, which has a deliberate bug.
+                // The machine `MISTAKEN` has a deliberate bug, so the leader's node may fail to create it. An earlier
+                // attempt may still have succeeded.
                 Some(KeyspaceCreated::Refused(_)) if create.machine == MISTAKEN => {
                     Verdict::Then(Self::ConfirmKeyspace(create.clone()))
                 }
@@ -231,7 +232,8 @@ impl Job {
             },
             Self::Replace(replace) => match answer_of::<ReplicaReplace>(output) {
                 Some(Replacement::Done { .. }) => Verdict::Done,
-                // Name the old replica from now on, so that a retry does not replace its successor too.
+                // From now on, name the old replica in the request. Otherwise a retry could replace the new replica
+                // too.
                 Some(Replacement::UnderWay { old, .. }) if replace.replica.is_none() => {
                     let replica = Some(old);
                     Verdict::Then(Self::Replace(ReplicaReplace {
@@ -262,6 +264,7 @@ impl Job {
 }
 
 impl TemporaryKeyspace {
+    /// Returns the request that deletes the keyspace, or `None` while the keyspace does not exist.
     fn deletion(&self) -> Option<KeyspaceDelete> {
         let name = self.create.name.clone();
         self.created.map(|created| KeyspaceDelete { name, created })
@@ -297,6 +300,7 @@ impl TemporaryKeyspace {
     }
 }
 
+/// Evaluates the answer to `Job::ConfirmKeyspace`. The job is done whether or not the keyspace is listed.
 fn evaluate_list(request: &KeyspaceCreate, output: &[u8]) -> Verdict {
     let Some(list) = answer_of::<KeyspaceListRequest>(output) else {
         return Verdict::Wrong("a list of keyspaces cannot be read".to_owned());
@@ -313,8 +317,8 @@ fn evaluate_list(request: &KeyspaceCreate, output: &[u8]) -> Verdict {
     })
 }
 
-/// Continues with the replacement of a replica that the node reports as lost, if there is one. The lowest group id is
-/// chosen, so that group 0 (the metadata group) is repaired first.
+/// Evaluates the answer to `Job::ReplaceLost`. If the node reports lost replicas, the job continues by replacing the
+/// one with the lowest group id. That repairs group 0 (the metadata group) first.
 fn evaluate_health(node: NodeId, output: &[u8]) -> Verdict {
     let Some(status) = answer_of::<StatusRequest>(output) else {
         return Verdict::Wrong("the status of a node cannot be read".to_owned());
@@ -332,6 +336,7 @@ fn evaluate_health(node: NodeId, output: &[u8]) -> Verdict {
     })
 }
 
+/// Evaluates a refusal of `Job::Replace`. The job is either retried or abandoned, and no refusal counts as a bug.
 fn evaluate_refusal(refusal: ReplaceRefusal) -> Verdict {
     match refusal {
         ReplaceRefusal::QuorumLost { .. } | ReplaceRefusal::ChangeUnderWay => Verdict::Retry,
@@ -341,6 +346,7 @@ fn evaluate_refusal(refusal: ReplaceRefusal) -> Verdict {
     }
 }
 
+/// Returns whether `versions` shows that the upgrade `raise` is complete.
 fn is_in_force(raise: &Raise, versions: &Upgrade) -> bool {
     let is_raised = |(name, version): &(String, u32)| {
         let mut machines = versions.machines.iter();

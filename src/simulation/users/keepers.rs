@@ -1,13 +1,14 @@
 //! Test state machines for *kept entries*, which are log entries that a machine retains as part of its state instead of
 //! copying them into checkpoints.
 //!
-//! There is one machine for each way to use kept entries. All reuse the operations of the machine `map`, with keys of
-//! one byte.
+//! The three machines use kept entries in different ways. All are key-value stores with one-byte keys, and reuse the
+//! operations of the machine `map`.
 //!
 //! * The state of `shelf` consists only of kept entries. One of its commands is conditional (compare and set).
-//! * `pallets` keeps the *parts* of an entry separately. Each byte of a command's key is a key of its own, and a part.
+//! * In `pallets`, one command writes several keys: one for each byte of its `key` field. Each key keeps its own *part*
+//!   of the entry, and the parts are released separately.
 //! * `rental` also has a *residual*, which is state that the machine itself writes into checkpoints. Its values expire
-//!   by a timer, or when their session ends.
+//!   by a timer, and some also when their session ends.
 
 use margay_machine::{
     Answer, Apply, ApplyKept, Commit, Context, Digest, Keep, Live, Machine, Never, Registry,
@@ -20,7 +21,7 @@ use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The first *cold* key. The keys below it are *hot*, which means frequently written. Cold keys are rarely written, so
-/// their entries outlive many log segments, and the log cleaner must copy them.
+/// their entries are still needed when their log segment is reclaimed, and must be copied.
 const COLD_KEY_MIN: u8 = 16;
 const COLD_KEY_COUNT: u64 = 120;
 /// The maximum padding of a value. It is large, so that log segments fill up during a run.
@@ -60,8 +61,9 @@ impl Keeper {
             .machine_to_inspect::<Rental>(Self::Rental.name())
     }
 
-    /// Draws a command, and returns its operation id and encoded bytes. `hot_count` is the number of frequently used
-    /// keys. `number` is put into the value to make the value unique.
+    /// Draws a command, and returns its operation id and encoded bytes. The ids are 1 for `Put`, 2 for `Delete` and 3
+    /// for `CompareAndSet`. `hot_count` is the number of hot keys. `number` is put into the value to make the value
+    /// unique.
     pub(crate) fn draw(self, random: &mut Random, hot_count: u64, number: u64) -> (u16, Vec<u8>) {
         let mut value = number.to_le_bytes().to_vec();
         value.resize(
@@ -130,11 +132,12 @@ impl Value {
     }
 }
 
-/// The map from keys to kept values that all three machines use. `index_of` returns 0 for a key without a value.
+/// The map from keys to kept values that all three machines use.
 #[derive(Debug, Default)]
 struct Values(kept::Map<u8, Value>);
 
 impl Values {
+    /// Returns the log index of the entry that wrote the key's value, or 0 if the key has no value.
     fn index_of(&self, key: u8) -> u64 {
         self.0.get(&key).map_or(0, |it| it.index().number())
     }
@@ -159,6 +162,7 @@ impl Values {
     }
 }
 
+/// The machine `shelf`. Each command returns the log index of the key's previous value, or 0 if there was none.
 #[derive(Debug)]
 struct Shelf(Values);
 operations! { Shelf {
@@ -233,8 +237,8 @@ impl Answer<Get<'_>> for Shelf {
     }
 }
 
-/// The machine `pallets`. A `Put` writes only the keys that are absent. Each command returns the resulting number of
-/// keys.
+/// The machine `pallets`. A `Put` writes only the keys that are absent. Each command returns how many keys the machine
+/// has afterwards.
 #[derive(Debug)]
 struct Pallets(Values);
 operations! { Pallets { kept 1 Put<'_>; command 2 Delete<'_>; query 1 Get<'_>; } }
@@ -308,6 +312,7 @@ struct Rental {
 operations! { Rental { kept 1 Put<'_>; command 2 Delete<'_>; query 1 Get<'_>; residual } }
 
 impl Rental {
+    /// Removes the key's value, and cancels its timer. The id of that timer is `(0, key)`.
     fn remove(&mut self, key: u8, context: &mut Context<Self>) {
         self.values.0.remove(&key);
         context.cancel((0, key.into()));

@@ -1,7 +1,8 @@
-//! An operator job that gives one group of the machine `map` a series of size limits.
+//! A job of the simulated operator that changes the size limit of one group several times. The group runs the state
+//! machine `map`, and the limit is part of the group's options.
 //!
-//! The job reads the group's options, and then repeats a request for the next limit until an answer shows that limit in
-//! force.
+//! The job first reads the options. For each limit, it then repeats its request until an answer shows that the limit is
+//! in force.
 
 use margay_machine::Encode;
 use margay_resources::map::Limits;
@@ -9,17 +10,17 @@ use margay_types::{GroupId, Random};
 use margay_wire::WireError;
 use margay_wire::admin::{GroupOptions, OptionsChange, OptionsRequest, read_answer, write_request};
 
-/// The job gives up after this many answers. A leader whose log is full cannot change the options, and its log may stay
-/// full.
+/// The job gives up after this many answers, because it might never succeed. A leader cannot change the options while
+/// its log is full, and a log may stay full.
 const ANSWERS_MAX: u32 = 60;
-/// The upper bound for the limits. It is so small that a few of the clients' keys fill the map.
+/// The limits are drawn below this value, which is so small that a few keys fill the map.
 const LIMIT_BYTES_MAX: u64 = 2_000;
 
 /// A job that sets a series of size limits on one group of the machine `map`.
 #[derive(Clone, Debug)]
 pub struct LimitJob {
     pub(crate) group: GroupId,
-    /// The remaining limits, in reverse order. The list is never empty.
+    /// The limits that remain to be set, with the next one last. The list is never empty.
     limits: Vec<u64>,
     /// The group's options according to the last answer, or `None` before the first answer.
     seen: Option<GroupOptions>,
@@ -39,12 +40,13 @@ impl LimitJob {
         }
     }
 
-    /// Returns the pause before the next request. The pauses vary, so that the job reaches all nodes although the
-    /// operator asks them round robin.
+    /// Returns the pause before the next request. The operator asks the nodes round robin, so with a constant pause
+    /// this job might always reach the same node.
     pub(crate) fn pause_ns(&self) -> u64 {
         (19 + 31 * u64::from(self.answer_count % 7)) * 1_000_000
     }
 
+    /// Appends the next request to `out`. Before the first answer, the request only reads the options.
     pub(crate) fn write(&self, out: &mut Vec<u8>) -> Result<(), WireError> {
         let change = self
             .seen
@@ -58,8 +60,8 @@ impl LimitJob {
         matches!(read_answer::<OptionsRequest>(output), Ok(Ok(it)) if it.bytes == self.wanted())
     }
 
-    /// Returns the rest of the job after the answer in `output`, or `None` if the job has ended. An error describes
-    /// what is wrong with the answer.
+    /// Handles the answer in `output`. Returns the updated job, or `None` if the job has ended. An error describes what
+    /// is wrong with the answer.
     pub(crate) fn after(&self, output: &[u8]) -> Result<Option<Self>, String> {
         let in_force = read_answer::<OptionsRequest>(output).map_err(|it| it.to_string())??;
         let mut next = Self {
@@ -73,6 +75,7 @@ impl LimitJob {
         Ok((!next.limits.is_empty() && next.answer_count < ANSWERS_MAX).then_some(next))
     }
 
+    /// Returns the encoded options that contain the next limit.
     fn wanted(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         Limits {

@@ -1,5 +1,6 @@
-//! An operator job that orders a change of replica placement, sometimes cancels the change, and then waits until the
-//! cluster has no change in progress.
+//! A job of the simulated operator that changes where replicas are placed. It sends an *order*, which is a request for
+//! such a change, and sometimes a second order that cancels the first. It then waits until the cluster has no change in
+//! progress.
 
 use margay_wire::WireError;
 use margay_wire::admin::{
@@ -7,24 +8,25 @@ use margay_wire::admin::{
     write_request,
 };
 
-/// An order that is refused for a transient reason is abandoned once the job has received this many answers.
+/// The job abandons an order that is refused for a transient reason once `try_count` reaches this limit.
 const TRIES_MAX: u32 = 40;
-/// The limit that replaces `TRIES_MAX` while the order's group or keyspace does not exist. The group may still be
-/// created, but it may also have been deleted.
+/// The limit that applies instead of `TRIES_MAX` if the order's group or keyspace does not exist. Retrying helps if it
+/// is about to be created, but not if it was deleted.
 const TRIES_WHILE_MISSING_MAX: u32 = 20;
 
 /// The remaining work for one change of replica placement. When no orders are left, the job polls until no change is in
 /// progress.
 #[derive(Clone, Debug)]
 pub struct MoveJob {
-    /// The remaining orders, in reverse order.
+    /// The remaining orders, with the next one last.
     orders: Vec<Order>,
     /// How many answers the job has received, for all of its orders together.
     try_count: u32,
 }
 
 impl MoveJob {
-    /// Creates a job that sends `order`. If `cancelled` is given, the job then cancels the change with that cause.
+    /// Creates a job that sends `order`. If `cancelled` is given, the job then sends `Order::Cancel` with that `Cause`,
+    /// which identifies the change to cancel.
     pub(crate) fn new(order: Order, cancelled: Option<Cause>) -> Self {
         let orders = cancelled.map(Order::Cancel).into_iter().chain([order]);
         Self {
@@ -33,12 +35,14 @@ impl MoveJob {
         }
     }
 
-    /// Returns the pause before the next request. The pauses vary, so that each job reaches all nodes, and
-    /// cancellations arrive at all stages of a change.
+    /// Returns the pause before the next request. The pauses vary for two reasons. The operator asks the nodes round
+    /// robin, so a constant pause could always reach the same node. And cancellations should arrive at different stages
+    /// of a change.
     pub(crate) fn pause_ns(&self) -> u64 {
         (23 + 17 * u64::from(self.try_count % 7)) * 1_000_000
     }
 
+    /// Appends the next request to `out`. Once all orders are sent, it asks for the list of changes in progress.
     pub(crate) fn write(&self, out: &mut Vec<u8>) -> Result<(), WireError> {
         match self.orders.last() {
             Some(order) => write_request(out, 1, &ChangeRequest::new(order.clone(), Intent::Begin)),
@@ -46,7 +50,7 @@ impl MoveJob {
         }
     }
 
-    /// Returns the rest of the job after the answer in `output`, or `None` if the job is done. An error describes what
+    /// Handles the answer in `output`. Returns the updated job, or `None` if the job is done. An error describes what
     /// is wrong with the answer.
     pub(crate) fn after(&self, output: &[u8]) -> Result<Option<Self>, String> {
         use ChangeRefusal::{
@@ -64,6 +68,7 @@ impl MoveJob {
             Err(NoSuchGroup(_) | NoSuchKeyspace(_)) => TRIES_WHILE_MISSING_MAX,
             Ok(_) | Err(_) => 0,
         };
+        // A successful answer lists the replica moves that the cluster has not recorded yet.
         if answer.as_ref().is_ok_and(|left| !left.is_empty()) {
             return Err(format!("a change has begun only in part: {answer:?}"));
         }

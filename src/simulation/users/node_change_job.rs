@@ -1,5 +1,5 @@
-//! An operator job that changes the nodes of the cluster in a series of steps. Nodes join, drain, get new addresses,
-//! leave, or are removed.
+//! A job of the simulated operator that changes the nodes of the cluster in a series of steps. Nodes join, hand over
+//! their replicas (*drain*), get new addresses, leave, or are removed.
 
 use crate::network::NetworkSlot;
 use margay_types::Incarnation;
@@ -9,23 +9,24 @@ use margay_wire::admin::{
     Welcome, read_answer, write_request,
 };
 
-/// How many times a step is retried while it is refused because the node's replicas cannot be moved. Some groups need
-/// all nodes, and never allow a node to leave.
+/// How many times a step is retried while it is refused because the node's replicas cannot be moved. The step is then
+/// skipped, because a group that needs all nodes never lets one leave.
 const LEAVE_TRIES_MAX: u32 = 30;
 
-/// One request of a node change, which is repeated until it has taken effect.
+/// One request of a node change, which is retried after transient refusals.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// Asks the cluster to admit the blank node in this network slot.
+    /// Asks the cluster to admit the node in this network slot, which is not a member yet.
     Join(NetworkSlot, NodeChange),
-    /// Passes the cluster's answer to a `Join` on to the new node in this network slot, which makes that node a member.
+    /// Forwards the cluster's answer to a `Join` to the new node in this network slot. The node then becomes a member.
     Welcome(NetworkSlot, Welcome),
     /// Polls until a node is no longer in the given state. The node is identified by its incarnation (the id of its
     /// data directory).
     Await(Incarnation, NodeState),
     /// Sends the new addresses of all nodes to the node in this network slot.
     Addresses(NetworkSlot, AddressesSet),
-    /// Stops the node in this network slot, and removes it from the cluster.
+    /// Removes the node in this network slot from the cluster. The simulator powers the node off before it sends the
+    /// request.
     Remove(NetworkSlot, Incarnation),
     /// Requests any other change of the nodes.
     Change(NodeChange),
@@ -61,6 +62,8 @@ impl NodeChangeJob {
         }
     }
 
+    /// Appends the request of the current step to `out`. `Await` sends a move of no nodes, only to get the table of
+    /// nodes in the answer.
     pub(crate) fn write(&self, out: &mut Vec<u8>) -> Result<(), WireError> {
         let change = match self.step().clone() {
             Step::Welcome(_, welcome) => return write_request(out, 1, &NodeReplace::Join(welcome)),
@@ -72,7 +75,7 @@ impl NodeChangeJob {
         write_request(out, 1, &NodeChangeRequest::Make(change))
     }
 
-    /// Returns the rest of the job after the answer in `output`, or `None` if the job is done. An error describes what
+    /// Handles the answer in `output`. Returns the updated job, or `None` if the job is done. An error describes what
     /// is wrong with the answer.
     pub(crate) fn after(&self, output: &[u8]) -> Result<Option<Self>, String> {
         let mut next = self.clone();
@@ -88,8 +91,8 @@ impl NodeChangeJob {
         Ok((!next.steps.is_empty()).then_some(next))
     }
 
-    /// Returns the step that replaces the answered `step`, which is the same step for a retry. Returns `None` if the
-    /// job moves on to its next step.
+    /// Decides what follows the answer to `step`. Returns the same step for a retry, a `Welcome` after a successful
+    /// `Join`, or `None` if the job moves on.
     fn evaluate(&self, step: &Step, output: &[u8]) -> Result<Option<Step>, String> {
         let again = Ok(Some(step.clone()));
         if let Step::Welcome(..) = step {
@@ -99,8 +102,8 @@ impl NodeChangeJob {
             };
         }
         if let Step::Addresses(..) = step {
-            // A node that has missed the upgrade of the cluster refuses the addresses. That is harmless, because the
-            // other nodes dial it.
+            // A node that has missed the cluster's upgrade refuses the addresses with `RulesNeeded`. That is harmless,
+            // because the other nodes dial it.
             return match read_answer::<AddressesSet>(output) {
                 Ok(Ok(()) | Err(NodeRefusal::RulesNeeded)) => Ok(None),
                 other => Err(format!("{other:?}")),

@@ -1,15 +1,11 @@
 //! The simulated operator. It forms the cluster, creates keyspaces, and performs the other jobs of a run, with the same
 //! frames that the command line sends.
 //!
-//! The operator has one request in flight at a time, each on a new connection. Unless a job names its node, the nodes
-//! are asked round robin. A job that fails returns to the queue, so that it does not block other jobs:
+//! Jobs wait in a queue, ordered by the time at which they are due. The operator has one request in flight at a time,
+//! each on a new connection. Unless a job names its node, the nodes are asked round robin.
 //!
-//! ```text
-//!   jobs, by due time   0 ms  0 ms  0 ms  740 ms  2100 ms
-//!                        │
-//!                        └─ request ──> done
-//!                              └─ refused, disconnected or timed out ──> queued again, due after a pause
-//! ```
+//! If a request times out, loses its connection or is refused for a transient reason, its job is queued again with a
+//! later due time. It therefore does not block other jobs.
 
 use crate::network::{CloseMode, ConnectionNumber, Network, NetworkSlot, Packet, Transport};
 use crate::users::job::{CreatedKeyspace, Job, Verdict};
@@ -24,8 +20,8 @@ use std::collections::BTreeMap;
 const TIMEOUT_NS: u64 = 1_500_000_000;
 /// The maximum random delay that is added before a failed `Job::Move` is retried.
 const JITTER_NS: u64 = 200_000_000;
-/// After this many consecutive failures, the round robin skips a node. Otherwise, with as many jobs as nodes, each job
-/// could reach the same wrong node forever.
+/// After this many consecutive failures, the round robin skips a node. With as many jobs as nodes, each job could
+/// otherwise keep reaching the same node, which may be unable to serve it.
 const FAILURES_PER_SKIP: usize = 500;
 
 /// A connection with a request that has no answer yet.
@@ -47,19 +43,19 @@ pub struct Operator {
     genesis: Vec<u8>,
     /// The queued jobs, by due time and then in the order in which they were added.
     jobs: BTreeMap<(u64, u64), Job>,
-    /// How many times a job was queued. It orders the jobs that are due at the same time.
+    /// How many times a job was queued. This is the second part of the keys of `jobs`.
     job_count: u64,
     call: Option<Call>,
     next_node: NetworkSlot,
     failures_in_a_row: usize,
-    /// Whether nodes join and leave in this run. Only in such a run may a keyspace be refused for lack of nodes: group
-    /// 0 (the metadata group) can have a quorum while too few nodes can take a new group.
+    /// Whether nodes join and leave in this run. The cluster can then be operational while too few nodes can take a new
+    /// group. In such a run, a keyspace that is refused for lack of nodes is retried, and does not count as a bug.
     pub(crate) do_nodes_change: bool,
     /// How many times a keyspace was refused for lack of nodes, in a run in which nodes join and leave.
     pub too_few_nodes_count: u64,
     /// How many changes of a state machine's options the operator has seen take effect.
     pub alter_count: u64,
-    /// Keyspaces that were created since this list was last taken.
+    /// The newly created keyspaces. The world takes them from this list.
     pub created: Vec<CreatedKeyspace>,
     /// The description of an answer that shows a bug in Margay. It fails the run.
     pub complaint: Option<String>,
@@ -97,8 +93,8 @@ impl Operator {
         self.slot
     }
 
-    /// Makes the operator spread its requests over the first `node_count` nodes. Call this if nodes join the cluster
-    /// after it was formed.
+    /// Makes the operator send its requests round robin to the first `node_count` nodes. Call this in a run in which
+    /// nodes join the cluster after it was formed.
     pub fn set_node_count(&mut self, node_count: usize) {
         self.node_count = node_count;
     }
@@ -115,8 +111,9 @@ impl Operator {
         self.jobs.insert((at_ns, self.job_count), job);
     }
 
-    /// Drops the queued jobs that could wait forever if this group cannot get a new replica. These are the group's own
-    /// replacements and limit changes. All moves and node changes are dropped too, because they may involve any group.
+    /// Drops the queued jobs that could wait forever if this group cannot get a new replica. These are the group's
+    /// `Replace` and `ChangeLimits` jobs. All `Move` and `ChangeNodes` jobs are dropped too, because they may involve
+    /// any group.
     pub fn give_up_replacing(&mut self, group: GroupId) {
         let is_meant = |job: &Job| {
             matches!(job, Job::Replace(it) if it.group == group)
@@ -182,6 +179,7 @@ impl Operator {
         Some((connection, node))
     }
 
+    /// Closes the current connection, advances the round robin, and returns the job whose request was in flight.
     fn hang_up(&mut self, now_ns: u64, network: &mut Network) -> Option<Job> {
         let call = self.call.take()?;
         network.close(now_ns, call.connection, self.slot, CloseMode::AllBytes);
@@ -189,14 +187,15 @@ impl Operator {
         Some(call.job)
     }
 
+    /// Closes the current connection after a failure, and queues its job again.
     fn try_later(&mut self, now_ns: u64, network: &mut Network) {
         if let Some(job) = self.hang_up(now_ns, network) {
             self.failures_in_a_row += 1;
             if self.failures_in_a_row.is_multiple_of(FAILURES_PER_SKIP) {
                 self.next_node = (self.next_node + 1) % self.node_count;
             }
-            // With equal pauses, two orders for the same keyspace would keep undoing each other before either is
-            // confirmed.
+            // Two `Move` jobs may give opposite orders for one keyspace. With equal pauses, each would keep undoing the
+            // other's order before that order is confirmed.
             let jitter_ns = match matches!(job, Job::Move(_)) {
                 true => Random::new(self.job_count).below(JITTER_NS),
                 false => 0,
@@ -229,6 +228,7 @@ impl Operator {
                 let missing = (HELLO_BYTES - call.hello.len()).min(bytes.len());
                 let (head, rest) = bytes.split_at(missing);
                 call.hello.extend_from_slice(head);
+                // `output` is `None` while there is no answer, and `Some(None)` if the request must be retried.
                 let (mut output, mut is_void) = (None, false);
                 for frame in call.splitter.split(rest).flatten() {
                     let answer = response(frame.body).map(|response| response.answer);

@@ -1,7 +1,8 @@
-//! A test state machine that exercises events, timers and paused callbacks.
+//! A test state machine that exercises events, timers and paused callbacks. A callback *pauses* when it returns before
+//! its work is done, and is then called again.
 //!
-//! It counts commands and answers like the machine `bench`. In addition, a command may publish events, or set or cancel
-//! a timer. The hash of the command's bytes selects that side effect, so that the checker can predict it.
+//! The machine counts commands and answers like the machine `bench`. In addition, a command may publish events, or set
+//! or cancel a timer. The hash of the command's bytes selects that side effect, so that the checker can predict it.
 
 use margay_machine::{
     Answer, Apply, Commit, Context, Decode, DecodeError, Encode, Machine, Residual, SessionChange,
@@ -15,7 +16,7 @@ use std::time::Duration;
 pub const PUBLISHER: &str = "herald";
 
 /// Returns whether a repeating timer cancels itself when it fires at this log index. Timers must stop so that a run can
-/// end. There are two divisors, because a timer that fires at regular indexes could miss the multiples of one forever.
+/// end. The divisor 101 is a fallback for a timer that fires at regular indexes and never hits a multiple of 3.
 pub(crate) fn is_last_repeat(index: u64) -> bool {
     index.is_multiple_of(3) || index.is_multiple_of(101)
 }
@@ -27,7 +28,8 @@ pub(crate) enum SideEffect {
     PublishToSession(u64),
     /// Publishes one event to all sessions.
     PublishToAll,
-    /// Sets a timer. The fields are the timer's number, its delay, and its optional period, both in milliseconds.
+    /// Sets a timer. The fields are the timer's number, its delay in milliseconds, and its period in milliseconds if it
+    /// repeats.
     SetTimer(u64, u64, Option<u64>),
     CancelTimer(u64),
 }
@@ -37,7 +39,7 @@ impl SideEffect {
         let mut random = Random::new(bench::next_hash(0, payload));
         let (timer, after_ms, period_ms) = (random.below(24), random.below(900), random.below(200));
         match random.below(300) {
-            // Two such commands publish more events than a session may have pending.
+            // Two commands with 700 events exceed a session's limit of pending events (`PENDING_EVENTS_MAX`).
             0 | 1 => Self::PublishToSession(700),
             2..150 => Self::PublishToSession(random.below(3)),
             150..240 => Self::PublishToAll,
@@ -47,12 +49,17 @@ impl SideEffect {
     }
 }
 
-/// An event: a letter for its cause, and two numbers that depend on the cause. The causes are a session change (`s`), a
-/// timer (`t`), and a command that publishes to its own session (`o`) or to all sessions (`a`).
+/// An event. The letter names its cause, and determines the meaning of the two numbers:
+///
+/// * `s`: a session has changed. The numbers are the session's id and 0.
+/// * `t`: a timer has fired. The numbers are the timer's number and how many of its periods have passed.
+/// * `o`: a command publishes to its own session. The numbers are the event's position among those of the command, and
+///   0.
+/// * `a`: a command publishes to all sessions. The numbers are the id of the command's session and 0.
 pub(crate) type EventPayload = (char, u64, u64);
 
-/// The machine's option that makes some callbacks pause, and continue in a later call. Any non-empty encoding turns it
-/// on. The default is encoded as no bytes, so that saved seeds still produce the same log entries.
+/// The machine's option that makes some callbacks pause. Any non-empty encoding turns it on. Off is encoded as no
+/// bytes, so that the option does not change the log entries of the seeds that tests rely on.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PauseOption(bool);
 
@@ -75,8 +82,8 @@ struct PauseState {
     count: u64,
 }
 
-/// A marker bit that is set in the total number of commands while a callback is paused. No query or checkpoint may see
-/// the machine during a pause, and the marker reveals it if one does.
+/// A marker bit that is set in the command total while a callback is paused. No query or checkpoint may see the machine
+/// during a pause. If one does, the marker makes its total visibly wrong.
 const HALF_DONE: u64 = 1 << 40;
 
 /// The test machine with events and timers. Its fields are:
@@ -88,11 +95,14 @@ const HALF_DONE: u64 = 1 << 40;
 pub struct Publisher(u64, shared::Map<u64, (u64, u64)>, PauseState);
 operations! { Publisher { command 1 Append<'_>; query 1 Mine; query 2 Total; residual } }
 
+/// The `expect` message for publishing and scheduling, which fail if a limit is exceeded.
 const FITS: &str = "events are small, and timers are few";
 
 impl Publisher {
-    /// Pauses the current callback if it should pause once more, and returns whether it did. If the option is on, the
-    /// callbacks of some entries pause up to 19 times.
+    /// Decides whether the current callback pauses now. If so, requests the pause and returns `true`.
+    ///
+    /// With the option on, about one log entry in eight pauses, between 1 and 19 times. The entry's index seeds that
+    /// choice.
     fn try_pause(&mut self, context: &mut Context<Self>) -> bool {
         let Self(total, _, PauseState { is_on, count }) = self;
         let wanted = Random::new(context.index().number())
@@ -133,6 +143,7 @@ impl Machine for Publisher {
         if is_last_repeat(context.index().number()) {
             context.cancel(key);
         }
+        // Timer 0 starts timer 1, which tests a timer that is set by another timer's callback.
         if key.1 == 0 {
             context.schedule((0, 1), Duration::ZERO, None).expect(FITS);
         }

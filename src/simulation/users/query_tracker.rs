@@ -1,17 +1,15 @@
 //! Sends the queries of one simulated client, and checks that no answer comes from too old a state.
 //!
-//! Each answer names the log index of the state that it saw. That index must reach these lower bounds:
+//! Clients pass *tokens* to each other through the shared `History`. A token is a position in a group's log, and a
+//! client that takes it must not read an older state.
 //!
-//! ```text
-//!   every query                the tokens that the client has taken
-//!   a query in a session       what the session had seen when the query was sent,
-//!                              and the session's previous answer to a query
-//!   with a staleness bound     what any client had seen that long before the query was sent
-//!   at a linearizable level    what any client had seen when the query was sent
-//! ```
+//! Each answer names the log index of the state that the query saw. These are the lower bounds for that index:
 //!
-//! A *token* passes a position in a group's log from one client to another, so that the second client reads nothing
-//! older than the first has seen. Simulated clients exchange tokens through the shared `History`.
+//! * Every query must reach the tokens that its client had taken.
+//! * A query in a session must reach the highest index that the session had seen when the query was sent. It must also
+//!   reach the index of the session's previously answered query.
+//! * A linearizable query must reach the highest index that any client had seen when the query was sent.
+//! * A query that allows a staleness of `d` must reach the highest index that any client had seen `d` earlier.
 
 use crate::users::deliveries::Delivery;
 use crate::users::history::{AnsweredQuery, ClientQuery, History};
@@ -32,15 +30,15 @@ struct PendingQuery {
     level: QueryLevel,
     /// The lowest index that the query may see, and the reason for that bound.
     at_least: (Index, &'static str),
-    /// The number of the session's newest unanswered command when the query was sent, or 0. A query in the session must
-    /// see the effect of that command, unless its level is `Causal`.
+    /// The sequence number of the session's newest unanswered command when the query was sent, or 0 if there was none.
+    /// A query in the session must see that command, unless its level is `Causal`.
     issued: SequenceNumber,
-    /// Whether the session was reading at a follower when the query was sent. Always false at the level
-    /// `BoundedLinearizable`.
+    /// Whether the query counts as sent to a follower, for the statistics. That is so if its session was reading at a
+    /// follower, and its level is not `BoundedLinearizable`.
     is_at_follower: bool,
 }
 
-/// The unanswered queries of a client, and the highest token that the client has taken for each group.
+/// The unanswered queries of a client, and the tokens that the client has taken.
 #[derive(Debug)]
 pub(crate) struct QueryTracker {
     random: Random,
@@ -60,8 +58,8 @@ impl QueryTracker {
         }
     }
 
-    /// Takes the token that was last published for a group, if there is one. Sometimes also asks a replica whether the
-    /// group has reached the token's index.
+    /// Takes the token that was last published for a group, if there is one. Sometimes also sends an `identify`
+    /// request, whose answer must show that the group has reached the token's index.
     pub(crate) fn take_token(
         &mut self,
         protocol: &mut Protocol,
@@ -213,11 +211,11 @@ impl QueryTracker {
     }
 }
 
-/// Publishes the client's position in a group as a token that any client can take.
+/// Publishes the client's position in a group as a token that any client can take. `seen` is an index that this client
+/// has seen.
 ///
 /// # Errors
-/// Fails if the protocol has no position for the group, or a position below `seen`, which is an index that the client
-/// has seen.
+/// Fails if the protocol has no position for the group, or if that position is below `seen`.
 pub(crate) fn publish_token(
     protocol: &Protocol,
     group: GroupId,

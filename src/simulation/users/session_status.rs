@@ -1,10 +1,11 @@
-//! Tracks what a client's application knows about its sessions: whether each is open or suspended, and at which node it
-//! reads.
+//! Tracks what a simulated client's application knows about its sessions: whether each is open or suspended, and at
+//! which node it reads.
 //!
-//! A client *suspends* a session when the group has not confirmed the session for so long that it may expire. Until
-//! then, the application may rely on the session, for example on its locks. This file records the periods in which the
-//! application does so. Only the log shows whether a session expired during one of them, so `checkers::replay` checks
-//! that.
+//! A client *suspends* a session when the group has not confirmed it for so long that it may expire. While a session is
+//! not suspended, the application may rely on it, for example on the locks that it holds.
+//!
+//! This file records until when the application relies on each session. At the end of the run, `checkers::replay`
+//! checks in the log that the session did not expire earlier.
 
 use crate::users::client_variation::DriftingClock;
 use crate::users::history::History;

@@ -13,9 +13,9 @@ use margay_types::{GroupId, Index, NodeId, Random, SequenceNumber, SessionId};
 use margay_wire::client::QueryLevel;
 use std::collections::VecDeque;
 
-/// One command in this many names an operation that no machine has. Such a command is refused, and its sequence number
-/// is skipped.
+/// One command in this many names an operation that no machine has, in order to test how such a command is refused.
 const UNKNOWN_OPERATION_EVERY: u64 = 64;
+/// An operation id that no machine has.
 const UNKNOWN_OPERATION: u16 = 77;
 
 /// The kind of state machine that a group runs.
@@ -45,8 +45,8 @@ impl MachineKind {
 pub struct WorkloadOptions {
     /// How many clients there are.
     pub client_count: usize,
-    /// How many sessions a client keeps open for its random actions. It gets one more for each group with a `Keeper`
-    /// machine.
+    /// How many sessions a client keeps open for its random actions. The client opens one more for each group with a
+    /// `Keeper` machine.
     pub sessions_per_client: usize,
     /// The maximum number of unanswered commands in one session.
     pub in_flight_max: usize,
@@ -54,16 +54,17 @@ pub struct WorkloadOptions {
     pub think_ns_min: u64,
     /// Longest pause between two actions of a client.
     pub think_ns_max: u64,
-    /// The chance, in thousandths, that an action closes a session.
+    /// The chance, in thousandths, that a client's action closes a session.
     pub close_permille: u64,
-    /// The chance, in thousandths, that an action resends a session's unanswered commands, if it does not close the
-    /// session.
+    /// The chance, in thousandths, that an action resends a session's unanswered commands. It applies to the actions
+    /// that close no session.
     pub repeat_permille: u64,
-    /// The chance, in thousandths, that an action sends queries, if it neither closes a session nor resends commands.
+    /// The chance, in thousandths, that an action sends queries. It applies to the actions that neither close a session
+    /// nor resend commands.
     pub query_permille: u64,
     /// How many keys the commands of a `map` use. For a `Keeper` machine, this is the number of frequently used keys.
     pub key_count: u64,
-    /// The maximum number of padding bytes in a command. `Keeper` machines have their own maximum.
+    /// The maximum number of filler bytes in a command. `Keeper` machines have their own maximum.
     pub filler_bytes_max: u64,
     /// How many connections a client has to each shard of a node.
     pub connections_per_shard: u16,
@@ -83,7 +84,8 @@ pub struct PendingCommand {
     pub floor: Index,
     /// The virtual time at which the command was submitted.
     pub at_ns: u64,
-    /// Whether the command has the level `Linearizable`, and so waits until sessions have received its events.
+    /// Whether the command has the level `Linearizable`. Its answer then waits until the recipients have received the
+    /// events that it publishes.
     pub is_linearizable: bool,
 }
 
@@ -100,8 +102,8 @@ pub struct ClientSession {
     pub strategy: Strategy,
     /// The node at which the session currently reads, or `None` if it reads at the leader.
     pub reads_at: Option<NodeId>,
-    /// The time, by the client's clock, at which the client suspends the session unless the group confirms it again. A
-    /// suspended session may expire at any moment.
+    /// The time, by the client's clock, at which the client suspends the session unless the group confirms it again.
+    /// *Suspended* means that the session may expire at any moment, so the application must not rely on it.
     pub suspension_ns: u64,
     /// Whether the application was notified that the session is suspended.
     pub is_suspended: bool,
@@ -117,8 +119,9 @@ pub struct ClientSession {
     pub last_query: Index,
     /// The log index of the session's last command that was applied and answered.
     pub last_command: Index,
-    /// One pair for each answered query with a level above `Causal`. It has the newest command that the query had to
-    /// see, and the index that the query saw. `on_done` checks later answers to commands against these pairs.
+    /// One pair for each answered query that had to see the session's earlier commands: the number of the newest such
+    /// command, and the log index that the query saw. A command may be answered after the query, so `on_done` checks
+    /// its index against these pairs.
     pub query_bounds: Vec<(SequenceNumber, Index)>,
     /// The number of this session's commands that the machine `bench` must have counted.
     pub count: u64,
@@ -127,8 +130,8 @@ pub struct ClientSession {
 }
 
 impl ClientSession {
-    /// Returns whether the client renews this session through the log, and therefore knows whether it is open or
-    /// suspended.
+    /// Returns whether the client keeps this session alive with renewals that go through the log. The client then knows
+    /// whether the session is open or suspended.
     pub(crate) fn is_renewed(&self) -> bool {
         self.strategy.renewal.is_some() || self.strategy.read_at != ReadAt::Leader
     }
@@ -140,8 +143,8 @@ impl ClientSession {
         }
     }
 
-    /// Handles a command that was applied but has no output. That is correct only if the session ended while a
-    /// `Linearizable` command was waiting for the receipt of its events. For any other command, this fails with `why`.
+    /// Handles a command that was applied but has no output. Only a `Linearizable` command may end so, because its
+    /// session may end while the answer waits for events to be received. For any other command, this fails with `why`.
     pub(crate) fn on_no_output(
         &mut self,
         sequence: SequenceNumber,
@@ -206,8 +209,9 @@ impl ClientSession {
     /// Checks the log index of an answered command, and its output as far as this session can predict it.
     ///
     /// # Errors
-    /// Fails if the index is not above that of the session's previous command, or if a later query has missed the
-    /// command. Also fails if the output of `bench` shows that a command was lost, duplicated or reordered.
+    /// Fails if the index is not above that of the session's previous command, or if a query that was sent after the
+    /// command did not see it. Also fails if the output of `bench` shows that a command was lost, duplicated or
+    /// reordered.
     pub fn on_done(
         &mut self,
         submitted: &PendingCommand,
@@ -264,6 +268,8 @@ pub fn bench_output(output: &[u8]) -> Result<(u64, u64, u64), String> {
 }
 
 /// Draws the next command of a session. `number` is put into the command's value to make the value unique.
+///
+/// The operation ids of `map` are 1 for `Put`, 2 for `Delete` and 3 for `CompareAndSet`. For `bench`, 1 is `Append`.
 pub fn draw_command(
     random: &mut Random,
     machine: MachineKind,
@@ -311,8 +317,7 @@ fn draw_key(random: &mut Random, options: &WorkloadOptions) -> Vec<u8> {
     format!("key-{}", random.below(options.key_count.max(1))).into_bytes()
 }
 
-/// Returns a command that every machine refuses, for one `number` in every `UNKNOWN_OPERATION_EVERY`. Returns `None`
-/// for all other numbers.
+/// Returns a command with an unknown operation for every `UNKNOWN_OPERATION_EVERY`th `number`, and `None` otherwise.
 #[must_use]
 pub fn unknown_command(number: u64) -> Option<(OperationId, ClientCommand)> {
     let is_unknown = number % UNKNOWN_OPERATION_EVERY == UNKNOWN_OPERATION_EVERY - 1;

@@ -1,15 +1,16 @@
-//! Forces a *succession* of leaders that makes a follower replace an entry with an entry of a lower term.
+//! An *adversary* that makes a follower replace a log entry with an entry of a lower term. The sequence of leaders that
+//! causes this is called a *succession*.
 //!
-//! Random faults rarely cause that. So this adversary watches the replicas of a group on five nodes, and acts at the
-//! right moments:
+//! Random faults rarely produce such a sequence. The adversary therefore watches the replicas of a group on five nodes,
+//! and acts at the right moments:
 //!
-//! 1. It isolates the first leader while that leader has an entry that no other replica has.
+//! 1. It isolates the first leader while that leader has an entry A that no other replica has.
 //! 2. When a second leader is elected, it lets that leader reach only one follower.
-//! 3. When the follower has the second leader's entry, it isolates the second leader and reconnects the first.
-//! 4. When the first leader's older entry has replaced that entry, it crashes the follower, either at once or after the
-//!    write is durable.
+//! 3. When the follower has an entry B from the second leader, it isolates the second leader and reconnects the first.
+//! 4. When the first leader has replaced B with A on the follower, it crashes the follower, either at once or after A
+//!    is durable.
 //!
-//! `faults::succession` defines the stages, and has a diagram.
+//! `faults::succession` defines the stages, and has an example.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome};
 use crate::faults::succession::{Participants, Succession, SuccessionStage};
@@ -117,6 +118,7 @@ impl World {
         })
     }
 
+    /// Isolates the first leader (step 1 of the module header).
     fn cut_off_first(&mut self, participants: Participants) -> SuccessionStage {
         self.cut_between(participants.first, |_| true);
         SuccessionStage::Alone(participants)
@@ -145,7 +147,8 @@ impl World {
         SuccessionStage::SecondLeaderElected(participants, second)
     }
 
-    /// When the follower has the second leader's entry, cuts that leader off and connects the first one again.
+    /// Performs step 3 of the module header: isolates the second leader, and reconnects the first. Returns `None` and
+    /// does nothing while the follower has no entry of the second leader.
     fn bring_back_first(
         &mut self,
         participants: Participants,
@@ -167,6 +170,8 @@ impl World {
         ))
     }
 
+    /// Performs step 4 of the module header. It either crashes the follower at once, or returns the stage that waits
+    /// for the entry to be durable.
     fn on_entry_replaced(
         &mut self,
         participants: Participants,
@@ -184,6 +189,7 @@ impl World {
         self.kill_follower(participants, &loss)
     }
 
+    /// Stops the adversary, and crashes the follower. Always returns `None`, because no stage follows.
     fn kill_follower(
         &mut self,
         participants: Participants,
@@ -194,7 +200,8 @@ impl World {
         None
     }
 
-    /// Cuts the paths between a node and the others that `is_cut` selects, in both directions.
+    /// Cuts the network paths, in both directions, between the node in `slot` and each other node that `is_cut`
+    /// selects.
     fn cut_between(&mut self, slot: NetworkSlot, is_cut: impl Fn(NetworkSlot) -> bool) {
         let Some(succession) = &mut self.succession else {
             return;

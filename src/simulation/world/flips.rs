@@ -1,8 +1,8 @@
 //! Flips a bit in the log on one node's disk, so that the node finds the damage when it restarts.
 //!
-//! The log is written in batches. Recovery can distinguish a damaged batch from a torn write only if a later batch
-//! *covers* it, which means that the later batch records it as durable. So the position is chosen first, and the bit
-//! flips a little later if its batch is covered by then.
+//! The log is written in batches. A later batch *covers* an earlier one if its header records the earlier one as
+//! durable. Recovery takes damage in an uncovered batch for a torn write. A flip therefore has two steps: its position
+//! is chosen first, and the bit flips 300 ms later unless the batch is still uncovered.
 //!
 //! A bit flips only while all nodes are healthy, because a group with two damaged replicas may need an operator's
 //! decision.
@@ -20,15 +20,15 @@ use std::path::Path;
 
 const MS: u64 = 1_000_000;
 
-/// The size of a *line*, the unit in which the position of a flip is chosen. A line counts as used if any of its bytes
-/// is not zero.
+/// The size of a *line*, an aligned range of bytes in a log file. A flip is planned for a line that is not all zeros.
 const LINE_BYTES: usize = 32;
 
 /// The highest segment number at which `is_covered` looks for a log file.
 const SEGMENT_NUMBER_MAX: u32 = 256;
 
 impl World {
-    /// Chooses a used range of bytes in one of this node's logs, and schedules a bit flip in that range.
+    /// Chooses a range of bytes that is not all zeros in one of this node's logs, and schedules a bit flip in that
+    /// range.
     pub fn plan_flip(&mut self, slot: NetworkSlot) {
         let disk = self.nodes[slot].disk.clone();
         let shard = self.random.below(u64::from(self.nodes[slot].shard_count));
@@ -87,8 +87,8 @@ impl World {
     }
 }
 
-/// Returns whether a later batch covers the batch that contains the planned line. A node that was paused may not have
-/// written a later batch. Also returns `true` if the line is in no batch.
+/// Returns whether the planned line is in a batch that a later batch covers, or in no batch at all. The later batch may
+/// be missing, for example, if the node was paused.
 fn is_covered(disk: &VirtualDisk, flip: &PlannedFlip) -> bool {
     let headers = |path: &Path| -> Vec<BatchHeader> {
         let bytes = disk.bytes(path).unwrap_or_default();
@@ -97,7 +97,7 @@ fn is_covered(disk: &VirtualDisk, flip: &PlannedFlip) -> bool {
             .filter_map(|unit| Some(BatchHeader::parse(unit).ok()?.0))
             .collect()
     };
-    // The header of a segment is written with its first batch.
+    // A line in the segment's header counts as part of the first batch, because the two are written together.
     let offset = flip.offset.max(SEGMENT_HEADER_BYTES) as u64;
     let holds_it = |it: &BatchHeader| {
         (u64::from(it.offset)..u64::from(it.offset + it.length)).contains(&offset)

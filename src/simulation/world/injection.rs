@@ -14,12 +14,12 @@ const MS: u64 = 1_000_000;
 const FRAGMENTED_NS: u64 = 6_000 * MS;
 /// The memory limit of a node during a memory shortage.
 const MEMORY_BYTES: u64 = 100_000_000;
-/// The amounts of memory that a node may be using during a shortage. There is one amount for each of the engine's
-/// thresholds: low, full, tight, exhausted and critical. See `MEMORY_LOW_PERCENT` and the constants after it.
+/// The amounts of memory that a node may be using during a shortage. They lie just above the engine's five thresholds
+/// of memory pressure, from `MEMORY_LOW_PERCENT` (80% of the limit) to `MEMORY_CRITICAL_PERCENT` (97%), one above each.
 const USED_BYTES: [u64; 5] = [85_000_000, 91_000_000, 93_990_000, 95_000_000, 99_000_000];
 
 impl World {
-    /// Carries out the scheduled actions and the faults that are due.
+    /// Runs the due entries of `scheduled` (mostly repairs), and then injects the due faults of `schedule`.
     pub(crate) fn inject(&mut self) {
         while let Some(entry) = self.scheduled.first_entry() {
             let (at_ns, _) = *entry.key();
@@ -61,8 +61,8 @@ impl World {
         }
     }
 
-    /// Gives a node's disk free space again. If the disk was full, the node's current process may still exit without
-    /// failing the run, because the full disk may be the cause.
+    /// Gives a node's disk free space again. The process may still exit later because the disk was full, so such a disk
+    /// is marked as faulty. That keeps the exit from failing the run.
     pub(crate) fn restore_disk_space(&mut self, slot: NetworkSlot) {
         let node = &mut self.nodes[slot];
         node.disk.set_capacity_bytes(1 << 30);
@@ -167,8 +167,10 @@ impl World {
         }
     }
 
+    /// Makes the memory of all nodes appear fragmented for `FRAGMENTED_NS`.
     fn fragment_memory(&mut self) {
-        // The limit is tiny, because a state is defragmented only if it is large enough relative to the limit.
+        // A node defragments only state machines that are large relative to its memory limit. A tiny limit makes the
+        // small machines of the simulation qualify.
         let memory = MemoryUse::new(770_000, 1_000_000).with_holes(500_000);
         for slot in 0..self.nodes.len() {
             self.nodes[slot].disk.set_memory(Some(memory));
@@ -176,7 +178,7 @@ impl World {
         }
     }
 
-    /// Breaks the connections between a node and another node, or between the node and the last client.
+    /// Breaks the connections between a node and one other endpoint, which is either a random node or the last client.
     fn break_connections(&mut self, slot: NetworkSlot) {
         let other = self.draw_node();
         let last_client = self.nodes.len() + self.clients.len() - 1;
@@ -204,6 +206,7 @@ impl World {
         usize::try_from(self.random.below(self.nodes.len() as u64)).unwrap_or(0)
     }
 
+    /// Draws what a power cut does to the writes that were not synced.
     fn draw_loss(&mut self) -> CrashLoss {
         match self.random.below(4) {
             0 => CrashLoss::All(CrashOutcome::Lost),
@@ -224,7 +227,7 @@ impl World {
         paths
     }
 
-    /// Returns the network paths, in both directions, between a node and all clients and the operator.
+    /// Returns the network paths, in both directions, from a node to each client and to the operator.
     fn paths_to_clients(&self, slot: NetworkSlot) -> Vec<(NetworkSlot, NetworkSlot)> {
         let nodes = self.nodes.len();
         let others = nodes..=nodes + self.clients.len();
@@ -240,6 +243,7 @@ impl World {
         path.into_iter().collect()
     }
 
+    /// Cuts `paths`, and schedules their repair after `pause_ns`.
     fn cut_for(&mut self, paths: Vec<(NetworkSlot, NetworkSlot)>, pause_ns: u64) {
         for (from, to) in &paths {
             self.network.cut(*from, *to);

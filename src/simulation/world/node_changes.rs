@@ -1,5 +1,5 @@
-//! Applies the physical side of the operator's node changes. A node that gets a new address is restarted, and a node
-//! that is removed is powered off.
+//! Does to the simulated nodes what a human operator would do to the hosts when the cluster's nodes change. A node that
+//! gets a new address is restarted, and a node that is removed is powered off for a while.
 
 use crate::disk::fault::{CrashLoss, CrashOutcome};
 use crate::network::{CloseMode, NetworkSlot};
@@ -14,11 +14,12 @@ const MOVING_NS: u64 = 50_000_000;
 const DEAD_NS: u64 = 1_500_000_000;
 
 impl World {
-    /// Returns whether `step` would remove a node while a group may already be missing another voter. That other voter
-    /// may be in the middle of a replacement, be damaged, or have lost entries. The two voters together could be the
-    /// group's majority.
+    /// Returns whether `step` would start to remove a node while a group may already be missing a voter. Losing a
+    /// second voter could cost the group its quorum. A voter counts as missing while a replacement is pending or a node
+    /// is damaged.
     ///
-    /// The caller then drops the whole job. No other step is lost, because a removal is always the last step.
+    /// If this returns `true`, the caller drops the whole job. No other step is lost, because a removal is planned as
+    /// the last step.
     pub(crate) fn is_second_fault(&self, step: &Step) -> bool {
         let Step::Remove(_, incarnation) = step else {
             return false;
@@ -34,8 +35,8 @@ impl World {
         nodes.any(|it| (it.is_flipped || it.is_rolled_back) && !it.is_healthy())
     }
 
-    /// Stops or restarts the nodes that the operator's `step` affects, and records which nodes are expected to exit.
-    /// Called again for each retry of the step.
+    /// Stops or restarts the nodes that the operator's `step` affects, and adds the nodes that may exit to `dismissed`.
+    /// Called before each request of the step, including retries.
     pub(crate) fn prepare_for(&mut self, step: &Step) {
         match step {
             Step::Addresses(_, AddressesSet(moved)) | Step::Change(NodeChange::Move(moved)) => {

@@ -20,7 +20,7 @@ impl World {
     /// then.
     ///
     /// # Errors
-    /// Returns a description of the first violation that a checker finds.
+    /// Returns a description of the first bug that is detected, such as a violation that a checker finds.
     pub fn step(&mut self, until_ns: u64) -> Result<(), String> {
         let next_ns = self.next_event_ns().min(until_ns);
         self.now_ns = self.now_ns.max(next_ns);
@@ -39,7 +39,7 @@ impl World {
     /// Runs the world for `time_ns` of virtual time.
     ///
     /// # Errors
-    /// Returns a description of the first violation that a checker finds.
+    /// Returns a description of the first bug that is detected, such as a violation that a checker finds.
     pub fn run_for(&mut self, time_ns: u64) -> Result<(), String> {
         let end_ns = self.now_ns + time_ns;
         while self.now_ns < end_ns {

@@ -1,7 +1,9 @@
 //! Moves packets between the simulated network and its endpoints, and opens the connections between nodes.
 //!
-//! Each endpoint has a *slot* in the network. The nodes come first, then the clients, the operator, and the terminals
-//! from which scripts send requests. A *peer* of a shard is a shard of another node.
+//! Each endpoint has a *slot* in the network. The nodes come first, then the clients, then the operator. The remaining
+//! slots are for *terminals*, from which test scripts send requests.
+//!
+//! A node runs one or more *shards*, each with its own connections. A *peer* of a shard is a shard of another node.
 
 use crate::faults::trials::Trial;
 use crate::network::{Arrival, CloseMode, ConnectionNumber, NetworkSlot, Packet};
@@ -15,7 +17,7 @@ use margay_types::ShardId;
 
 /// How long a shard waits before it dials a peer again.
 const REDIAL_NS: u64 = 100_000_000;
-/// How long a shard waits before it dials a peer again, if its own node has the greater id. See `dial_peers`.
+/// Replaces `REDIAL_NS` for the node with the greater id, which dials only as a fallback. See `dial_peers`.
 const SLOW_REDIAL_NS: u64 = 1_030_000_000;
 /// How long a dialed peer may take to answer the handshake before the attempt is abandoned.
 const HANDSHAKE_NS: u64 = 2_000_000_000;
@@ -47,8 +49,8 @@ impl World {
         Ok(())
     }
 
-    /// Accepts or refuses a connection to a node that was dialed. Like a real kernel, it accepts whenever the process
-    /// is listening, even while the process is stopped.
+    /// Accepts or refuses a connection to a node that was dialed. As with a real kernel, the connection is accepted
+    /// whenever the process is listening, even while the process is paused.
     pub(crate) fn connect(&mut self, connection: ConnectionNumber, node: NetworkSlot) {
         if self.nodes[node].is_listening() {
             self.nodes[node].sockets.accept(connection);
@@ -60,8 +62,8 @@ impl World {
         }
     }
 
-    /// Passes the packets that `deliver` has queued for a node to that node's sockets. They accumulate while the node's
-    /// process is stopped.
+    /// Passes the packets that `deliver` has queued for a node to that node's sockets. The packets accumulate while the
+    /// node's process is paused.
     pub(crate) fn read_packets(&mut self, slot: NetworkSlot) {
         if self.unread_packets[slot].is_empty() {
             return;
@@ -150,7 +152,7 @@ impl World {
         Ok(())
     }
 
-    /// Reports to a node's shards how many bytes are still in flight to each peer.
+    /// Tells a node's shards the *backlog* of each peer connection, which is the number of bytes still in flight on it.
     pub(crate) fn set_backlogs(&self, slot: NetworkSlot) {
         for (pair, connection) in self.nodes[slot].sockets.peers() {
             self.nodes[slot].set_backlog(pair, connection, &self.network);
@@ -159,8 +161,8 @@ impl World {
 
     /// Opens the missing connections between shards and their peers. Of two nodes, the node with the smaller id dials.
     ///
-    /// If nodes join and leave in this run, or after a forced recovery, the other node dials too. It dials less often,
-    /// and only the peer's first shard.
+    /// The node with the greater id also dials if the cluster's nodes may change, which is the case with `Trial::Nodes`
+    /// and after a forced recovery. It retries less often, and dials only the other node's first shard.
     pub(crate) fn dial_peers(&mut self) {
         let do_nodes_change = self.trials.has(Trial::Nodes) || self.may_logs_fork;
         for slot in 0..self.nodes.len() {
@@ -183,6 +185,8 @@ impl World {
         }
     }
 
+    /// Dials `wanted` unless the shard is connected to it, or has dialed it within the last `pause_ns`. An unfinished
+    /// handshake also prevents a new attempt, and is abandoned after `HANDSHAKE_NS`.
     fn dial_peer(
         &mut self,
         slot: NetworkSlot,
@@ -190,7 +194,7 @@ impl World {
         wanted: &PeerAddress,
         pause_ns: u64,
     ) {
-        // Checked first because this runs at every step, and most peers are up.
+        // Check this first, because this function runs at every step, and most peers are connected.
         if self.nodes[slot].sockets.peer(shard, wanted.peer).is_some() {
             return;
         }

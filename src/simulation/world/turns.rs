@@ -1,5 +1,5 @@
 //! Gives each simulated node its *turn*, in which its shards handle all work that is due. After a turn, the checkers
-//! inspect the node's state.
+//! inspect the node's state, unless the run has switched that off for speed.
 
 use crate::checkers::kept_entries::describe_missing_entry;
 use crate::disk::fault::{CrashLoss, CrashOutcome};
@@ -25,7 +25,10 @@ pub fn registry() -> Registry {
 
 impl World {
     /// Runs a node if it has input or a timer is due, sends its output, and checks its state. Fails if a checker finds
-    /// a violation, or if the process exits without a valid reason.
+    /// a violation.
+    ///
+    /// Also fails if the node's process exits, with two exceptions: an injected disk fault explains the exit, or the
+    /// node has left the cluster and is listed in `dismissed`.
     pub(crate) fn turn(&mut self, slot: NetworkSlot) -> Result<(), String> {
         let now_ns = self.now_ns;
         let node = &mut self.nodes[slot];
@@ -97,8 +100,8 @@ impl World {
         self.schedule_after(pause_ns, ScheduledAction::Start(slot));
     }
 
-    /// Shows the state of a node to the checkers. Also writes a line to the trace for each replica whose role, term or
-    /// start of the log has changed.
+    /// Passes the state of a node to the checkers. Also writes a line to the trace for each replica whose role, term or
+    /// log floor (the start of its log) has changed.
     fn check_node(&mut self, slot: NetworkSlot) -> Result<(), String> {
         if let Some(histories) = &mut self.recovery_checker {
             histories.check_node(&self.nodes[slot])?;

@@ -13,7 +13,11 @@ use margay_machine::Decode;
 use margay_types::Rules;
 
 impl World {
-    /// Lets the operator act, and makes the groups of newly created keyspaces available to the clients.
+    /// Lets the operator act. Then handles each keyspace (a named set of groups) that the operator has newly created:
+    ///
+    /// * If its options describe a deliberate bug of its machine (a `MistakePlan`), the agreement checker is told.
+    /// * With `Trial::Options`, the groups of a `map` may get jobs that change their size limits.
+    /// * Its groups are offered to the clients. Those of the keyspace `IDLE` are held back for the final checks.
     pub(crate) fn drive_operator(&mut self) {
         if let Some((connection, node)) = self.operator.act(self.now_ns, &mut self.network) {
             if let Some(Job::ChangeNodes(nodes_job)) = self.operator.current_job() {
@@ -58,13 +62,14 @@ impl World {
         }
     }
 
-    /// Returns the total by which the nodes' clocks have jumped ahead. A group's replicated clock (its log time) may be
-    /// ahead of virtual time by that much.
+    /// Returns the sum of all injected forward jumps of the nodes' clocks. The timestamps in a group's log may be ahead
+    /// of virtual time by that much.
     pub(crate) fn jumped_ns(&self) -> u64 {
         self.nodes.iter().map(|node| node.clock_ahead_ns).sum()
     }
 
-    /// Lets each client act, and connects the clients to the nodes that they have dialed.
+    /// Lets each client act, and connects the clients to the nodes that they have dialed. Fails if a client has
+    /// received a wrong answer, unless a forced recovery may have undone earlier answers.
     pub(crate) fn drive_clients(&mut self) -> Result<(), String> {
         self.history.advance(self.now_ns, self.jumped_ns());
         for (group, _) in self

@@ -46,18 +46,19 @@ pub struct World {
     pub history: History,
     /// The checker of votes and leaders.
     pub votes: VoteChecker,
-    /// The checker that a restart loses no data that the node had considered durable.
+    /// The checker which verifies that a restart loses no data that the node had considered durable.
     pub durability: DurabilityChecker,
-    /// The checker that the logs and the state machines of all replicas agree.
+    /// The checker which verifies that the logs and the state machines of all replicas agree.
     pub agreement: AgreementChecker,
     /// The record of when leaders last heard from each session. It serves to detect sessions that expire too early.
     pub session_activity: SessionActivity,
-    /// The checker of forced recoveries, in a run that has them.
+    /// The checker of *forced recoveries*, in a run that has them. In a forced recovery, an operator revives a group
+    /// that has lost its quorum.
     pub recovery_checker: Option<HistoryChecker>,
-    /// Whether a forced recovery may have shortened or forked logs. `votes` and `agreement` cannot handle that, and are
-    /// then skipped.
+    /// Whether a forced recovery may have shortened or forked logs. The checkers `votes` and `agreement` cannot handle
+    /// such logs, and are then skipped.
     pub may_logs_fork: bool,
-    /// The log of the run's events.
+    /// The text record of the run's events.
     pub trace: Trace,
     /// The source of random numbers for all parts of the world that have no source of their own.
     pub random: Random,
@@ -65,18 +66,19 @@ pub struct World {
     pub peer_transport: Transport,
     /// The schedule of the random faults that are still to be injected.
     pub schedule: FaultSchedule,
-    /// The adversary that makes a follower replace an entry with an entry of a lower term, while it is active.
+    /// The state of a scripted fault, while it is active. The script makes a follower replace a log entry with an entry
+    /// of a lower term.
     pub succession: Option<Succession>,
-    /// How many times the `succession` adversary has made a follower replace an entry with an entry of a lower term.
+    /// How many times `succession` has succeeded in making the term of a follower's entry fall.
     pub fall_count: u64,
-    /// The faults and checkers that this run has in addition to the usual ones.
+    /// The optional faults and checkers that this run has.
     pub trials: Trials,
     /// The rules (the cluster version) with which the run starts, and when they are upgraded.
     pub rules_plan: RulesPlan,
     /// The nodes that a lasting fault affects. The run does not wait for them to make progress.
     pub degraded: Vec<NetworkSlot>,
-    /// The nodes whose processes are allowed to exit, by the ids of their data directories. These nodes were told to
-    /// leave, are being removed, or were given up as lost.
+    /// The nodes that may exit because they are no longer members, identified by the ids of their data directories.
+    /// They were told to leave, are being removed, or were given up as lost.
     pub dismissed: BTreeSet<Incarnation>,
     /// The scheduled actions, by due time and sequence number.
     pub scheduled: BTreeMap<(u64, u64), ScheduledAction>,
@@ -86,7 +88,8 @@ pub struct World {
     pub(crate) peer_sends: u64,
     /// The total size of the messages that shards have sent to other nodes.
     pub(crate) peer_bytes: u64,
-    /// The unread packets for the slots after the operator's, which belong to scripted operators and cloned nodes.
+    /// The unread packets for *terminals*, which are the endpoints with slots after the operator's. Test scripts and
+    /// clones of nodes use these slots.
     pub(crate) at_terminals: Vec<(ConnectionNumber, Packet)>,
     /// For each node, the packets that have arrived and that its process has not read yet.
     pub(crate) unread_packets: Vec<Vec<(ConnectionNumber, Packet)>>,

@@ -1,12 +1,12 @@
 //! Adds checksums to the bodies of outgoing frames.
 //!
-//! A body needs a checksum only if the receiver supports it and the connection does not use TLS, which has its own
+//! A body gets a checksum only if the receiver supports checksums and the connection does not use TLS. TLS has its own
 //! integrity check. Most code that writes a frame does not know the connection. So frames are written without a body
-//! checksum, and each connection's [`Checksums`] adds it just before the bytes are sent. The receiver's `Splitter`
-//! verifies every frame that has a checksum.
+//! checksum, and each connection's [`Checksums`] adds it just before the bytes are sent. The receiver's frame parser
+//! (`Splitter`) verifies every checksum that is present.
 //!
-//! In a Raft append, the checksum covers only the head of the body. The log records after the head have their own
-//! checksums, so they need not be read a second time.
+//! The body of a Raft append consists of a fixed-size *head*, followed by log records. The checksum covers only the
+//! head. The records have their own checksums, so summing them again would be wasted work.
 
 use crate::frame::{AnyKind, HEADER_BYTES, Header};
 use crate::hello::Hello;
@@ -19,12 +19,13 @@ use zerocopy::little_endian::{U16, U32};
 /// The bit in a header's flags that is set if the header contains a checksum of the body.
 pub(crate) const HAS_CHECKSUM: u16 = 1;
 
-/// The value to XOR into a header's own checksum when `HAS_CHECKSUM` is set. A CRC is linear, so this value is the same
-/// for every header, and the checksum need not be computed again.
+/// The change in a header's own checksum (`Header::crc`) when the flag `HAS_CHECKSUM` is turned on. A CRC is linear, so
+/// the change is the same for every header. One XOR with this value therefore replaces recomputing the checksum.
 const FLAG_CRC_DELTA: u32 = {
+    /// The CRC-32C polynomial, in bit-reversed form.
     const POLYNOMIAL: u32 = 0x82f6_3b78;
-    // The flag is the first bit of the last 10 bytes that the header's checksum covers. So compute the CRC of those 80
-    // bits, with only that bit set.
+    // The header's checksum covers 16 bytes, and the flags begin at byte 6. So compute the CRC of the remaining 10
+    // bytes, with only their first bit set.
     let (mut sum, mut bits_left) = (1, 10 * 8);
     while bits_left > 0 {
         sum = (sum >> 1) ^ (POLYNOMIAL * (sum & 1));
@@ -50,14 +51,14 @@ pub struct Checksums {
 }
 
 impl Checksums {
-    /// Returns whether the sender of `hello` accepts frames with body checksums.
+    /// Returns whether body checksums are known to the peer that sent the handshake `hello`.
     #[must_use]
     pub fn are_known_by(hello: &Hello) -> bool {
         hello.common_version() >= Some(Rules::TRUST.number())
     }
 
-    /// Creates the state for a connection whose first frame begins after `bytes` bytes. Those bytes are left unchanged.
-    /// They contain, for example, the hello (the handshake).
+    /// Creates the state for a connection on which the first `bytes` bytes are to be sent unchanged, for example
+    /// because they are the handshake. The first frame that gets a checksum begins after them.
     #[must_use]
     pub const fn behind(bytes: usize) -> Self {
         Self { skip_bytes: bytes }
@@ -65,8 +66,8 @@ impl Checksums {
 
     /// Adds a checksum to each frame in `bytes`, which are the next bytes to be sent on the connection.
     ///
-    /// The slice may begin or end within the log records of an append. It must not begin or end anywhere else inside a
-    /// frame.
+    /// The slice must begin and end at frame boundaries, with one exception: the log records of a Raft append may be
+    /// split across calls.
     ///
     /// # Panics
     /// Panics if the slice ends inside a header, or inside the part of a body that the checksum covers.
@@ -88,10 +89,11 @@ impl Checksums {
         self.skip_bytes = at - end;
     }
 
-    /// Skips the next `bytes` bytes of the connection. They must be log records of an append, which are sent unchanged.
+    /// Records that the next `bytes` bytes are sent without going through `add`. They must be log records of a Raft
+    /// append.
     ///
     /// # Panics
-    /// Panics if the last append that was passed to `add` does not have that many bytes left.
+    /// Panics if the last append that was given to `add` does not have that many bytes left.
     pub fn pass(&mut self, bytes: usize) {
         let skip_bytes = self.skip_bytes.checked_sub(bytes);
         self.skip_bytes = skip_bytes.expect("records follow the head of their append");
@@ -108,7 +110,8 @@ mod tests {
         [&header(kind, 7, body.len()), body].concat()
     }
 
-    /// The bodies before the first error, and whether there was one.
+    /// Parses `bytes` in pieces of `piece_bytes`. Returns the bodies before the first error, and whether there was
+    /// an error.
     fn split(bytes: &[u8], piece_bytes: usize) -> (Vec<Vec<u8>>, bool) {
         let (mut splitter, mut bodies, mut is_broken) = (Splitter::default(), Vec::new(), false);
         for piece in bytes.chunks(piece_bytes) {
@@ -139,6 +142,7 @@ mod tests {
         }
     }
 
+    /// A mutation test: the test above must fail if the receiver does not verify bodies.
     #[test]
     fn a_broken_rule_of_checksums_is_noticed() {
         use margay_types::mutant::{self, Guard, Mutant};

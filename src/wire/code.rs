@@ -1,19 +1,24 @@
 //! Defines the result codes of responses and of the hello (the handshake of a connection).
 //!
-//! A client must be able to handle codes that later versions add. So the range of a code shows what is known about the
-//! outcome. A code that is not in `Code` is decoded as the *nearest code*, the fallback for its range:
+//! [`Code`] is a *closed* enum: applications match it without a wildcard, so it cannot get new variants. [`AnyCode`]
+//! has the same codes, plus all codes that were *added* later. One macro call generates both enums, so a duplicate
+//! number does not compile.
 //!
-//! | numbers | meaning | nearest [`Code`] |
+//! A client must be able to handle codes that later versions add. For that reason, the range of a code's number shows
+//! what is known about the outcome. A code that `Code` lacks is decoded as the fallback for its range, also called the
+//! *nearest code*:
+//!
+//! | numbers | meaning | fallback [`Code`] |
 //! | --- | --- | --- |
 //! | 0 | success | |
-//! | 1..=99 | the request was refused, and changed nothing (but see `NotReady`) | `BadRequest`, which is not retried |
+//! | 1..=99 | the request was refused | `BadRequest`, which is not retried |
 //! | 100..=199 | the session does not exist, or has ended | `SessionExpired` |
 //! | 200..=299 | the outcome is final, but no output is available | `OutputGone` |
 //! | 300..=399 | the outcome is not known yet: retry | `LeadershipLost`, without a leader |
 //! | 400..=499 | the hello was refused | `VersionRefused` |
 //!
-//! Applications match [`Code`] without a wildcard, so it cannot get new variants. [`AnyCode`] has the same codes, plus
-//! all codes that were added later. One table generates both enums, so a duplicate number does not compile.
+//! A code in 1..=99 means that the request changed nothing. The exception is `NotReady`: an operator's request may get
+//! it after starting a change.
 
 use crate::error::WireError;
 
@@ -100,10 +105,10 @@ codes! {
         /// This replica is not the group's leader. The refusal may name the leader.
         NotLeader = 1, "not the leader";
         /// The node cannot answer the request yet, so retry it. For example, a new leader has not applied an entry of
-        /// its term, or a replica lags behind. An operator's request also gets this code while the change that it has
-        /// begun is in progress.
+        /// its term, or a replica lags behind. An operator's request also gets this code if it has started a change
+        /// that is not finished yet.
         NotReady = 2, "not ready";
-        /// The group sheds load, so that it stays fast for the requests that it has accepted.
+        /// The group is overloaded. It refuses new requests, so that it stays fast for those that it has accepted.
         Overloaded = 3, "overloaded";
         /// The session has reached its limit of unacknowledged commands or outputs.
         WindowFull = 4, "window full";
@@ -111,8 +116,8 @@ codes! {
         NextIs = 5, "earlier commands are missing";
         /// The command exceeds the group's size limit.
         CommandTooLarge = 6, "command too large";
-        /// The active version of the state machine has no such operation, the operation's bytes cannot be decoded, or a
-        /// query has panicked.
+        /// The operation (a command or a query) is unknown to the active version of the state machine, or cannot be
+        /// decoded. A query that panics also gets this code.
         BadOperation = 7, "unknown or malformed operation, or one that is nested too deeply, or its \
             version is not in force yet: see `margay upgrade status`";
         /// The node has no replica of the group.
@@ -122,11 +127,13 @@ codes! {
         NoSpace = 9, "no space";
         /// The request is malformed.
         BadRequest = 10, "malformed request";
-        /// The request names its session by an attachment (a number that is local to a connection), but no session has
-        /// that number on this connection.
+        /// The request's *attachment* is unknown. An attachment is the number that identifies a session on one
+        /// connection.
         UnknownAttachment = 11, "unknown attachment";
-        /// The client has already opened a session with a higher attempt number. For a session that stands for an
-        /// idempotency key, the code means that the key is in use for a different command.
+        /// A client numbers its attempts to open a session, and a later attempt has already succeeded.
+        ///
+        /// The code has a second meaning for a command with an idempotency key: the key is in use for a different
+        /// command.
         AttemptTooLow = 12, "a later attempt has replaced this one";
         /// A limit on the number of sessions is reached, for example that of the group or of the connection.
         TooManySessions = 13, "too many sessions";
@@ -147,29 +154,30 @@ codes! {
 
         /// The command was applied, but its output is no longer stored, usually because the client has acknowledged it.
         OutputGone = 200, "the output is no longer kept";
-        /// An operator skipped the command, or its client gave it up. It was not applied, and never will be.
+        /// An operator skipped the command, or its client abandoned it. The command was not applied, and never will be.
         Skipped = 201, "given up by its client or an operator";
         /// The command was applied or the query was evaluated, but the output exceeds the size limit.
         OutputTooLarge = 202, "the output is too large";
 
         /// This replica appended the command, but then lost its leadership. The next leader knows the outcome.
         LeadershipLost = 300, "leadership was lost before the outcome was known";
-        /// The group's state machine has stopped. Committed entries are not applied until it is repaired.
+        /// The group's state machine has stopped. The group applies no committed entries until the machine is repaired.
         StoppedMachine = 301, "the group's machine has stopped";
 
         /// The two sides have no protocol version in common.
         VersionRefused = 400, "no protocol version in common";
         /// The node belongs to another cluster.
         OtherCluster = 401, "another cluster";
-        /// The node at this address has a different data directory than the sender expects.
+        /// The sender of the hello has reached a different node than it expected. Nodes are identified by the ids of
+        /// their data directories.
         OtherNode = 402, "another node";
-        /// The cluster does not know the sender.
+        /// The cluster does not know the node that sent the hello.
         UnknownPeer = 403, "unknown peer";
-        /// The node has no such shard.
+        /// The node does not have the shard that the hello asks for.
         UnknownShard = 404, "unknown shard";
         /// The node has reached its limit of connections.
         TooManyConnections = 405, "too many connections";
-        /// The sender's limit on the frame size is lower than the protocol requires.
+        /// The maximum frame size in the hello is lower than the protocol requires.
         FrameTooSmall = 406, "largest frame too small";
     }
     added {
@@ -181,9 +189,11 @@ codes! {
         NotANode = 409, "TLS: the certificate is not that of a node of this cluster";
         /// The certificate of the connecting node does not name the host that the cluster has recorded for that node.
         WrongHost = 410, "TLS: the certificate does not name the host that the cluster has for its node";
-        /// Another process with the sender's data directory (or a copy of it) is connected, and still responds.
+        /// The sender has a *twin*: another process that uses the same data directory, or a copy of it. The twin is
+        /// already connected, and still responds.
         TwinConnected = 411, "another process of this node is connected";
-        /// `node move` has replaced the sender's data directory with a copy.
+        /// The sender runs on an outdated data directory. The command `margay node move` has moved the node to a copy
+        /// of that directory.
         MovedAway = 412, "the node was moved to another data directory";
         /// A dummy, with which the tests of this crate exercise the handling of added codes.
         #[cfg(test)]

@@ -1,8 +1,9 @@
-//! Defines the error that the decoders of this crate return.
+//! Defines the error that the decoders of this crate return. A *layout* is a structure with a fixed size on the wire.
 
 use thiserror::Error;
 
-/// The received bytes are not valid. Typically the sender uses an incompatible version, or is not Margay.
+/// The received bytes are not valid. Typically the sender uses an incompatible version, or is not Margay. A few
+/// encoders also return this error, for a value that they cannot encode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum WireError {
     /// The input ends before the end of a fixed layout.
@@ -65,7 +66,8 @@ pub enum WireError {
         /// The version received.
         version: u16,
     },
-    /// A text is not UTF-8, or a name or address is empty or contains a forbidden character.
+    /// A string is not UTF-8. Names and addresses also get this error if they are empty or contain a forbidden
+    /// character.
     #[error("{what}: invalid text")]
     BadText {
         /// The name of the field.
@@ -77,7 +79,7 @@ pub enum WireError {
         /// The name of the list.
         what: &'static str,
     },
-    /// A body cannot be decoded, or serde cannot encode a value.
+    /// The body of a frame cannot be decoded. This variant is also returned if serde cannot encode a body.
     #[error("{what}: cannot be decoded")]
     BadBody {
         /// The name of the body.

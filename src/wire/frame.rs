@@ -1,15 +1,15 @@
 //! Defines the header that precedes the body of every frame, and writes frames.
 //!
 //! ```text
-//!   0        4      6       8           16             20           24
-//!   │ length │ kind │ flags │  request  │ header's sum │ body's sum │ body ...
+//!   0        4      6       8         16    20         24
+//!   │ length │ kind │ flags │ request │ crc │ body_crc │ body ...
 //! ```
 //!
 //! `length` is the length of the whole frame. The client chooses the number `request`, and the response repeats it.
 //!
-//! Both checksums are CRC-32C. The header's checksum covers the 16 bytes before it. The body's checksum is zero unless
-//! bit 0 of the flags is set. This module writes frames without a body checksum, and the module `checksums` adds the
-//! checksum and the flag later. The module `splitter` splits received bytes into frames.
+//! Both checksums are CRC-32C. `crc` covers the 16 bytes before it. `body_crc` covers the body if bit 0 of the flags is
+//! set, and is zero otherwise. This module leaves `flags` and `body_crc` zero, and the module `checksums` may fill them
+//! in later. The module `splitter` splits received bytes into frames.
 
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -47,11 +47,11 @@ impl Header {
     }
 }
 
-/// Returns the 24-byte header for a body of `body_bytes`. Use this instead of `FrameWriter` if the body is not
+/// Encodes the 24-byte header for a body of `body_bytes` bytes. Use this instead of `FrameWriter` if the body is not
 /// contiguous in memory.
 ///
 /// # Panics
-/// Panics if the frame would be larger than [`FRAME_BYTES_MAX`]. The caller must limit the body.
+/// Panics if the frame would be larger than [`FRAME_BYTES_MAX`]. The caller must limit the size of the body.
 #[must_use]
 pub fn header(kind: impl Into<AnyKind>, request: u64, body_bytes: usize) -> [u8; HEADER_BYTES] {
     let kind = kind.into();
@@ -139,7 +139,8 @@ pub(crate) fn fill_header(out: &mut [u8], start: usize, kind: AnyKind, request: 
 pub struct Frame<'a, K = FrameKind> {
     /// The kind of the body.
     pub kind: K,
-    /// Always zero, because the splitter has already handled the header's flags.
+    /// Zero in the frames that `Splitter` returns. The only flag marks a body checksum, which `Splitter` handles
+    /// itself.
     pub flags: u16,
     /// The request number, which the client chooses and the response repeats.
     pub request: u64,
@@ -147,7 +148,8 @@ pub struct Frame<'a, K = FrameKind> {
     pub body: &'a [u8],
 }
 
-/// A frame of any kind that this version knows.
+/// A frame whose kind is an `AnyKind`. That enum has all kinds that this version knows, while `FrameKind` lacks the
+/// newer ones.
 pub type AnyFrame<'a> = Frame<'a, AnyKind>;
 
 impl<'a, K: Copy + Into<AnyKind>> Frame<'a, K> {

@@ -3,20 +3,18 @@
 //! The cluster id is the 128-bit XXH3 hash of the encoded genesis, little-endian. Each genesis has exactly one
 //! (canonical) encoding, so repeating a bootstrap with the same list of nodes forms the same cluster.
 //!
-//! ```text
-//!   0       8         10      12      14     16
-//!   │ magic │ version │ nodes │ name  │ rules │ name ... │ per node, by id:
-//!                              bytes         incarnation 16 │ address bytes u16 │ shards u16 │ address ...
-//! ```
+//! The encoding is a `Head` and the cluster's name. Then, for each node in the order of the node ids, it has a
+//! `NodeHead` and the node's address.
 //!
-//! An *incarnation* is the id of a node's data directory. The *rules* are the cluster version. A cluster starts with
-//! the newest rules that all its nodes support. `Rules::FIRST` is encoded as zero, so that nodes that know no other
-//! rules can read the genesis.
+//! An *incarnation* is the id of a node's data directory. The *rules* (`Rules`) are the cluster version, which
+//! determines the features that the nodes may use. A cluster starts with the newest rules that all its nodes support.
 //!
-//! The genesis also defines the first Raft configuration of group 0, the cluster's metadata group. That configuration
-//! is not stored separately: node ids and replica numbers count from 1, in the order of the nodes. From
-//! [`Rules::MEMBERS`] on, the operator chooses the order, and a different order forms a different cluster. Under older
-//! rules, the nodes are sorted by their incarnations.
+//! The genesis also defines the first Raft configuration of group 0, the cluster's metadata group. Every node of the
+//! genesis is a voter. Node ids and replica numbers count from 1, in the order of the nodes. That order depends on the
+//! rules:
+//!
+//! * Before [`Rules::MEMBERS`], the nodes are sorted by their incarnations.
+//! * With `Rules::MEMBERS` or later, the operator chooses the order. A different order forms a different cluster.
 
 use crate::error::WireError;
 use crate::layout;
@@ -39,6 +37,7 @@ pub const ADDRESS_BYTES_MAX: usize = 260;
 
 const WHAT: &str = "genesis";
 const MAGIC: [u8; 8] = *b"MGGENES\0";
+/// The version of the encoding. It is unrelated to the cluster version.
 const VERSION: u16 = 2;
 
 /// One of the nodes with which a cluster is formed.
@@ -48,7 +47,7 @@ pub struct GenesisNode {
     pub incarnation: Incarnation,
     /// The `host:port` at which the other nodes reach this node.
     pub address: String,
-    /// The number of shards of the node's data directory, which determines the shard of each group.
+    /// The node's number of shards. The node divides its Raft groups among its shards.
     pub shards: u16,
 }
 
@@ -59,11 +58,12 @@ pub struct GenesisMember<'a> {
     pub node: NodeId,
     /// The number of the node's replica of group 0.
     pub replica: ReplicaNumber,
-    /// The node's data directory and address.
+    /// The node's entry in the genesis, with its incarnation and its address.
     pub genesis: &'a GenesisNode,
 }
 
-/// The initial configuration of a cluster: its name, its version, and its first nodes in canonical order.
+/// The initial configuration of a cluster: its name, its cluster version (`Rules`), and its first nodes in the order of
+/// their ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Genesis {
     name: String,
@@ -71,7 +71,9 @@ pub struct Genesis {
     nodes: Vec<GenesisNode>,
 }
 
-/// The layout of the fields before the nodes.
+/// The layout of the fields before the cluster's name. `name_bytes` is the length of that name.
+///
+/// `rules` is zero for `Rules::FIRST`, so that nodes that know no later rules can read the genesis.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct Head {
@@ -82,7 +84,7 @@ struct Head {
     rules: U16,
 }
 
-/// The layout of the fields before the address of a node.
+/// The layout of the fields before the address of a node. `address_bytes` is the length of that address.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
 struct NodeHead {
@@ -92,17 +94,19 @@ struct NodeHead {
 }
 
 impl Genesis {
-    /// Creates a genesis with `Rules::FIRST`, which sorts the nodes by their incarnations.
+    /// Creates a genesis with the oldest cluster version, `Rules::FIRST`. The nodes are sorted by their incarnations.
     ///
     /// # Errors
-    /// Fails if there are no nodes or too many, if an incarnation is zero or occurs twice, or if the name, an address
-    /// or a number of shards is invalid.
+    /// Fails in these cases:
+    /// * There are no nodes, or too many.
+    /// * An incarnation is zero, or occurs twice.
+    /// * The name, an address or a number of shards is invalid.
     pub fn new(name: String, nodes: Vec<GenesisNode>) -> Result<Self, WireError> {
         Self::listed(name, nodes, Rules::FIRST)
     }
 
-    /// Creates a genesis with the cluster version `rules`. From `Rules::MEMBERS` on, the nodes are numbered in the
-    /// order in which `nodes` lists them. Under older versions, they are sorted by their incarnations.
+    /// Creates a genesis with the cluster version `rules`. With `Rules::MEMBERS` or later, the nodes are numbered in
+    /// the order in which `nodes` lists them. With an older version, they are first sorted by their incarnations.
     ///
     /// # Errors
     /// Fails for the same reasons as [`Self::new`].
@@ -112,8 +116,8 @@ impl Genesis {
         Ok(genesis)
     }
 
-    /// Returns this genesis with the cluster version `rules`, which all its nodes must support. Rules before
-    /// [`Rules::MEMBERS`] sort the nodes by their incarnations.
+    /// Returns this genesis with the cluster version `rules`, which all its nodes must support. If `rules` is older
+    /// than [`Rules::MEMBERS`], this also sorts the nodes by their incarnations.
     #[must_use]
     pub fn with_rules(mut self, rules: Rules) -> Self {
         if rules < Rules::MEMBERS {
@@ -195,7 +199,8 @@ impl Genesis {
     /// Decodes a genesis. Accepts only bytes that `encode` could have written.
     ///
     /// # Errors
-    /// Fails if the bytes have a different format or version, are not canonical, or exceed a limit.
+    /// Fails if the bytes are not a genesis, have an unknown encoding version or cluster version, are not canonical, or
+    /// exceed a limit.
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let (head, rest) = layout::take::<Head>(WHAT, bytes)?;
         if head.magic != MAGIC {
@@ -237,6 +242,8 @@ impl Genesis {
         Ok(genesis)
     }
 
+    /// Validates the name and the nodes. Incarnations must be distinct and not zero. Before `Rules::MEMBERS`, they must
+    /// also be in ascending order.
     fn check(&self) -> Result<(), WireError> {
         check_name("cluster name", &self.name)?;
         let count = self.nodes.len();
@@ -338,6 +345,7 @@ fn text<'a>(
     Ok((text.to_owned(), remainder))
 }
 
+/// Encodes a length or a count as a 16-bit field.
 fn length(bytes: usize) -> U16 {
     U16::new(u16::try_from(bytes).expect("`check` bounds every length far below 65,536"))
 }
@@ -407,7 +415,7 @@ mod tests {
         assert_ne!(other.cluster_id(), genesis().cluster_id());
     }
 
-    /// Data directories in the field are named by this hash: it must never change.
+    /// Existing data directories identify their cluster by this hash, so it must never change.
     #[test]
     fn the_bytes_and_their_hash_stay_what_they_are() {
         let genesis = Genesis::new("one".to_owned(), vec![node(1, "a:1")]).expect("legal");

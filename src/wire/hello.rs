@@ -2,24 +2,28 @@
 //! the identities of the two sides, and the protocol versions that the sender supports.
 //!
 //! ```text
-//!   0        8          12     13     14        16           32        48          64
-//!   │ magic  │ min max  │ kind │ zero │ refusal │ cluster id │ sender  │ receiver  │
-//!   64       72            74         76            78     80              84      88           92    96
-//!   │ life   │ from shard  │ to shard │ shard count │ zero │ largest frame │ moves │ recoveries │ crc │
+//!   0       8              10             12     13     14        16        32       48         64
+//!   │ magic │ protocol_min │ protocol_max │ kind │ zero │ refusal │ cluster │ sender │ receiver │
+//!
+//!   64     72           74         76            78     80                84      88           92    96
+//!   │ life │ from_shard │ to_shard │ shard_count │ zero │ frame_bytes_max │ moves │ recoveries │ crc │
 //! ```
 //!
-//! `sender` and `receiver` are *incarnations*, the ids of data directories. `life` is a random number that identifies
-//! this run of the sender's process, and changes with each restart. So both sides know to which data directory and
-//! process they are connected.
+//! `sender` and `receiver` are *incarnations*, the ids of data directories. `life` is a random id of the sender's
+//! process, and changes with each restart. The other fields are documented in `Hello` and `Counts`.
 //!
-//! A cluster id or sender of zero means *unknown*, and a receiver of zero means *any*. The checksum covers the 92 bytes
+//! Zero means *unknown* in `cluster` and `sender`, and *any node* in `receiver`. The checksum covers the 92 bytes
 //! before it.
 //!
-//! The response to a hello has the same layout. If it contains a refusal code, the connection is then closed. `AnyCode`
-//! has all codes that this version knows, and `Code` is a subset of them. Code numbers come in blocks of 100, and each
-//! block has one *fallback code* in `Code`. The fallback stands in for any number of its block that `Code` lacks.
+//! The response to a hello has the same layout. If the response has a code in `refusal`, the connection is closed
+//! afterwards.
 //!
-//! The receiver must check the identities itself. [`Hello::common_version`] only compares the versions.
+//! There are two enums of codes. `AnyCode` has all codes that this version knows, and `Code` has only the older ones. A
+//! code that `Code` lacks is decoded as a *fallback code*, which depends on the range of its number. The module `code`
+//! lists the ranges.
+//!
+//! This module does not check that the ids in a hello are the expected ones. The receiver must do that itself.
+//! [`Hello::common_version`] only compares the protocol versions.
 
 use crate::code::{AnyCode, Code};
 use crate::error::WireError;
@@ -41,8 +45,8 @@ pub const PROTOCOL_MIN: u16 = 1;
 
 /// The newest protocol version that this binary supports.
 ///
-/// The cluster version (`margay_types::Rules`) is the feature level that the nodes have agreed on. It uses the same
-/// numbers, so this is also the newest cluster version that this binary supports.
+/// Protocol versions use the same numbers as cluster versions (`margay_types::Rules`). A cluster version is the feature
+/// level that the nodes have agreed on.
 pub const PROTOCOL_MAX: u16 = Rules::NEWEST.number();
 
 const WHAT: &str = "hello";
@@ -89,15 +93,15 @@ pub struct Hello {
     pub kind: HelloKind,
     /// In a response, the reason why the connection is refused. `None` if it is accepted.
     pub refusal: Option<Code>,
-    /// The sender's cluster. It is zero if the sender does not know it, or is a node that has not joined a cluster. A
+    /// The id of the sender's cluster. It is zero if the sender does not know the id, or has not joined a cluster. A
     /// node also sends zero when it refuses a connection without revealing its identity.
     pub cluster: ClusterId,
     /// The id of the sender's data directory. It is zero for clients and operators.
     pub sender: Incarnation,
     /// The id of the data directory that the receiver must have, or zero to accept any node.
     pub receiver: Incarnation,
-    /// A random number that identifies this run of the sender's process, and changes with each restart. It is not a
-    /// duration. It is zero for clients and operators.
+    /// A random id of the sender's process (not a duration). It changes with each restart, and is zero for clients and
+    /// operators.
     pub life: ProcessLife,
     /// The shard that sends this hello.
     pub from_shard: ShardId,
@@ -109,15 +113,15 @@ pub struct Hello {
     pub frame_bytes_max: u32,
 }
 
-/// The counters in a node's hello. They help to distinguish the node from a copy of its data directory, whose counts
-/// may be lower or higher. Clients and operators send zeros.
+/// The counters in a node's hello. They help to distinguish a node from a process that runs on a copy of its data
+/// directory. Clients and operators send zeros.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counts {
-    /// The number of moves to a new address that the data directory has confirmed.
+    /// How many times the node has moved to a new address, according to its data directory. Only confirmed moves count.
     pub moves: u32,
-    /// The number of forced recoveries of the metadata group that the node knows. In a forced recovery, an operator
-    /// lets a group continue without its quorum.
+    /// How many forced recoveries the cluster's metadata group has had, as far as the node knows. In a forced recovery,
+    /// an operator lets a Raft group continue without its quorum.
     pub recoveries: u32,
 }
 
@@ -187,8 +191,8 @@ impl Hello {
         self.encode_with(self.refusal.map(Code::any))
     }
 
-    /// Encodes this hello with `refusal` instead of `self.refusal`, whose type `Code` has only a subset of the codes.
-    /// The `Counts` are encoded as zeros.
+    /// Encodes this hello with `refusal` instead of `self.refusal`. Use this for a code that `Code` lacks. The `Counts`
+    /// are encoded as zeros.
     #[must_use]
     pub fn encode_with(&self, refusal: Option<AnyCode>) -> [u8; HELLO_BYTES] {
         self.encode_counted(refusal, Counts::default())
@@ -221,17 +225,17 @@ impl Hello {
         zerocopy::transmute!(layout)
     }
 
-    /// Decodes a hello. Refusal codes come in blocks of 100 numbers. A number that `Code` lacks is decoded as the
-    /// fallback code of its block, which the module `code` lists.
+    /// Decodes a hello. A refusal code that `Code` lacks is decoded as the fallback code for its range of numbers. The
+    /// module `code` lists the ranges.
     ///
     /// # Errors
-    /// Fails if the bytes have a different format or are damaged, if the kind is unknown, or if the refusal code is
-    /// outside all blocks.
+    /// Fails if the bytes have a different format or are damaged, if the kind is unknown, or if the refusal code is in
+    /// no range.
     pub fn decode(bytes: &[u8; HELLO_BYTES]) -> Result<Self, WireError> {
         let layout: &Layout = layout::exactly(WHAT, bytes)?;
         let (stored, computed) = (layout.crc.get(), layout.checksum());
-        // If the checksum matches once the magic is corrected, the magic was damaged in transit. That is reported as a
-        // checksum error below, and not as a foreign format or version.
+        // A wrong magic means either another format or damage in transit. It is damage if the stored checksum fits the
+        // bytes with the correct magic. That case is reported as a checksum error below.
         let with_our_magic = Layout {
             magic: MAGIC,
             ..*layout
@@ -284,8 +288,8 @@ impl Hello {
         AnyCode::from_number(layout.refusal.get()).filter(|code| *code != AnyCode::Done)
     }
 
-    /// Returns the counters in an encoded hello that [`Self::decode`] accepts. They are the sender's, except in a
-    /// refusal, which either echoes those of the refused hello or has zeros.
+    /// Returns the counters in an encoded hello that [`Self::decode`] accepts. Normally they are the sender's counters.
+    /// A refusal instead contains either zeros or the counters of the refused hello.
     #[must_use]
     pub fn counts(bytes: &[u8; HELLO_BYTES]) -> Counts {
         let layout: &Layout = zerocopy::transmute_ref!(bytes);
@@ -299,15 +303,15 @@ impl Hello {
         (newest >= self.protocol_min.max(PROTOCOL_MIN)).then_some(newest)
     }
 
-    /// Returns whether the two sides should now exchange their node tables (their lists of the cluster's nodes), before
-    /// the connection is closed with `refusal`. The name does not mean that they know each other already. See
+    /// Returns whether an *introduction* should take place before the connection is closed with `refusal`. In an
+    /// introduction, two nodes exchange their node tables (their lists of the cluster's nodes). See
     /// [`crate::peer::NodeWord`].
     ///
-    /// The result is `true` if all of these hold:
+    /// `own` is the id of the caller's cluster. The result is `true` if all of these hold:
     ///
-    /// * The refusal is `UnknownPeer` or `OtherNode`, so one side may have an outdated table.
-    /// * The sender of this hello is the first shard of a node in `own`, the caller's cluster.
-    /// * The sender supports node tables.
+    /// * The refusal is `UnknownPeer` or `OtherNode`. These codes suggest that one side has an outdated table.
+    /// * This hello comes from the first shard of a node in the cluster `own`, and `own` is not zero.
+    /// * The sender supports node tables, which `Rules::MEMBERS` added.
     #[must_use]
     pub fn is_introduced(&self, own: ClusterId, refusal: Code) -> bool {
         matches!(refusal, Code::UnknownPeer | Code::OtherNode)
@@ -318,8 +322,9 @@ impl Hello {
             && !own.is_zero()
     }
 
-    /// Builds the response to this hello from `answerer`, the hello of the responding side. The response repeats this
-    /// hello's kind, and is addressed to its sender. `refusal` is the reason if the connection is refused.
+    /// Builds the response to this hello. `answerer` is the responding side's own hello, and supplies most fields. The
+    /// response has the `kind` of `self`, and its `receiver` is the `sender` of `self`. `refusal` is the reason if the
+    /// connection is refused.
     #[must_use]
     pub const fn answer(&self, answerer: Self, refusal: Option<Code>) -> Self {
         Self {

@@ -1,22 +1,29 @@
 //! Lists the kinds of frames, with the number and the sender of each.
 //!
-//! Applications match [`FrameKind`] without a wildcard, so it cannot get new variants. [`AnyKind`] has the same kinds,
-//! plus all kinds that were added later. One table generates both enums, so a duplicate number does not compile.
+//! [`FrameKind`] is a *closed* enum: applications match it without a wildcard, so it cannot get new variants.
+//! [`AnyKind`] has the same kinds, plus all kinds that were *added* later. One macro call generates both enums, so a
+//! duplicate number does not compile.
 //!
-//! The comment of a kind names, in parentheses, the module or type that defines its body. "Since protocol N" means that
-//! the receiver's hello must offer that protocol version. "Since rules version N" means that the cluster version, which
-//! an upgrade raises, must be at least N.
+//! The comment of a kind names, in parentheses, the module or type that defines its body. It may also say when the kind
+//! can be sent:
+//!
+//! * "Since protocol N": the receiver must have offered protocol version N or later in its *hello*, the handshake of
+//!   the connection.
+//! * "Since rules version N": the cluster's *rules version* must be at least N. That is the feature level that the
+//!   nodes have agreed on, and an upgrade raises it.
 //!
 //! The comments use these terms:
 //!
-//! * *Group 0* is the Raft group with the cluster's metadata.
+//! * A *group* is a Raft group. *Group 0* holds the cluster's metadata.
+//! * A *keyspace* is a named set of groups that run the same state machine.
+//! * The *node table* is the list of the cluster's nodes.
 //! * In a *forced recovery*, an operator lets a group continue without its quorum.
 //! * An *effect chain* is a running hash of everything that a replica's state machine has produced.
 //! * A *kept entry* is a log entry that a state machine retains as part of its state.
 
 use crate::error::WireError;
 
-/// The kind of program that may send a kind of frame.
+/// Who may send frames of a given kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Sender {
@@ -111,20 +118,23 @@ kinds! {
         PeerAppend = 0x0101, Peer;
         /// A batch of small Raft messages, from any number of groups (`peer`).
         PeerMessages = 0x0102, Peer;
-        /// Compares the effect chains (result hashes) of replicas (`peer`). Since protocol 2.
+        /// Compares the effect chains of replicas (`peer`). Since protocol 2.
         PeerChains = 0x0103, Peer;
         /// Reports whether a shard has free space for commands (`peer`). Since protocol 2.
         PeerRoom = 0x0104, Peer;
-        /// A shard's heartbeat, with the idle groups that stop or resume their own heartbeats (`peer`). Since protocol
-        /// 2.
+        /// A shard's heartbeat (`peer`). It also lists the groups that stop their own heartbeats because they are idle,
+        /// or that resume them. Since protocol 2.
         PeerRest = 0x0105, Peer;
-        /// The generation numbers that distinguish groups with the same id (`peer`). Since rules version 4.
+        /// Reports the *stamps* of groups (`peer`). A stamp is a generation number that distinguishes groups with the
+        /// same id. Since rules version 4.
         PeerStamps = 0x0106, Peer;
         /// Asks a node to create a replica (`peer`). Since rules version 4.
         PeerInvitation = 0x0108, Peer;
-        /// Asks leaders to replace the sender's damaged replicas (`peer`). Since protocol 4.
+        /// Carries repair requests, which ask leaders to replace the sender's damaged replicas (`peer`). Since protocol
+        /// 4.
         PeerPleas = 0x010A, Peer;
-        /// Offers, requests or carries chunks of a checkpoint for a member (`peer`). Since protocol 4.
+        /// One message in the transfer of a checkpoint (a snapshot): an offer, a request or a chunk (`peer`). Since
+        /// protocol 4.
         PeerStream = 0x0107, Peer;
         /// Lists the nodes whose data directories were replaced (`peer`). Since rules version 4.
         PeerPlaces = 0x010B, Peer;
@@ -157,7 +167,8 @@ kinds! {
 
         /// Asks a node for its identity (`admin::NodeInfo`).
         NodeInfo = 0x0401, ClientOrOperator;
-        /// Forms a cluster (`admin::Bootstrap`), or reserves a node for that (`admin::Claim`).
+        /// Forms a cluster (`admin::Bootstrap`), or reserves a node for a cluster that is about to be formed
+        /// (`admin::Claim`).
         Bootstrap = 0x0402, Operator;
         /// Creates a keyspace (`admin::KeyspaceCreate`).
         KeyspaceCreate = 0x0403, Operator;
@@ -165,7 +176,7 @@ kinds! {
         KeyspaceList = 0x0404, Operator;
         /// Asks for the state of a node and its replicas (`admin::StatusRequest`).
         Status = 0x0405, Operator;
-        /// Asks for the effect chain (result hash) of a replica (`admin::ChainRequest`).
+        /// Asks for the effect chain of a replica (`admin::ChainRequest`).
         Chain = 0x0406, Operator;
         /// Reads or raises the cluster's versions (`admin::UpgradeRequest`). Since protocol 2.
         Upgrade = 0x0407, Operator;
@@ -173,22 +184,23 @@ kinds! {
         KeyspaceDelete = 0x0408, Operator;
         /// Replaces a replica of a group (`admin::ReplicaReplace`). Since rules version 4.
         GroupMembers = 0x0409, Operator;
-        /// Replaces a lost node with a blank node (`admin::NodeReplace`). Since rules version 4.
+        /// Replaces a lost node with a node that has no data (`admin::NodeReplace`). Since rules version 4.
         NodeReplace = 0x040A, Operator;
         /// Lets a group without a quorum continue (`admin::ReplicaRecover`). Since rules version 4.
         ReplicaRecover = 0x040B, Operator;
-        /// Skips the callback that stopped a group's state machine.
+        /// Skips the call that made a group's state machine panic (`admin::GroupSkip`).
         GroupSkip = 0x040C, Operator;
     }
     added {
-        /// Shares the table of the cluster's nodes, or facts about the sending node (`peer`). Since rules version 6.
+        /// Shares the node table, or facts about the sending node (`peer`). Since rules version 6.
         PeerNodes = 0x010D, Peer;
-        /// The members that group 0 wants a group to have, or the group's response (`peer`). Since rules version 6.
+        /// Asks a group to change its members as group 0 has decided, or responds to that request (`peer`). Since rules
+        /// version 6.
         PeerSteps = 0x0110, Peer;
-        /// The forced recoveries of a group, as a replica knows them (`peer`). Since rules version 6.
+        /// Lists the forced recoveries of a group that the sender's replica knows of (`peer`). Since rules version 6.
         PeerHistory = 0x0114, Peer;
-        /// Asks a node to promise that it will obey no older attempt at a forced recovery (`admin::RecoveryPromise`).
-        /// Since protocol 6.
+        /// Begins an attempt at a forced recovery: the node promises to reject older attempts
+        /// (`admin::RecoveryPromise`). Since protocol 6.
         RecoveryPromise = 0x0424, Operator;
         /// One step of a forced recovery (`admin::RecoveryStep`). Since protocol 6.
         RecoveryStep = 0x0425, Operator;
@@ -201,13 +213,14 @@ kinds! {
         KnownNodes = 0x0410, Operator;
         /// Changes the node table (`admin::NodeChangeRequest`). Since rules version 6.
         NodeChange = 0x0411, Operator;
-        /// Gives a node new addresses for the other nodes (`admin::AddressesSet`). Since rules version 6.
+        /// Gives a node new addresses at which to reach the other nodes (`admin::AddressesSet`). Since rules version 6.
         AddressesSet = 0x0412, Operator;
-        /// Asks whether replicas were removed from their groups, or confirms it (`peer`). Since rules version 6.
+        /// Asks whether replicas were removed from their groups, or confirms their removal (`peer`). Since rules
+        /// version 6.
         PeerRemovals = 0x0111, Peer;
         /// Transfers a group's leadership to another node (`admin::GroupTransfer`). Since protocol 6.
         GroupTransfer = 0x0420, Operator;
-        /// Plans, begins or cancels a membership change (`admin::ChangeRequest`). Since protocol 6.
+        /// An operator's order to plan, begin or cancel a membership change (`admin::ChangeRequest`). Since protocol 6.
         ChangeOrder = 0x0418, Operator;
         /// Lists the membership changes (`admin::ChangeListRequest`). Since protocol 6.
         ChangeList = 0x0419, Operator;
@@ -220,8 +233,8 @@ kinds! {
         PeerLineage = 0x011A, Peer;
         /// Requests or carries kept entries that a member lacks (`peer`). Since rules version 8.
         PeerKept = 0x011B, Peer;
-        /// Confirms that an operator knows that a replica may have lost data (`admin::GroupAcknowledge`). Since rules
-        /// version 6.
+        /// Acknowledges the warning that a replica may have lost data (`admin::GroupAcknowledge`). Since rules version
+        /// 6.
         GroupAcknowledge = 0x042A, Operator;
         /// Asks about the kept entries of a replica (`admin::KeptRequest`). Since protocol 8.
         Kept = 0x042B, Operator;
@@ -241,14 +254,15 @@ kinds! {
         ReaderAttach = 0x020B, Client;
         /// The variant of `Listen` for a session that was bound with `ReaderAttach` (`client`). Since protocol 7.
         ReaderListen = 0x020C, Client;
-        /// Reports to the leader which events a session has received, and from which node (`client::Receipt`). Since
-        /// protocol 7.
+        /// Tells the leader which events a session has received, and from which node it gets them (`client::Receipt`).
+        /// Since protocol 7.
         Receipt = 0x020D, Client;
         /// A query that limits how stale its answer may be (`client::RecentQuery`). Since protocol 7.
         RecentQuery = 0x020E, Client;
-        /// Asks a replica for the generation and recovery numbers of its group (`client::Identify`). Since protocol 7.
+        /// Asks a replica for its group's stamp (generation number), and for the number that identifies the group's
+        /// last forced recovery (`client::Identify`). Since protocol 7.
         Identify = 0x020F, Client;
-        /// A query that waits briefly for a new log entry (`client::LaterQuery`). Since protocol 11.
+        /// A long poll: a query that waits briefly for a new log entry (`client::LaterQuery`). Since protocol 11.
         LaterQuery = 0x0210, Client;
         /// Lists the sessions of a group (`admin::SessionListRequest`). Since protocol 9.
         SessionList = 0x043C, Operator;
@@ -264,11 +278,11 @@ kinds! {
         Security = 0x0443, Operator;
         /// Carries records for the audit trail (`admin::audit::AuditAppend`). Since rules version 10.
         PeerAudit = 0x011C, Peer;
-        /// Reads or updates a node's counts of how many times data directories have moved (`admin::MovesConfirm`).
-        /// Since protocol 11.
+        /// Tells a node of confirmed moves of data directories, or asks for its counts of such moves
+        /// (`admin::MovesConfirm`). Since protocol 11.
         MovesConfirm = 0x0444, Operator;
-        /// Asks which nodes a node hears from, and which of its groups are changing voters (`admin::QuorumsRequest`).
-        /// Since protocol 11.
+        /// Asks a node which other nodes it hears from, and which of its groups are changing voters
+        /// (`admin::QuorumsRequest`). Since protocol 11.
         Quorums = 0x0445, Operator;
         /// One step of a backup that captures all groups at the same instant (`admin::backup::HoldStep`). Since
         /// protocol 11.
@@ -287,8 +301,9 @@ kinds! {
         BackupFinished = 0x044B, Operator;
         /// Asks for the last backup of each keyspace (`admin::backup_times::BackupTimesRequest`). Since protocol 11.
         BackupTimes = 0x044C, Operator;
-        /// Asks for a node's text log, its settings and facts about its host (`admin::diagnosis::DiagnosisRequest`).
-        /// Since protocol 11. Also carries `admin::ServicesRequest` and `admin::ServiceStateRequest`.
+        /// Asks a node for diagnostic data: its log messages, its settings, and facts about its host
+        /// (`admin::diagnosis::DiagnosisRequest`). Since protocol 11. Also carries `admin::ServicesRequest` and
+        /// `admin::ServiceStateRequest`.
         Diagnosis = 0x044D, Operator;
         /// A dummy, with which the tests of this crate exercise the handling of added kinds.
         #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Provides the checks that the decoders of fixed layouts share. In each function, `what` names the layout or field for
-//! the error message.
+//! Provides helpers for decoding *layouts*, the structures that have a fixed size on the wire. In each function, `what`
+//! names the layout or field for the error message.
 
 use crate::error::WireError;
 use zerocopy::{FromBytes, Immutable, KnownLayout, Unaligned};

@@ -1,19 +1,15 @@
 //! Defines Margay's network protocol: the *hello* (the handshake of a connection), frames, and the messages inside
 //! them.
 //!
-//! ```text
-//!   connection   hello (96 bytes, both ways)   frame   frame   frame ...
-//!                                                │
-//!              ┌─────────────────────────────────┴───────────────────────────┐
-//!   frame      │ length · kind · flags · request · two checksums │   body     │
-//!              └──────────────────── 24 bytes ──────────────────┴────────────┘
-//!   bodies     peer      one append, or many small messages of many groups
-//!              client    open, attach, command, query, keep-alive, close, map; response, event
-//!              admin     requests of operators, encoded with postcard
-//! ```
+//! Each side of a connection first sends a hello of 96 bytes, and then frames. A frame has a header of 24 bytes,
+//! followed by a body. Three modules define the bodies:
 //!
-//! This crate only encodes and decodes. It opens no sockets and reads no clock. The only received data that it buffers
-//! is a frame that arrives in several pieces, which [`Splitter`] reassembles.
+//! * `peer` has the messages between nodes, such as Raft's requests and responses.
+//! * `client` has the requests of clients, the responses, and the events that state machines send to clients.
+//! * `admin` has the requests of operators, which are encoded with postcard.
+//!
+//! This crate only encodes and decodes. It opens no sockets and reads no clock. It buffers received data only in
+//! [`Splitter`], which reassembles a frame that arrives in several pieces.
 //!
 //! Invariants:
 //! * Integers in fixed layouts are little-endian and have a fixed width.
@@ -23,35 +19,40 @@
 //!   [`WireError`] or a [`splitter::FrameError`].
 //! * Reserved bytes are written as zero, so that later versions can use them.
 //!
-//! A server decodes each frame once, into the enum for its kind of sender: [`client::ClientRequest`],
-//! [`admin::OperatorRequest`] or [`peer::PeerFrame`].
+//! A server decodes a frame into the enum for its kind of sender: [`client::ClientRequest`], [`admin::OperatorRequest`]
+//! or [`peer::PeerFrame`].
 //!
 //! # Adding to the protocol
 //!
 //! Applications match the released enums exhaustively, and construct the released structs. So those types are *closed*:
 //! they cannot get new variants or fields. Additions go into an extensible type next to the closed one:
 //!
-//! | addition | closed type | extensible type | what an older version does |
-//! | --- | --- | --- | --- |
-//! | frame kind | [`FrameKind`] | [`AnyKind`], and the sender's enum | closes the connection |
-//! | request, recovery step | [`admin::RecoverStep`] | [`admin::OperatorRequest`] | refuses it as `BadRequest` |
-//! | result code | [`Code`], [`Refusal`] | [`AnyCode`] | uses the nearest [`Code`]: see [`code`] |
-//! | cluster map field | [`admin::Map`] | [`admin::ClusterMap`] | refuses to send it, and cannot read it |
+//! | addition | closed type | extensible type |
+//! | --- | --- | --- |
+//! | frame kind | [`FrameKind`] | [`AnyKind`], and one of the three enums above |
+//! | operator's request | [`admin::RecoverStep`], for example | [`admin::OperatorRequest`] |
+//! | result code | [`Code`], [`Refusal`] | [`AnyCode`] |
+//! | field of the cluster map (where the groups are) | [`admin::Map`] | [`admin::ClusterMap`] |
 //!
-//! If a client or an operator sends an unknown kind, the server responds with `BadRequest` and request number 0, and
-//! then closes the connection. All other requests on that connection are lost. So follow these rules:
+//! Older versions do not know the addition, so follow these rules:
 //!
-//! * **A new kind** needs a new protocol version, and is sent only to a side whose hello offers that version. Between
-//!   nodes, it is enough that the cluster version (`Rules`) has reached the same number, because every node has offered
-//!   the protocol by then. An operator's request declares its protocol version in the client's `Question::SINCE`.
-//! * **A new request** within a kind that the server knows may be sent to any server. The response `BadRequest` then
-//!   means that the server is too old.
-//! * **A new code** may be sent to any receiver if the nearest code, the fallback for its range of numbers, makes the
-//!   receiver do the right thing. Otherwise it may only answer a request or a hello that shows that its sender knows
-//!   the code. The response to a keep-alive contains no added codes. The reasons why an operator's request fails belong
-//!   in the type of its response, and not in codes.
-//! * **A new field** of the cluster map needs a new protocol version, and is sent only to a client that asks for it.
-//!   Never append bytes to any other body, because most decoders reject them.
+//! * **A new frame kind** needs a new protocol version. Send it only to a receiver whose hello offers that version,
+//!   because an unknown kind closes the connection. All other requests on the connection are then lost. Before it
+//!   closes the connection of a client or an operator, the server responds with `BadRequest` and request number 0.
+//! * **Between nodes**, the sender may check the cluster version (`Rules`) instead of the hello. The cluster version
+//!   reaches a number only after every node has offered the protocol version with that number.
+//! * **An operator's request** declares the protocol version that it needs in the constant `Question::SINCE` of the
+//!   client crate.
+//! * **A new request** within an existing frame kind may be sent to any server that knows the kind. The response
+//!   `BadRequest` then means that the server is too old.
+//! * **A new result code** is decoded by older versions as the fallback code for its range of numbers (see [`code`]).
+//!   If that fallback makes the receiver act correctly, the new code may be sent to any receiver. Otherwise, send it
+//!   only if the receiver's request or hello shows that the receiver knows the code. Never send a new code in the
+//!   response to a keep-alive. To report why an operator's request failed, use the type of its response instead of a
+//!   new code.
+//! * **A new field** of the cluster map needs a new protocol version, and is sent only to a client that asks for it. An
+//!   older server refuses to send the field, and an older client cannot read it. Never append bytes to any other body,
+//!   because most decoders reject them.
 
 #![cfg_attr(not(test), warn(clippy::indexing_slicing))]
 

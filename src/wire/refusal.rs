@@ -1,8 +1,18 @@
 //! Defines refusals. A *refusal* is an error response: a result code, with details such as the leader or a retry delay.
 //!
-//! A response consists of a fixed head and the request's output. A refusal puts its code into the head, and its details
-//! (0 or 8 bytes) in the place of the output. `NotLeader` and `LeadershipLost` carry a *leader hint*: the leader, if
-//! the node knows it, and a term. That term is stored in the head.
+//! A response consists of a fixed head and the request's output. A refusal puts its code into the head, and its
+//! *detail* (0 or 8 bytes) in the place of the output. `NotLeader` and `LeadershipLost` carry a *leader hint*: a term,
+//! and the leader if the node knows it. The hint's term is stored in the head, and its leader in the detail.
+//!
+//! The range of a code's number shows what is known about the outcome:
+//!
+//! | numbers | meaning |
+//! | --- | --- |
+//! | 1..=99 | the request was refused, and changed nothing (`NotReady` can be an exception) |
+//! | 100..=199 | the session does not exist, or has ended |
+//! | 200..=299 | the outcome is final, but no output is available |
+//! | 300..=399 | the outcome is not known yet |
+//! | 400..=499 | the handshake of the connection was refused |
 
 use crate::code::Code;
 use crate::error::WireError;
@@ -50,18 +60,20 @@ pub enum Refusal {
     BadOperation,
     /// The node has no replica of the group. Fetch a newer cluster map.
     UnknownGroup,
-    /// The group lacks disk space or memory. Until it has space again, it admits at most the commands that do not grow
-    /// its state.
+    /// The group lacks disk space or memory. Until it has space again, it refuses commands that may grow its state. It
+    /// may refuse other commands too.
     NoSpace {
         /// How long to wait before the next attempt, in milliseconds.
         retry_after_ms: u32,
     },
     /// The request is malformed or invalid.
     BadRequest,
-    /// The session is not bound to this connection. Attach it again.
+    /// The session is not attached to this connection. Attach it again.
     UnknownAttachment,
-    /// The client has already opened a session with a higher attempt number. For a session that stands for an
-    /// idempotency key, the refusal means that the key is in use for a different command.
+    /// A client numbers its attempts to open a session, and a later attempt has already opened one.
+    ///
+    /// A session can also stand for an idempotency key. In that case, the refusal means that the key is in use for a
+    /// different command.
     AttemptTooLow,
     /// A limit on the number of sessions is reached.
     TooManySessions,
@@ -69,8 +81,8 @@ pub enum Refusal {
     NotFormed,
     /// The object that the request names does not exist.
     NotFound,
-    /// The group does not know the session. For example, it was never opened, or the group has since been recovered by
-    /// force.
+    /// The group does not know the session. For example, the session was never opened, or an operator has since forced
+    /// the group to continue without its quorum.
     UnknownSession,
     /// The session has expired.
     SessionExpired,
@@ -80,7 +92,7 @@ pub enum Refusal {
     SessionClosed,
     /// The command was applied, but its output is no longer stored.
     OutputGone,
-    /// An operator skipped the command, or its client gave it up. It was not applied.
+    /// The command was not applied, because an operator skipped it or its client abandoned it.
     Skipped,
     /// The command was applied or the query was evaluated, but the output exceeds the size limit.
     OutputTooLarge,
@@ -99,8 +111,8 @@ pub enum Refusal {
     OtherCluster,
     /// The node at this address has a different data directory than the sender expects.
     OtherNode,
-    /// The cluster does not know the sending node. If a client or an operator gets this refusal, it means
-    /// [`Refusal::DENIED`].
+    /// The cluster does not know the sending node. This variant has a second use: sent to a client or an operator, it
+    /// means that access is denied (see [`Refusal::DENIED`]).
     UnknownPeer,
     /// The node has no such shard.
     UnknownShard,
@@ -130,8 +142,8 @@ impl Refusal {
     /// Access is denied. The principal (the identity in the sender's certificate) lacks the role for this request, or
     /// the session belongs to another principal.
     ///
-    /// Applications match this enum exhaustively, so it cannot get a new variant. This constant reuses a variant that
-    /// clients get for no other reason.
+    /// This is a constant, because a new variant would break applications that match `Refusal` exhaustively. It reuses
+    /// `UnknownPeer`, which clients get for no other reason.
     pub const DENIED: Self = Self::UnknownPeer;
 
     /// Returns the result code of this refusal.
@@ -172,11 +184,12 @@ impl Refusal {
         }
     }
 
-    /// Returns whether it is certain that *this request* has changed nothing, and never will. An earlier transmission
-    /// of the same command may still have been applied, which only the client's session can determine.
+    /// Returns whether it is certain that the refused request has changed nothing, and never will. The result covers
+    /// only this transmission of a command. An earlier transmission may have been applied, and the client needs its
+    /// session to find that out.
     ///
-    /// Do not rely on the result for `NotReady`. For example, an operator's request gets that refusal while the change
-    /// that it has begun is in progress.
+    /// Do not rely on the result for `NotReady`. It is `true`, but an operator's request also gets `NotReady` after it
+    /// has started a change that is still in progress.
     #[must_use]
     pub const fn is_known_not_applied(&self) -> bool {
         match self.code().number() {
@@ -191,7 +204,7 @@ impl Refusal {
         matches!(self.code().number(), 100..=199)
     }
 
-    /// Returns whether the same request may succeed if it is retried later.
+    /// Returns whether this refusal counts as temporary, so that the same request is worth retrying.
     #[must_use]
     pub const fn is_transient(&self) -> bool {
         matches!(
@@ -292,8 +305,8 @@ impl Refusal {
         }
     }
 
-    /// Returns the fallback refusal for a code that is not in `Code`, chosen by the range of its number. Returns `None`
-    /// if the number is in no range.
+    /// Returns the refusal that stands in for an unknown code, such as one that a later version has added. The range of
+    /// `number` decides (see the table at the top of this file). Returns `None` if the number is in no range.
     pub(crate) const fn fallback_for(number: u16, term: Term) -> Option<Self> {
         Some(match number {
             1..=99 => Self::BadRequest,
@@ -305,7 +318,8 @@ impl Refusal {
         })
     }
 
-    /// Returns the code with this number. For a number that is not in `Code`, returns the fallback code of its range.
+    /// Returns the code with this number. If `Code` has no such number, returns the code of the refusal that
+    /// `fallback_for` chooses. Fails if there is no fallback either.
     pub(crate) fn nearest_code(number: u16) -> Result<Code, WireError> {
         Code::from_number(number).or_else(|error| {
             let refusal = Self::fallback_for(number, Term::ZERO);

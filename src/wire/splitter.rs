@@ -4,15 +4,12 @@
 //! pieces and returns complete frames. A frame that lies within one piece borrows from that piece, and is not copied.
 //! Any other frame is reassembled in the splitter's buffer.
 //!
-//! ```text
-//!   received pieces   [ frame │ frame │ fra ]   [ me │ frame │ ... ]
-//!   borrowed from       piece   piece   buffer         piece
-//! ```
-//!
 //! Invariants:
+//!
 //! * The header's length, kind and checksum are checked before any byte of the body is buffered.
 //! * A frame whose body does not match its checksum is never returned.
-//! * The buffer grows with the received bytes, and not with the length that a header claims, unless `trust` was called.
+//! * The buffer grows as bytes arrive, so a header that claims a large length reserves no memory. `Splitter::trust`
+//!   turns this protection off.
 //! * After a [`FrameError`], no more frames are returned, because the start of the next frame is unknown.
 
 use crate::checksums::{HAS_CHECKSUM, covered_bytes};
@@ -50,7 +47,7 @@ pub enum FrameFault {
         /// The checksum that was computed from the received bytes.
         computed: u32,
     },
-    /// The header has an unknown flag, or a body checksum without the flag that announces it.
+    /// The header has an unknown flag, or its body checksum is nonzero although the flag `HAS_CHECKSUM` is not set.
     #[error("reserved bits are set")]
     Reserved,
 }
@@ -65,7 +62,7 @@ pub struct FrameError {
     pub fault: FrameFault,
 }
 
-/// A header that passed every check.
+/// A header that passed every check. `K` is the type of the frame's kind: `FrameKind` or `AnyKind`.
 #[derive(Clone, Copy)]
 struct ValidHeader<K> {
     length: usize,
@@ -73,7 +70,8 @@ struct ValidHeader<K> {
     request: u64,
     /// The checksum of the body, if there is one.
     body_crc: Option<u32>,
-    /// The number of bytes at the start of the body that `body_crc` covers.
+    /// The number of bytes at the start of the body that `body_crc` covers. This is the whole body, except in a
+    /// `PeerAppend` frame, where the log records are not covered.
     covered_bytes: usize,
 }
 
@@ -145,7 +143,7 @@ pub struct Splitter {
     at: u64,
     /// Whether a `FrameError` has occurred, after which no more frames are returned.
     is_broken: bool,
-    /// Whether `trust` was called.
+    /// Whether memory for a whole frame is reserved as soon as its length is known (see `trust`).
     is_trusted: bool,
 }
 
@@ -169,9 +167,10 @@ impl Splitter {
         }
     }
 
-    /// Makes the splitter reserve memory for a whole frame as soon as it knows the length, which saves copies. Call
-    /// this only if the bytes come from a node, and not from a client. An untrusted sender could otherwise claim memory
-    /// with a header alone.
+    /// Makes the splitter reserve memory for a whole frame as soon as it knows the length, which saves copies.
+    ///
+    /// Call this only if the bytes come from a node, and not from a client. After this call, a sender can make the
+    /// splitter allocate a frame of the maximum size by sending only a header.
     pub const fn trust(&mut self) {
         self.is_trusted = true;
     }
@@ -184,12 +183,13 @@ impl Splitter {
         self.split_as(piece)
     }
 
-    /// Works like `split_any`, but accepts only the kinds of [`FrameKind`]. A kind that exists only in `AnyKind` is
-    /// reported as unknown.
+    /// Works like `split_any`, but accepts only the original frame kinds, those of [`FrameKind`]. The kinds that were
+    /// added later exist only in `AnyKind`, and are reported as unknown.
     pub fn split<'a>(&'a mut self, piece: &'a [u8]) -> Frames<'a> {
         self.split_as(piece)
     }
 
+    /// Implements `split` and `split_any`. `K` determines which frame kinds are accepted.
     fn split_as<'a, K: TryFrom<u16>>(&'a mut self, piece: &'a [u8]) -> Frames<'a, K> {
         self.completed.clear();
         if self.completed.capacity() > REUSED_BUFFER_BYTES_MAX {
@@ -225,8 +225,9 @@ impl Splitter {
         }
     }
 
-    /// Moves bytes from `rest` to the incomplete frame in `partial`. If that completes the frame, moves it to
-    /// `completed` and returns its header. Returns `None` if more bytes are needed.
+    /// Moves bytes from `rest` to the incomplete frame in `partial`. If that completes the frame, moves the frame to
+    /// `completed` and returns its header. Returns `None` if more bytes are needed, and an error if the header is
+    /// invalid.
     fn reassemble<K: TryFrom<u16>>(
         &mut self,
         rest: &mut &[u8],
@@ -276,6 +277,8 @@ pub struct Frames<'a, K = FrameKind> {
 }
 
 impl<'a, K: TryFrom<u16>> Frames<'a, K> {
+    /// Advances the offset past the frame in `bytes`, which includes the header. Returns the frame, or an error if its
+    /// body does not match its checksum.
     #[inline(always)]
     fn take_frame(
         &mut self,
@@ -288,6 +291,7 @@ impl<'a, K: TryFrom<u16>> Frames<'a, K> {
         frame.map_err(|fault| self.fail(FrameError { at, fault }))
     }
 
+    /// Marks the splitter as broken and discards the remaining bytes. Returns `error` unchanged.
     fn fail(&mut self, error: FrameError) -> FrameError {
         *self.is_broken = true;
         self.rest = &[];

@@ -1,18 +1,19 @@
 //! Defines the TCP timeouts that detect a connection whose other side has disappeared without closing it.
 //!
-//! That happens when a computer loses power, a cable is cut, or a NAT forgets the connection. Clients and servers set
-//! the same socket options.
+//! The other side disappears in this way when its computer loses power, a cable is cut, or a NAT forgets the
+//! connection. Clients and servers set the same socket options.
 
 use core::time::Duration;
 
-/// The value of `TCP_USER_TIMEOUT` for connections to and between nodes. If the other side acknowledges nothing for
-/// this long, the kernel closes the connection, and operations on the socket usually fail with `ETIMEDOUT` (tcp(7)).
-/// The same happens if the other side stops reading until its receive buffer is full, for example because its process
-/// is suspended.
+/// The value of `TCP_USER_TIMEOUT` for connections to and between nodes. The kernel closes a connection in these cases:
 ///
-/// The limit also applies to idle connections. The kernel closes one if nothing has arrived for this long and at least
-/// one keep-alive probe is unanswered. So a half-open connection remains for at most this long plus one
-/// [`KEEPALIVE_INTERVAL`].
+/// * Sent data stays unacknowledged for this long.
+/// * The other side's receive buffer stays full for this long while data waits to be sent. For example, the receiving
+///   process is suspended.
+/// * The connection is idle, nothing has arrived for this long, and at least one keep-alive probe is unanswered.
+///
+/// Operations on the socket then usually fail with `ETIMEDOUT` (tcp(7)). The kernel checks an idle connection only when
+/// a probe is due, so it may close the connection up to one [`KEEPALIVE_INTERVAL`] late.
 pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(5);
 
 /// The time after which an idle connection is probed (`TCP_KEEPIDLE`, with `SO_KEEPALIVE`).

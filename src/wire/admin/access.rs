@@ -1,8 +1,8 @@
 //! Defines the roles of access control, and the requests that read and change them.
 //!
 //! A *principal* is the name in a certificate. A *grant* gives a principal a role in some keyspaces (named sets of Raft
-//! groups). Group 0, the cluster's metadata group, stores the grants. Every shard checks requests against its own copy
-//! of them.
+//! groups). Group 0, the cluster's metadata group, stores the grants. Each shard (one core of a node) checks requests
+//! against its own copy of the grants.
 
 use super::system::{SystemCommand, SystemQuery};
 use core::fmt;
@@ -21,8 +21,10 @@ pub const GRANTS_MAX: usize = 3_072;
 /// the cluster itself.
 pub const ALL_KEYSPACES: &str = "*";
 
-/// The permissions of a principal in a keyspace. Roles are ordered: `Admin` includes `Write`, which includes `Read`.
-/// `Backup` sorts below `Read`.
+/// The permissions of a principal in a keyspace.
+///
+/// The roles are ordered `Backup < Read < Write < Admin`. `Admin` includes `Write`, and `Write` includes `Read`.
+/// `Backup` is a separate role, which sorts lowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -31,10 +33,10 @@ pub enum Role {
     Read = 0,
     /// Allows commands (writes), in addition to everything that `Read` allows.
     Write,
-    /// Allows operators' requests about a keyspace and its groups, in addition to everything that `Write` allows.
+    /// Allows administrative requests about a keyspace and its groups, in addition to everything that `Write` allows.
     Admin,
-    /// Allows backups of keyspaces, grants and settings, but no sessions. This role can be granted only for
-    /// [`ALL_KEYSPACES`], and exists since the cluster version `Rules::TRUST`.
+    /// Allows taking backups of keyspaces, grants and settings. Does not allow opening sessions. This role can be
+    /// granted only for [`ALL_KEYSPACES`], and exists since the cluster version `Rules::TRUST`.
     Backup = -1,
 }
 
@@ -91,8 +93,8 @@ impl Grant {
 
 /// The version of the grants: the index and the timestamp of the log entry that last changed them.
 ///
-/// The index alone would be ambiguous. After a forced recovery, group 0 (the metadata group) may use an index again,
-/// but with a different timestamp.
+/// The index alone would be ambiguous. If an operator forces group 0 (the metadata group) to continue without its
+/// quorum, the group may lose entries and reuse their indexes. The new entries have different timestamps.
 pub type AccessRevision = (Index, LogTime);
 
 /// All grants of a cluster.
@@ -123,8 +125,8 @@ impl AccessTable {
     }
 }
 
-/// A request to grant or revoke a role. It replaces the principal's grant with exactly the same keyspace pattern, if
-/// there is one. The request is safe to repeat.
+/// A request to grant or revoke a role. If the principal already has a grant with exactly this keyspace pattern, that
+/// grant is replaced or revoked. The request is safe to repeat.
 ///
 /// A cluster whose version is older than `Rules::ACCESS` refuses it as a bad request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -176,13 +178,13 @@ pub enum AccessRefusal {
     Full,
 }
 
-/// The answer to an `AccessChange`: the principal's previous role for that pattern, and the revision of the grants that
-/// includes the change.
+/// The answer to an `AccessChange`. On success, it holds the principal's previous role for the pattern, and the
+/// revision of the grants after the change.
 pub type AccessChanged = Result<(Option<Role>, AccessRevision), AccessRefusal>;
 
 impl SystemCommand for AccessChange {
     const OPERATION: OperationId = OperationId::new(50);
-    // It must be possible to revoke a role even while the disks are full.
+    // Upkeep commands are accepted even while the log is short of space. It must be possible to revoke a role then.
     const IS_UPKEEP: bool = true;
     type Output = AccessChanged;
 }
@@ -201,13 +203,14 @@ pub struct CallersRequest {
     pub known: Option<AccessRevision>,
 }
 
-/// The principals that may use the keyspaces in which the requester has a role.
+/// The answer to a `CallersRequest`: the principals that a proxy may accept as its callers. It covers only the
+/// keyspaces in which the requester itself has a role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Callers {
     /// The grants for those keyspaces, or `None` if the requester already has the current revision.
     pub table: Option<AccessTable>,
-    /// The principals that the node's setting `security.admin` lists.
+    /// The principals that are administrators because the node's setting `security.admin` lists them.
     pub administrators: Vec<String>,
 }
 

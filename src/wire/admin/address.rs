@@ -2,10 +2,13 @@
 
 use core::net::{IpAddr, SocketAddr};
 
-/// Returns whether a node that listens on the address `listens` cannot be the node at the address `known`.
+/// Returns whether the address `listens`, on which a node listens, certainly differs from the address `known`, which
+/// the cluster has recorded for it.
 ///
-/// Host names are not resolved, so only the ports are compared if `known` has a host name. The same holds if `listens`
-/// is a wildcard address. Returns `false` if `listens` is not an IP address with a port, or if `known` has no colon.
+/// Only the ports are compared if `listens` is a wildcard address such as `0.0.0.0`, or if `known` has a host name.
+/// Host names are not resolved.
+///
+/// Returns `false` if `listens` is not an IP address with a port, or if `known` has no colon.
 #[must_use]
 pub fn is_elsewhere(listens: &str, known: &str) -> bool {
     let (Ok(listens), Some((host, port))) = (listens.parse::<SocketAddr>(), known.rsplit_once(':'))

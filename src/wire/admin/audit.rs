@@ -21,8 +21,8 @@ pub const AUDIT_PAGE_RECORDS: usize = 128;
 pub struct AuditRecord {
     /// The node that received the request.
     pub node: NodeId,
-    /// The boot id of the node's process, and the record's sequence number within that process. This pair serves to
-    /// detect a record that was sent twice.
+    /// The id by which a record that was sent twice is detected. It consists of the random id of the node's process
+    /// (its boot id), and the record's sequence number within that process.
     pub id: (ProcessLife, u64),
     /// The time at which the request arrived, by the node's clock, in milliseconds since 1970.
     pub time_ms: u64,
@@ -36,8 +36,8 @@ pub struct AuditRecord {
     pub outcome: String,
 }
 
-/// A batch of audit records from one process, oldest first. It is both a command of group 0 (the metadata group), and
-/// the body of a `PeerAudit` frame.
+/// A batch of audit records from one process, oldest first. A node sends it to the leader of group 0 (the metadata
+/// group) in a `PeerAudit` frame. The same type is the command with which group 0 stores the records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AuditAppend {
@@ -80,7 +80,7 @@ impl SystemCommand for AuditAppend {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AuditRequest {
-    /// The page has only records whose numbers are below this number. `None` requests the newest records.
+    /// Requests only records whose numbers in the audit log are below this number. `None` requests the newest records.
     pub below: Option<u64>,
 }
 
@@ -93,12 +93,14 @@ impl SystemQuery for AuditRequest {
     type Output = AuditPage;
 }
 
-/// A query of group 0 (the metadata group) for the sequence number of the newest audit record that it has stored from a
-/// process. The output is 0 if no such number is known.
+/// A query that asks group 0 (the metadata group) how far it has stored the audit records of one process.
+///
+/// The output is the sequence number (see `AuditRecord::id`) of the newest stored record from that process, or 0 if no
+/// such number is known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AuditStored {
-    /// The boot id of the process.
+    /// The boot id of the process: the random id that it chose when it started.
     pub life: ProcessLife,
 }
 

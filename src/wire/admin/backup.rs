@@ -1,27 +1,31 @@
 //! Defines the requests with which a backup reads the states of Raft groups, and a restore loads them into new groups.
 //!
+//! A *keyspace* is a named set of groups. Group 0 holds the cluster's metadata. A *shard* is one core of a node, with
+//! its own log.
+//!
 //! A backup downloads a *checkpoint* (a snapshot) from each group's leader. The leader *pins* that checkpoint, so that
 //! it is not freed during the download. The download has two parts:
 //!
-//! * The *state* is the part of the checkpoint that the state machine and its runner (`Host`) have serialised. It is
-//!   transferred in numbered chunks.
-//! * The *entries* are the log entries that the machine keeps as part of that state, also called *kept entries*. They
-//!   are transferred as log records, in the order in which the state lists them.
+//! * The *state* is the serialised part of the checkpoint. It is transferred in numbered chunks.
+//! * The *kept entries* are log entries that the state machine retains instead of copying their data into the state.
+//!   They are transferred as log records, in the order in which the state lists them.
 //!
-//! To save several groups at a single point in time, each leader *holds*: it appends nothing after its checkpoint's
-//! entry until all the groups have committed theirs.
+//! To back up one group, send its leader these `BackupAction`s: `Pin`, a `Chunk` for each chunk, `Entries` until none
+//! are left, and `Release`.
 //!
-//! A restore asks group 0 (the metadata group) to create new groups, and uploads each state to one member. That member
-//! is then elected, and sends the state to the other members.
+//! To back up several groups at a single point in time, each leader *holds*: it appends an entry that marks its
+//! checkpoint, and then pauses its appends until all the groups have committed such an entry. The steps are:
 //!
-//! ```text
-//!   backup of one group         leader       BackupAction:   Pin ──> Chunk 0, 1, .. ──> Entries, .. ──> Release
-//!   backup at a point in time   all leaders  HoldAction:     Prepare ──> Hold ──> Release
-//!                               each leader  HoldAction:     Look, then Chunk, Entries and Release as above
-//!   restore                     group 0      KeyspaceRestore
-//!                               one member   RestoreAction:  Begin ──> Chunk 0, 1, .. ──> Entries, .. ──> End
-//!                               leader       RestoreAction:  Look, until all groups are `Ready` ──> Open
-//! ```
+//! 1. Send all leaders the `HoldAction`s `Prepare`, `Hold` and `Release`.
+//! 2. Send `HoldAction::Look` until a checkpoint is pinned.
+//! 3. Download that checkpoint with the `BackupAction`s `Chunk`, `Entries` and `Release`.
+//!
+//! A restore takes these steps:
+//!
+//! 1. Ask group 0 to create new groups, with `KeyspaceRestore`.
+//! 2. Upload each state to one member of its group, with the `RestoreAction`s `Begin`, `Chunk`, `Entries` and `End`.
+//!    That member is then elected, and sends the state to the other members.
+//! 3. Send the leaders `RestoreAction::Look` until all groups are `Ready`, and then send `Open`.
 //!
 //! Every request is safe to repeat.
 
@@ -61,8 +65,8 @@ pub enum BackupAction {
     Pin,
     /// Reads the chunk of the state with this number.
     Chunk(u32),
-    /// Reads the next batch of kept entries (log entries that are part of the state). The batch starts after the entry
-    /// with this operation id and index.
+    /// Reads the next batch of kept entries (log entries that are part of the state). The values identify the last
+    /// entry that was already read: the id of its command type, and its index.
     Entries(OperationId, Index),
     /// Unpins the checkpoint, because the backup no longer needs it.
     Release,
@@ -86,15 +90,16 @@ pub enum BackupAnswer {
     },
     /// A chunk of the state, or a batch of kept entries. An empty batch means that there are no more entries.
     Piece(Blob),
-    /// This backup attempt cannot continue, for the given reason. Another attempt may succeed. `Release` gets this
-    /// answer too, with an empty reason.
+    /// This backup attempt is over, and the value says why. Another attempt may succeed. This is also the normal answer
+    /// to `Release`, in which case the reason is empty.
     Ended(String),
 }
 
 /// A request to create a keyspace whose groups wait for their states from a backup.
 ///
-/// A group issues serial numbers, such as fencing tokens and the versions of keys. The high part of such a number is
-/// the *era*. The request names a higher era, so that new numbers stay above those that were issued before the restore.
+/// A group issues increasing serial numbers, such as fencing tokens and the versions of keys. The high bits of such a
+/// number are the group's *era*. The restored groups use a higher era than the original groups, so that new numbers are
+/// greater than those that were issued before the restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeyspaceRestore {
@@ -104,16 +109,18 @@ pub struct KeyspaceRestore {
     pub spread: Option<Spread>,
     /// The lowest era that the new groups may use.
     pub era: u32,
-    /// For each group, the hash of the state that it waits for. A group without a hash begins empty.
+    /// For each group, the hash of the state that will be uploaded to it. A group without a hash begins empty.
     pub states: Vec<Option<u128>>,
     /// Whether to create the keyspace, or only to check whether that is possible.
     pub intent: Intent,
-    /// The name of another keyspace that the same `margay restore` has restored. The two keyspaces may share an era, so
-    /// that restoring many keyspaces uses up few eras.
+    /// The name of another keyspace that the same run of `margay restore` has restored. The new keyspace may reuse that
+    /// keyspace's era. Otherwise each restored keyspace needs an era above those of all others, and the number of eras
+    /// is limited.
     pub beside: Option<String>,
 }
 
-/// As a query, the request returns its answer if the keyspace name is taken, and `None` if the name is free.
+/// The request can also be sent to group 0 as a read-only query. If a keyspace with this name exists, the output is the
+/// answer that the request would get. Otherwise the output is `None`.
 impl SystemQuery for KeyspaceRestore {
     const OPERATION: OperationId = OperationId::new(40);
     type Output = Option<KeyspaceRestored>;
@@ -125,10 +132,10 @@ impl SystemQuery for KeyspaceRestore {
 pub enum KeyspaceRestored {
     /// A dry run has found that the name is free, and that the state machine is known.
     Possible,
-    /// The same answer as for the creation of an ordinary keyspace. It is `Existed` if the keyspace was already created
-    /// for the same states.
+    /// The answer that an ordinary `KeyspaceCreate` would get. It is `Existed` if an earlier request has created the
+    /// keyspace for the same states.
     Answered(KeyspaceCreated),
-    /// A restore requires these rules (this cluster version) to be in force.
+    /// The cluster version is too old for a restore. The value is the version that is required.
     RulesNeeded(Rules),
     /// The keyspace was already created for the same states, but in an earlier era than this request requires.
     EarlierEra,
@@ -136,11 +143,12 @@ pub enum KeyspaceRestored {
     OtherKeys,
     /// The keyspace was already created for the same states, but with this different number of replicas.
     OtherReplicas(u16),
-    /// The eras are exhausted: the era that the keyspace would need has no serial numbers.
+    /// The keyspace would need an era above the highest one that serial numbers can use.
     NoEraLeft,
 }
 
-/// The command that the leader of group 0 (the metadata group) proposes for a [`KeyspaceRestore`].
+/// The log command for a [`KeyspaceRestore`], which the leader of group 0 (the metadata group) proposes. It adds the
+/// *placement*: the nodes that the leader has chosen for the new groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RestorePlace {
@@ -155,17 +163,18 @@ impl SystemCommand for RestorePlace {
     type Output = KeyspaceRestored;
 }
 
-/// The hash of the state that a restored group waits for, and the era in which the group will serve.
+/// Identifies the initial state of a restored group, and the era in which the group will serve. It is unrelated to
+/// random seeds.
 ///
-/// The seed is stored in place of the machine's options in the record of the group's creation. The real options are
-/// part of the group's settings.
+/// The record of a group's creation has a field `options`. For a restored group, that field holds the encoded seed. The
+/// state machine's options are stored in the group's settings instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Seed {
     /// The hash of the state with which the group begins.
     pub state: u128,
-    /// The era (the high part of serial numbers) in which the group serves. The group serves no clients until it has
-    /// reached this era.
+    /// The era (the high bits of serial numbers) in which the group serves. The group begins in a lower era, and serves
+    /// no clients until it has reached this one.
     pub era: u32,
 }
 
@@ -188,7 +197,7 @@ pub struct RestoreStep {
 pub enum RestoreAction {
     /// Only asks for the stage, and changes nothing.
     Look,
-    /// Begins the upload of the state. If an upload is already in progress, its chunks are retained.
+    /// Begins the upload of the state. If an upload is already in progress, the chunks that it has stored are retained.
     Begin {
         /// The index of the last entry that was applied to the state.
         index: Index,
@@ -204,12 +213,12 @@ pub enum RestoreAction {
     /// Uploads a batch of kept entries (log entries that are part of the state), encoded as log records of the new
     /// group.
     Entries(Blob),
-    /// Ends the upload, after all data was sent and has passed the sender's checks.
+    /// Ends the upload. Send it after all data was sent and has passed the sender's checks.
     ///
     /// The value is the XXH3 hash of all chunks, including those that an earlier attempt has sent. The replica discards
-    /// the chunks if their hash differs, or if their size is not the one that `Begin` announced.
+    /// the chunks if their hash differs, or if their total size is not the size that `Begin` announced.
     End(u128),
-    /// Asks the leader to end the sessions that the backup contains, and to begin serving clients.
+    /// Asks the leader to end the client sessions that were saved in the backup, and to begin serving clients.
     Open,
 }
 
@@ -227,7 +236,7 @@ pub enum RestoreStage {
     Reading,
     /// The replica accepts kept entries until it receives `End`.
     WantsEntries,
-    /// The replica needs no more data from the backup.
+    /// The replica needs no more data from the backup. It may still be waiting for the state from its leader.
     Filled,
     /// The replica is the leader, and a quorum has the state.
     Ready,
@@ -315,8 +324,8 @@ impl RestorePlace {
 }
 
 impl Seed {
-    /// The prefix that distinguishes an encoded seed from machine options, which the creation records of older cluster
-    /// versions contain.
+    /// The prefix of an encoded seed. Under older cluster versions, the `options` of a creation record hold the state
+    /// machine's options, and the prefix tells the two apart.
     const MAGIC: &[u8] = b"margay seed 1\0";
 
     /// Creates a seed from its fields.
@@ -359,8 +368,8 @@ impl RestoreStep {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HoldStep {
-    /// Any group that maps to the shard. It is used only to route the request, so the node need not have a replica of
-    /// it.
+    /// A group that is assigned to the shard. It is used only to route the request to that shard, so the node need not
+    /// have a replica of the group.
     pub group: GroupId,
     /// The id of the backup attempt, chosen at random. A [`BackupStep`] with the same `run` reads the checkpoints that
     /// this attempt has pinned.
@@ -374,12 +383,13 @@ pub struct HoldStep {
 /// A step that a point-in-time backup asks a shard to perform. Unless a variant says otherwise, the answer is a
 /// [`HoldStage`] for each group.
 ///
-/// A leader that *holds* appends nothing after the entry of the backup's checkpoint. A *pin* keeps that checkpoint from
-/// being freed.
+/// A leader that *holds* has appended the *checkpoint entry*, which marks the backup's checkpoint, and appends nothing
+/// after it. A *pin* keeps that checkpoint from being freed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum HoldAction {
-    /// Makes the leaders postpone their own checkpoints for some seconds, so that all of them can be `Ready` at once.
+    /// Makes the leaders postpone their routine checkpoints for some seconds, so that all leaders can be `Ready` at the
+    /// same time.
     Prepare,
     /// Asks for the space that checkpoints would need. The answer is a [`CheckpointRoom`].
     Measure,
@@ -388,9 +398,11 @@ pub enum HoldAction {
     Hold,
     /// Ends the holds. Send it only when all groups are `Committed`, and repeat it until all are `Unbroken`.
     Release,
-    /// Asks whether the pinned checkpoints can be read yet. This also works for those of [`BackupAction::Pin`].
+    /// Asks whether the pinned checkpoints can be read yet. It also works for checkpoints that [`BackupAction::Pin`]
+    /// has pinned.
     Look,
-    /// Restarts the timeout of all pins that this backup attempt has on the shard. The answer has no stages.
+    /// Keeps the pins of this backup attempt from expiring, by restarting their timeouts on the whole shard. The answer
+    /// has no stages.
     Keep,
     /// Ends the holds and removes the pins of the named groups. The answer has no stages.
     Drop,
@@ -416,21 +428,21 @@ pub enum HoldStage {
     BeingRestored,
     /// The replica is the leader, but its state machine has stopped.
     Stopped,
-    /// The log is short of space, or the shard cannot pin another checkpoint.
+    /// The log is short of space, or the shard has reached its limit of pins.
     NoRoom,
     /// The replica is the leader, but must finish other work first. Repeat the request.
     Busy,
     /// A checkpoint is still being written. Repeat the request.
     Writing {
-        /// A counter that grows while the shard writes any checkpoint. Large checkpoints are written one after another,
-        /// so the progress may be that of another group.
+        /// A counter that grows while the shard writes any checkpoint. The shard writes large checkpoints one at a
+        /// time, so the counter may grow while this group's checkpoint still waits.
         progress: u64,
     },
     /// The leader could begin a hold at once.
     Ready,
     /// The leader has appended the checkpoint entry, which is not committed yet.
     Appended,
-    /// The checkpoint entry, which has this index, is committed and is still the last entry of the log.
+    /// The checkpoint entry is committed, and is still the last entry of the log. The value is its index.
     Committed(Index),
     /// The hold has ended. The leader waits for a quorum to confirm that it is still the leader.
     Confirming,
@@ -442,8 +454,8 @@ pub enum HoldStage {
     Lost(String),
 }
 
-/// The description of a state that is pinned for a backup. The node has counted and hashed the bytes while it encoded
-/// them.
+/// The description of a state that is pinned for a backup. The node computed the size and the hash while it encoded the
+/// state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PinnedState {
@@ -470,7 +482,7 @@ pub struct CheckpointRoom {
     /// For each group that the request named, the approximate size of its next checkpoint. It is 0 for a group that has
     /// no replica on the shard.
     pub checkpoint_bytes: Vec<u64>,
-    /// The free space in the log's existing files. Using all of it does not yet make the log refuse commands.
+    /// The free space in the log's existing files that can be used before the log begins to refuse commands.
     pub log_bytes: u64,
     /// The number of bytes by which the log's files can grow. The shards of a node may share this space.
     pub disk_bytes: u64,

@@ -1,4 +1,4 @@
-//! Defines the requests that record and report when each keyspace was last backed up.
+//! Defines the requests that record and report when each keyspace (a named set of Raft groups) was last backed up.
 //!
 //! The backup command reports each finished backup to the cluster. Group 0, the cluster's metadata group, stores the
 //! times.
@@ -13,16 +13,17 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BackupFinished {
-    /// The time at which the backup began, in seconds since 1970. If that is in the future by the clock of group 0's
+    /// The time at which the backup began, in seconds since 1970. If this time is ahead of the clock of group 0's
     /// leader, the leader records its own current time instead.
     pub taken_seconds: u64,
-    /// The keyspaces in the backup. Each has its name, and the index of the entry of group 0 that created it.
+    /// The keyspaces in the backup. Each is identified by its name, and by the log index at which group 0 created it.
     pub keyspaces: Vec<(String, Index)>,
 }
 
 impl SystemCommand for BackupFinished {
     const OPERATION: OperationId = OperationId::new(53);
-    // Backups are also taken while the disks are full.
+    // Upkeep commands are accepted even while the log is short of space. Backups are taken then too, and must be
+    // recorded.
     const IS_UPKEEP: bool = true;
     type Output = ();
 }

@@ -1,18 +1,18 @@
 //! Defines the requests of a *forced recovery*, in which an operator lets a Raft group continue without its quorum.
 //!
-//! If two recoveries ran at the same time, each could choose a different replica to continue the group. So each run of
-//! the recovery command has a unique number, its *ballot*. A node that has promised a ballot refuses to let a run with
-//! a lower ballot recover a group. A run takes these steps:
+//! If two recoveries ran at the same time, each could choose a different replica to continue the group. So each *run*
+//! (one execution of the recovery command) has a unique number, its *ballot*. As in Paxos, a node *promises* a ballot,
+//! and then refuses to let a run with a lower ballot recover a group. A run takes these steps:
 //!
-//! ```text
-//!   1  RecoveryPromise            all nodes           promise the ballot
-//!   2  RecoveryStep: Look         all replicas        report what they have, so that the run can choose one
-//!   3  RecoveryStep: StandAside   the other replicas  never vote again
-//!   4  RecoveryStep: TakeOver     the chosen replica  becomes the only voter
-//! ```
+//! 1. It sends `RecoveryPromise` to all nodes, which promise its ballot.
+//! 2. It sends the step `Look` to all replicas. They report what they have, and the run chooses one of them.
+//! 3. It sends the step `StandAside` to the other replicas, which then never vote again.
+//! 4. It sends the step `TakeOver` to the chosen replica, which becomes the only voter.
 //!
-//! The ballot is then added to the group's *history*, which is the list of its forced recoveries. `recovery.rs` has the
-//! older form of these requests, without a ballot.
+//! These steps are the variants of `RecoverStep`, and are sent inside a `RecoveryStep` request. The ballot is then
+//! added to the group's *history*, which is the list of its forced recoveries.
+//!
+//! `recovery.rs` defines the older protocol, which has the same steps but no ballots.
 
 use super::recovery::{LogEnd, RecoverStep, Remains, ReplicaRecovered};
 use super::system::{SystemCommand, SystemQuery};
@@ -38,8 +38,8 @@ impl Run {
     }
 }
 
-/// Asks a node to obey no forced recovery with a lower ballot than that of this run. The node answers with the greatest
-/// ballot that it has promised, once that promise is durable.
+/// Asks a node to promise this run's ballot: from then on, the node refuses forced recoveries with a lower ballot. Once
+/// the promise is durable, the node answers with the greatest ballot that it has promised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryPromise(pub Run);
 
@@ -51,8 +51,8 @@ pub struct RecoveryStep {
     pub run: Run,
     /// The group of the replica.
     pub group: GroupId,
-    /// The group's stamp, as the run has seen it. A stamp distinguishes different groups that were given the same id.
-    /// `Look` does not compare it.
+    /// The stamp of the group that the run means. A stamp distinguishes different groups that were given the same id.
+    /// The step `Look` ignores this field.
     pub stamp: Stamp,
     /// The step to perform.
     pub action: RecoveryAction,
@@ -75,16 +75,20 @@ impl RecoveryStep {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum RecoveryAction {
-    /// A step that also exists in the older protocol, which has no ballots.
+    /// Performs one of the steps `Look`, `StandAside` and `TakeOver`, which the older protocol without ballots also
+    /// has.
     Step(RecoverStep),
-    /// Deletes the replica if it is set aside, which means that it only retains its data. The run's ballot is ignored.
+    /// Deletes a replica that is *set aside*: it takes no part in its group, and only retains its data. The run's
+    /// ballot is ignored.
     Drop,
-    /// A step of a recovery that gives up lost *kept entries* (log entries that are part of the machine's state). The
-    /// index is that of the first lost entry. Exists since protocol 8.
+    /// Like `Step`, for a recovery that abandons lost *kept entries* (log entries that are part of the state machine's
+    /// state). The index is that of the first lost entry. Exists since protocol version 8.
     ///
-    /// The step is performed even if the group has a leader. It is refused with `NotLost` if the replica still has that
-    /// entry or its effect, or leads a member that may have either. For `TakeOver`, the replica must also have asked
-    /// the other members for the entry without success.
+    /// Unlike `Step`, it is performed even if the group has a leader. It is refused with `NotLost` in these cases:
+    ///
+    /// * The replica still has the entry, or its state includes the entry's effect.
+    /// * The replica is the leader, and another member may have the entry or its effect.
+    /// * The step is `TakeOver`, and the replica has not yet tried and failed to get the entry from the other members.
     StepWithout(Index, RecoverStep),
 }
 
@@ -94,7 +98,7 @@ pub enum RecoveryAction {
 pub enum RecoveryAnswer {
     /// The description of the node's replica.
     Found(Box<Survivor>),
-    /// An answer that also exists in the older protocol, which has no ballots.
+    /// The result of a step, in the form that the older protocol without ballots also uses.
     Step(ReplicaRecovered),
     /// The node has promised this greater ballot to another run. Nothing was changed.
     Outvoted(Ballot),
@@ -104,7 +108,7 @@ pub enum RecoveryAnswer {
     InUse,
     /// The group has reached the maximum number of forced recoveries. Nothing was changed.
     HistoryFull,
-    /// The entry that was to be given up is not known to be lost. Nothing was changed.
+    /// The entry that `StepWithout` was to abandon is not known to be lost. Nothing was changed.
     NotLost,
 }
 
@@ -112,7 +116,8 @@ pub enum RecoveryAnswer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Survivor {
-    /// The part of the description that the older protocol also reports.
+    /// The basic facts about the replica, such as the end of its log. The older protocol without ballots reports only
+    /// these.
     pub remains: Remains,
     /// The group's stamp, which distinguishes groups with the same id. `None` if it is not known.
     pub stamp: Option<Stamp>,
@@ -124,20 +129,21 @@ pub struct Survivor {
     pub lineage: Vec<u8>,
     /// The encoded lineage of the log up to the last committed entry.
     pub committed_lineage: Vec<u8>,
-    /// Whether the replica has the entry that made it a member. It then also has all entries that were committed
-    /// earlier.
+    /// Whether the replica has caught up to the entry that made it a member. If so, it also has all entries that were
+    /// committed before that entry.
     pub is_filled: bool,
     /// Whether the replica has agreed to continue the group alone, and that change is not committed yet.
     pub is_taking_over: bool,
     /// Whether group 0 (the metadata group) does not know this group.
     pub is_unknown: bool,
-    /// Whether the replica is set aside: it only retains its data, and the operator may drop it.
+    /// Whether the replica is set aside: it takes no part in its group, and only retains its data. The operator may
+    /// drop it.
     pub is_aside: bool,
 }
 
 impl Survivor {
-    /// The `reason` in the [`Remains`] of a replica that still waits for its state from a backup. This fact has no
-    /// field of its own, because the format of the answer is released and cannot change.
+    /// The text in the `reason` of [`Remains`] if the replica still waits for its initial state from a backup. A text
+    /// is used because a new field would break older decoders.
     pub const NO_FIRST_STATE: &str = "waits for `margay restore`";
 
     /// Returns whether the replica still waits for its initial state from a backup. Such a replica cannot become the
@@ -147,7 +153,7 @@ impl Survivor {
         self.remains.reason.as_deref() == Some(Self::NO_FIRST_STATE)
     }
 
-    /// Returns whether `other` has committed an entry that this replica lacks.
+    /// Returns whether the replica `other` knows an entry to be committed that this replica lacks.
     #[must_use]
     pub fn lacks_committed_of(&self, other: &Self) -> bool {
         let lineage = |bytes: &[u8]| Lineage::decode(bytes).unwrap_or_default();
@@ -186,11 +192,11 @@ impl From<Remains> for Survivor {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryRestart(pub Run, pub GroupId);
 
-/// A request that makes group 0 (the metadata group) skip the group ids up to the given one, so that new groups get
-/// higher ids.
+/// A request that makes group 0 (the metadata group) continue counting group ids after the given id, so that new groups
+/// get higher ids.
 ///
-/// It is sent after a forced recovery of group 0, which may have lost the entries that created the groups with these
-/// ids.
+/// It is sent after a forced recovery of group 0. That recovery may have lost the entries that created some groups, and
+/// their ids must not be assigned again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupsCountOn(pub ClusterId, pub GroupId);
 
@@ -200,7 +206,8 @@ impl SystemCommand for GroupsCountOn {
     type Output = ();
 }
 
-/// A query of group 0 (the metadata group) for the greatest group id that it has assigned, or must not assign again.
+/// A query that asks group 0 (the metadata group) for the greatest group id that it has assigned, or has skipped
+/// because of `GroupsCountOn`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastGroup;
 

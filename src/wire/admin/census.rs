@@ -1,8 +1,12 @@
-//! Defines the *census*: the list of the groups that group 0 (the metadata group) has created and deleted.
+//! Defines the *census*: the list of the groups that group 0 (the metadata group) has created and deleted. Groups are
+//! created and deleted in named sets, called *keyspaces*.
 //!
-//! A node compares its replicas with the census, to find those whose groups were deleted or are unknown to the cluster.
-//! The group id alone is not enough for that. If group 0 loses entries, for example in a forced recovery, it may assign
-//! an id again. So each group also has a *stamp*, which distinguishes groups with the same id.
+//! A node compares its replicas with the census, to find replicas whose groups were deleted or are unknown to the
+//! cluster.
+//!
+//! The group id alone is not enough for this comparison. Group 0 may lose entries, for example when an operator forces
+//! it to continue without its quorum, and may then assign an id again. So each group also has a *stamp*, which
+//! distinguishes groups with the same id.
 
 use margay_types::{GroupId, Index, Stamp};
 use serde::{Deserialize, Serialize};
@@ -16,8 +20,7 @@ pub struct Origin {
     pub last: GroupId,
     /// The index of the entry that created the groups.
     pub created: Index,
-    /// The stamp of the groups. If group 0 has lost entries, it may have given the same ids to other groups, which have
-    /// a different stamp.
+    /// The stamp of the groups. It distinguishes them from other groups that were given the same ids.
     pub stamp: Stamp,
 }
 
@@ -34,13 +37,14 @@ pub struct CensusRequest {
 pub struct Census {
     /// The index of the last entry of group 0 that created or deleted a keyspace.
     pub changed: Index,
-    /// The index of group 0 at which the census was taken. Groups that were created later are not listed.
+    /// The log index of group 0 at which the census was taken. Groups that were created later are not listed.
     pub taken: Index,
     /// The groups that exist, sorted by id.
     pub living: Vec<Origin>,
     /// The groups that were deleted, sorted by id. The oldest ones may have been dropped from the list.
     pub deleted: Vec<Origin>,
-    /// The deleted groups that were dropped from `deleted` were all created at this index or earlier.
+    /// The limit below which `deleted` may be incomplete. A deleted group that was dropped from that list was created
+    /// at this log index or earlier.
     pub forgotten: Index,
 }
 
@@ -51,7 +55,8 @@ pub enum Standing {
     Living,
     /// The group was deleted.
     Deleted,
-    /// Group 0 never created this group, or has forgotten that it was deleted.
+    /// The census lists no group with this id and stamp. Group 0 had not created the group when the census was taken,
+    /// or has dropped it from the list of deleted groups.
     Unknown,
 }
 
@@ -81,7 +86,8 @@ impl Census {
         }
     }
 
-    /// Returns the stamp of the groups that the entry at index `created` has created, or 0 if the census lists none.
+    /// Returns the stamp of the groups that group 0 created at the log index `created`, or 0 if the census lists no
+    /// such groups.
     #[must_use]
     pub fn stamp_at(&self, created: Index) -> Stamp {
         let mut origins = self.living.iter().chain(&self.deleted);
@@ -89,8 +95,12 @@ impl Census {
         found.map_or(Stamp::new(0), |origin| origin.stamp)
     }
 
-    /// Returns whether the entry at index `created` may have created groups with `stamp`. That is assumed if the stamp
-    /// is 0, or if the entry is so old that its groups may have been dropped from the census.
+    /// Returns whether the census is consistent with groups that were created at the log index `created` and have
+    /// `stamp`. This is true in three cases:
+    ///
+    /// * The census lists such groups.
+    /// * `stamp` is 0, which means that there is no stamp to compare.
+    /// * `created` is at most `forgotten`, so the groups may have been dropped from the census.
     #[must_use]
     pub fn fits(&self, created: Index, stamp: Stamp) -> bool {
         let mut origins = self.living.iter().chain(&self.deleted);

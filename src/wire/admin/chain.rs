@@ -1,5 +1,5 @@
-//! Defines the request for a replica's *effect chain*: a running hash of its state machine's outputs, events and
-//! changes of timers.
+//! Defines the request for a replica's *effect chain*: a running hash of the effects of its state machine. The effects
+//! are the outputs of commands, the published events, and the changes to timers.
 //!
 //! Replicas of a group must have the same hash at the same index. Comparing the chains therefore reveals state machines
 //! whose effects have diverged.
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// that replicas with different applied indexes still have samples to compare.
 pub const CHAIN_SAMPLE_STEP: u64 = 4_096;
 
-/// The maximum number of samples in a `Chain`. It contains the newest samples.
+/// The maximum number of samples in a `Chain`. Older samples are left out.
 pub const CHAIN_SAMPLES_MAX: usize = 16;
 
 /// Asks a node for the effect chain of its replica of a group.
@@ -26,17 +26,18 @@ pub struct ChainRequest {
 pub struct ChainLink {
     /// Index of the entry.
     pub index: Index,
-    /// The hash of the machine's outputs, events and changes of timers up to this index.
+    /// The hash of the state machine's effects up to this index.
     pub hash: [u8; 16],
 }
 
 /// The effect chain of a replica, at the applied index and at some earlier indexes. The chain is a running hash of the
-/// state machine's outputs, events and changes of timers.
+/// state machine's effects: outputs, events, and changes to timers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chain {
     /// The link at the applied index.
     pub applied: ChainLink,
-    /// The links at the last [`CHAIN_SAMPLES_MAX`] multiples of [`CHAIN_SAMPLE_STEP`], ascending.
+    /// The links at the latest multiples of [`CHAIN_SAMPLE_STEP`], in ascending order. There are at most
+    /// [`CHAIN_SAMPLES_MAX`].
     pub samples: Vec<ChainLink>,
 }
 

@@ -1,8 +1,10 @@
 //! Defines the requests with which operators begin, list and cancel membership changes of Raft groups.
 //!
-//! The leader of group 0 (the metadata group) answers these requests. Group 0 stores the *wanted* members of each
-//! group, and its leader moves replicas until the groups have those members. A request that changes something is
-//! refused as `NotReady` until group 0 has applied it, so the requester must repeat it.
+//! Group 0 (the metadata group) stores the desired members of each group. Its leader answers these requests, and moves
+//! replicas until the groups have their desired members. A *keyspace* is a named set of groups.
+//!
+//! The leader answers `NotReady` to a request that changes something, until group 0 has applied the change. The
+//! requester must repeat the request until it gets another answer.
 
 use super::members::Intent;
 use core::fmt;
@@ -16,7 +18,7 @@ use serde::{Deserialize, Serialize};
 pub struct Members {
     /// The nodes that have a voting replica.
     pub voters: Vec<NodeId>,
-    /// The nodes that have a non-voting replica.
+    /// The nodes that have a *passive* (non-voting) replica.
     pub passive: Vec<NodeId>,
 }
 
@@ -44,7 +46,8 @@ impl Members {
     }
 }
 
-/// The reason for a membership change. Its text form, such as `leave-4`, is the name of the change.
+/// The reason for a membership change. Its text form, such as `leave-4`, is the name by which operators refer to the
+/// change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Cause {
@@ -56,7 +59,7 @@ pub enum Cause {
     Remove(NodeId),
     /// A node's data directory was replaced, and the new directory gets new replicas of the node's groups.
     Replace(NodeId),
-    /// A node has been silent for the time in the setting `dead_after`.
+    /// A node counts as dead, because it has been silent for longer than the setting `dead_after`.
     Dead(NodeId),
     /// An operator moves a replica of this group.
     Move(GroupId),
@@ -64,7 +67,8 @@ pub enum Cause {
     Alter(String),
     /// An operator has asked to spread the replicas evenly.
     Rebalance,
-    /// Groups get members that they lack, or return to the members that they had before a cancelled change.
+    /// Groups that have too few members get new ones. This is also the cause when groups return to their earlier
+    /// members after a change was cancelled.
     Refill,
     /// Group 0 asks the groups for their current members, after an upgrade or a forced recovery.
     Survey,
@@ -131,14 +135,18 @@ pub enum Order {
         /// The new number of passive (non-voting) members, or `None` to leave it unchanged.
         passive: Option<u16>,
     },
-    /// Spreads the replicas over zones, and evenly over shards. Since rules (cluster version) 13, it also spreads the
-    /// preferred leaders evenly. A group that only gets a different preferred leader is reported as a [`Move`] with the
-    /// same members before and after.
+    /// Spreads the replicas over failure zones, and evenly over the cores of the nodes.
+    ///
+    /// Since cluster version 13, it also spreads the groups' preferred leaders evenly. If only the preferred leader of
+    /// a group changes, the group is reported as a [`Move`] with the same members before and after.
     Rebalance,
     /// Cancels a change. The groups that have not finished it return to their earlier members.
     Cancel(Cause),
-    /// Raises the number of voters to which the groups of a keyspace grow as nodes join. It has no effect on a keyspace
-    /// whose number of voters an operator has chosen. Requires rules (cluster version) 13.
+    /// Raises the target number of voters for the groups of a keyspace. The groups grow towards that target as nodes
+    /// join.
+    ///
+    /// This has no effect if an operator has chosen a fixed number of voters for the keyspace. Requires cluster version
+    /// 13.
     Grow {
         /// The name of the keyspace.
         keyspace: String,
@@ -149,8 +157,8 @@ pub enum Order {
 
 /// A request to plan or begin a membership change.
 ///
-/// The answer lists the moves that group 0 (the metadata group) has not recorded yet. So a dry run returns all moves,
-/// and the list is empty once the change has begun.
+/// The answer lists those moves of the change that group 0 (the metadata group) has not recorded yet. For a dry run,
+/// these are all the moves. Once the change has begun, the list is empty.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ChangeRequest {
@@ -168,7 +176,7 @@ impl ChangeRequest {
     }
 }
 
-/// The planned change of one group's members.
+/// The planned change of one group's members. It may move, add or remove replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Move {
@@ -196,7 +204,7 @@ impl Move {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ChangeRefusal {
-    /// The cluster's rules (its version) are too old. Finalize the upgrade first.
+    /// The cluster version (`Rules`) is too old for this change. Finalize the upgrade first.
     RulesNeeded,
     /// The given change must end first.
     Busy(Cause),
@@ -206,7 +214,8 @@ pub enum ChangeRefusal {
     NoSuchKeyspace(String),
     /// The cluster has no such node.
     NoSuchNode(NodeId),
-    /// The members of group 0 (the metadata group) cannot be chosen, because they follow from the cluster's nodes.
+    /// An operator cannot choose the members of group 0 (the metadata group). They are derived from the list of the
+    /// cluster's nodes.
     SystemGroup,
     /// The group has no replica on this node.
     NoReplica(GroupId, NodeId),
@@ -218,17 +227,18 @@ pub enum ChangeRefusal {
     Full(NodeId),
     /// This node does not answer.
     Down(NodeId),
-    /// The voters of this group that answer are not a quorum, either now or after the change.
+    /// Too few of this group's voters answer to form a quorum, either now or after the change.
     NoQuorum(GroupId),
     /// No node can take a replica of this group.
     NoNode(GroupId),
-    /// No other node would remain.
+    /// The change would take the replicas off a node, but no other node would remain.
     LastNode,
     /// A change with this cause cannot be cancelled. Only `Move`, `Alter`, `Rebalance` and `Leave` can.
     NotCancellable(Cause),
     /// A name or a number is not valid. The text says which.
     Invalid(String),
-    /// The binary of this node lacks the state machine with this name in this version.
+    /// A node's binary lacks a state machine that is needed. The values are the node, the machine's name, and the
+    /// machine's version.
     LacksMachine(NodeId, String, u32),
 }
 
@@ -247,7 +257,7 @@ pub enum Obstacle {
     Down(NodeId),
     /// No leader of the group answers.
     NoLeader,
-    /// The group's leader has given this reason.
+    /// The change is held up for another reason, which the text describes.
     Held(String),
     /// No node can take a replica.
     NoNode,

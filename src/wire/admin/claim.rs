@@ -1,17 +1,14 @@
 //! Defines *claims*, which reserve nodes for one attempt to bootstrap a cluster.
 //!
-//! A bootstrap sends the *genesis* (the cluster's name and its first nodes) to *blank* nodes, which belong to no
-//! cluster yet. Two concurrent attempts could each get some of the nodes. So an attempt first claims all its nodes, and
-//! the attempt that loses changes nothing.
+//! A bootstrap sends the *genesis* (the cluster's name and its first nodes) to nodes that belong to no cluster yet. Two
+//! concurrent attempts could each get some of the nodes. To prevent that, an attempt claims all its nodes before it
+//! sends the genesis. If it cannot claim them all, it changes nothing.
 //!
-//! ```text
-//!   blank ──claim──> reserved for this attempt ──genesis──> member
-//!     ▲                  │
-//!     └── expired, released, or restarted: the claim is not on disk
-//! ```
+//! A claimed node accepts only the genesis of its claim. The claim ends when it expires or is released. It is not
+//! stored on disk, so it also ends when the node restarts.
 //!
-//! A claim is sent in the same kind of frame as a bootstrap, with an additional field after the genesis. A node of an
-//! older version without claims refuses the request because of the extra bytes, and changes nothing.
+//! A `Claim` uses the same kind of frame as a `Bootstrap` request, and has one more field. A node that is too old to
+//! know claims refuses the request because of the extra bytes, and changes nothing.
 
 use margay_types::{ClusterId, Incarnation};
 use serde::{Deserialize, Serialize};
@@ -30,8 +27,11 @@ pub struct Claim {
 /// The answer to a claim. The node stores nothing on disk for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Claimed {
-    /// The node is reserved, and accepts no other genesis until the claim ends. This is also the answer to a request
-    /// that ends the claim, and the answer of a node that already has this genesis.
+    /// The request has succeeded. There are three cases:
+    ///
+    /// * The node is reserved, and accepts no other genesis until the claim ends.
+    /// * The request has ended the claim.
+    /// * The node was already bootstrapped with this genesis.
     Yours,
     /// The node is currently reserved for another attempt. Repeat the request later.
     Busy {

@@ -1,16 +1,16 @@
-//! Extends the cluster map, from which clients learn where nodes and groups are, with the fields that later protocol
-//! versions have added.
+//! Defines the fields that later protocol versions have added to the cluster map. Clients use that map to find nodes
+//! and groups.
 //!
 //! A decoder rejects trailing bytes, so a server cannot simply append new fields: older clients would fail. Instead,
 //! the client says how many additional fields it wants. It asks for the fields of the protocol version that both sides
 //! speak.
 //!
-//! ```text
-//!   request   │ empty for no additional fields, or else their number minus 1 │
-//!   answer    │ Map │ first field │ second field │ ...          as many fields as were requested
-//! ```
+//! * The request is empty if the client wants no additional fields. Otherwise it holds the zero-based position of the
+//!   last field that the client wants.
+//! * The answer is the `Map`, followed by the requested fields in order.
 //!
-//! To add a field, append a row to the `fields!` table below, and fill the field where the shard answers the request.
+//! To add a field, append a row to the `fields!` table below, and set the field in the server code that answers the
+//! request.
 
 use super::encoding::{decode, encode, take};
 use super::map::Map;
@@ -20,8 +20,10 @@ use crate::frame::{FrameKind, FrameWriter};
 use crate::layout;
 use margay_types::{History, Rules};
 
+/// The name by which decoding errors refer to the answer.
 const ANSWER: &str = "operator answer";
 
+/// Defines `ClusterMap` and its encoding. Each row has the form `name: Type = first protocol version`.
 macro_rules! fields {
     ($($(#[doc = $text:literal])* $name:ident: $field:ty = $since:expr;)*) => {
         /// The cluster map, with all fields that later protocol versions have added. A field that was not requested has
@@ -51,7 +53,8 @@ macro_rules! fields {
                 Ok(())
             }
 
-            /// Decodes the output of an answer to a request for `fields`.
+            /// Decodes a cluster map from `output`, the payload of the response. `fields` must be the value that was
+            /// requested.
             ///
             /// # Errors
             /// Fails if the bytes do not decode, or if they have more or fewer fields than were requested.
@@ -75,16 +78,17 @@ macro_rules! fields {
 }
 
 fields! {
-    /// The assignment of key slots to groups, for each keyspace whose keys are spread. Sorted by keyspace name.
+    /// For each keyspace (a named set of groups) that spreads its keys over its groups: which group serves which hash
+    /// slots. Sorted by keyspace name.
     slots: Vec<KeyspaceSlots> = Rules::SLOTS;
     /// Whether the node has answered without confirmation from a quorum of group 0 (the metadata group). The map may
     /// then be arbitrarily old.
     is_unconfirmed: bool = Rules::MEMBERS;
-    /// The forced recoveries of group 0 that the map reflects. A map with a later history is newer, even if the other
-    /// map has a greater version.
+    /// The *history* of group 0 when the map was read: the list of the times that an operator forced it to continue
+    /// without its quorum. A map with a later history is newer, even if the other map has a greater `Map::version`.
     history: Option<History> = Rules::TRUST;
-    /// Whether the node lacks a connection to another node. A forced recovery may then have excluded this node from the
-    /// cluster without its knowledge.
+    /// Whether the answering node lacks a connection to some other node. If so, the other nodes may have been forced to
+    /// continue without it, and it would not know.
     misses_nodes: bool = Rules::TRUST;
 }
 
@@ -101,7 +105,8 @@ impl MapFields {
         Self(u8::try_from(known.count()).expect("the table is short"))
     }
 
-    /// Appends the request to `out`, as a frame with the request number `number`.
+    /// Appends the request to `out`, as a frame with the request number `number`. The body is empty for zero fields,
+    /// and otherwise holds the count of fields minus 1.
     pub fn write_request(self, out: &mut Vec<u8>, number: u64) {
         let mut frame = FrameWriter::begin(out, FrameKind::Map, number);
         if let Some(last) = self.0.checked_sub(1) {
@@ -130,7 +135,7 @@ impl MapFields {
 mod tests {
     use super::*;
 
-    /// A field out of order would be asked of servers that lack it, or never be asked for.
+    /// A request names only a count of fields, so the table must be sorted by protocol version.
     #[test]
     fn the_fields_of_a_protocol_are_the_first_of_the_table() {
         assert!(SINCE.is_sorted());

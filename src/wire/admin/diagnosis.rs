@@ -7,6 +7,6 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 pub struct DiagnosisRequest {}
 
-/// Human-readable diagnostic texts, as pairs of a name and a text. They include the newest lines of the node's text
-/// log, its settings and its threads.
+/// Human-readable diagnostics, as pairs of a name and a text. They include the node's settings, its threads, and its
+/// most recent log messages.
 pub type Diagnosis = Vec<(String, String)>;

@@ -20,7 +20,7 @@ pub struct IoReport {
     pub epoll_because: Option<String>,
     /// The reason why the node's files go through the page cache, or `None` if it uses direct I/O.
     pub buffered_because: Option<String>,
-    /// Warnings about the node's file system. Each has the number of its message code, and a text.
+    /// Warnings about the node's file system. Each is a pair of a numeric message code and a text.
     pub warnings: Vec<(u16, String)>,
 }
 
@@ -46,7 +46,8 @@ impl IoReport {
     }
 }
 
-/// Writes `io_uring, direct I/O`, or else the fallbacks that the node uses, with their reasons.
+/// Formats the report as `io_uring, direct I/O` in the normal case. A fallback is shown with its reason, as in
+/// `epoll (REASON), direct I/O`.
 impl fmt::Display for IoReport {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.epoll_because {

@@ -1,8 +1,11 @@
-//! Defines the requests that report on kept entries, and on the logs of a node.
+//! Defines the requests that report on kept entries, and on the logs of a node. Each *shard* (one core of a node) has
+//! one log, which its Raft groups share.
 //!
-//! A *kept entry*, also called a *live* entry, is a log entry that a state machine retains as part of its state,
-//! instead of copying its data into each snapshot. After a restart, the machine is *rebuilt*: it is given these entries
-//! again. To free disk space, the log copies kept entries out of its old segment files.
+//! A *kept entry* is a log entry that a state machine retains as part of its state, instead of copying its data into
+//! each snapshot. Some names in this file call it a *live* entry. After a restart, the machine is *rebuilt*: it is
+//! given its kept entries again.
+//!
+//! To free an old segment file, the log copies the kept entries out of it.
 
 use margay_types::{GroupId, Index, ShardId};
 use serde::{Deserialize, Serialize};
@@ -29,7 +32,7 @@ impl KeptRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeptReport {
-    /// The kept entries, summarised by command type. `None` if the machine has no command that keeps its entry.
+    /// The kept entries, summarised by command type. `None` if the machine has no command type whose entries are kept.
     pub live: Option<Vec<LiveCommands>>,
     /// While the machine is being rebuilt from its kept entries, the index of the next entry that it is given.
     pub rebuilding_at: Option<Index>,
@@ -37,12 +40,13 @@ pub struct KeptReport {
     pub is_stopped: bool,
     /// The index of the last entry that the machine has applied.
     pub applied: Index,
-    /// The indexes of kept entries that the replica cannot read, and that no other member has sent to it. The list has
-    /// a maximum length: see `may_lack_more`.
+    /// The indexes of kept entries that the replica cannot read, and has not been able to get from another member. The
+    /// list may be cut short: see `may_lack_more`.
     pub lost: Vec<Index>,
-    /// Whether `lost` has reached its maximum length, so that more entries may be lost.
+    /// Whether `lost` has reached its maximum length. If so, there may be further lost entries that it does not list.
     pub may_lack_more: bool,
-    /// The entries from `KeptRequest::sought` that are in the replica's log, or whose effect is in its machine's state.
+    /// The entries from `KeptRequest::sought` that this replica has. An entry counts if it is in the replica's log, or
+    /// if the machine's state includes its effect.
     pub held: Vec<Index>,
     /// The number of bytes that the shard's log has written for all groups, since the process started.
     pub written_bytes: u64,
@@ -70,16 +74,18 @@ pub struct LiveCommands {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogsRequest;
 
-/// A report on the logs of a node: whether they were full, and which state machine versions their kept entries need.
+/// A report on the logs of a node. It says which shards have recently been full, and which state machine versions the
+/// kept entries need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LogsReport {
     /// The shards that refuse commands, or recently refused them, because their log or their memory was full.
     pub lately_full: Vec<ShardId>,
-    /// The names of the machines in the node's binary whose newest version keeps entries.
+    /// The names of the state machines that keep entries, judged by the newest version of each machine in the node's
+    /// binary.
     pub keeping_machines: Vec<String>,
-    /// For each machine with kept entries on this node: its name, the oldest version that applied such an entry, and
-    /// the group of that entry.
+    /// One item for each state machine that has kept entries on this node. An item holds the machine's name, the oldest
+    /// machine version that applied one of these entries, and the group that has that entry.
     pub oldest_versions: Vec<(String, u32, GroupId)>,
     /// Whether the report is incomplete, because a shard has not answered.
     pub is_partial: bool,

@@ -1,11 +1,12 @@
-//! Defines the content of the files `nodes.a` and `nodes.b`, in which a node stores its copy of the cluster's node
+//! Defines the content of the files `nodes.a` and `nodes.b`, in which a node keeps its copy of the cluster's node
 //! table.
 //!
 //! The table has a row for each data directory that has belonged to the cluster. A directory is identified by its
 //! *incarnation*. Group 0 (the metadata group) owns the table.
 //!
-//! In a *forced recovery*, an operator lets group 0 continue without its quorum. That can lose recent rows, so the
-//! files also retain the rows from before a recovery.
+//! In a *forced recovery*, an operator lets group 0 continue without its quorum. The table can then lose recent rows,
+//! so the files also retain the rows from before a recovery. The recovery later *merges* the rows that the surviving
+//! nodes know back into the table.
 //!
 //! The files are first written when the cluster's nodes change. A node that has lost both files gets the table back
 //! from group 0 or from another node.
@@ -22,17 +23,19 @@ const FORMER_ROWS_MAX: usize = 256;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeptNodes {
-    /// The newest node table that the node has seen. It is empty as long as the nodes can be derived from the cluster's
-    /// initial configuration and its recorded node replacements (`system::Places`).
+    /// The newest node table that this node has seen. It is empty while no table is needed: the cluster then has only
+    /// its initial nodes or their replacements, which the query `system::Places` reports.
     pub table: NodeTable,
-    /// The rows that a forced recovery of group 0 has dropped from the table or reverted to an older state, and may
-    /// still merge back. If the table has no row for this node, and its row here says that it is gone, the node obeys
-    /// that row. It does not act on the other rows.
+    /// The rows from before a forced recovery of group 0, if the recovered table lacks them or has them only in an
+    /// older state. The recovery may still merge them back into the table.
+    ///
+    /// `end_of` falls back to these rows for a data directory that has no row in `table`. That is how a node that the
+    /// table no longer lists knows that it is gone.
     pub former: Vec<NodeRow>,
-    /// The new node addresses that an operator has given to this node, and that are not in the table yet.
+    /// Node addresses that an operator has set directly on this node, and that are not in the table yet.
     pub addresses: Vec<NodeAddress>,
-    /// How many times each data directory is confirmed to have moved to a new address. These counts are encoded after
-    /// the other fields, and only if there are any.
+    /// How many times each data directory is confirmed to have moved to a new address. Serde skips this field. Instead,
+    /// `encode` appends it after the other fields, unless it is empty.
     #[serde(skip)]
     pub moves: MoveCounts,
 }
@@ -66,17 +69,18 @@ impl KeptNodes {
         self.table.row_of(incarnation).or_else(former)?.end
     }
 
-    /// Marks this node's row in `former` as `Forgotten` if a forced recovery has dropped that row, and the cluster has
-    /// continued without the node.
+    /// Detects that the cluster was recovered by force and has continued without this node. If so, marks this node's
+    /// row in `former` as `Forgotten`.
     ///
-    /// `own` is the id of the node's data directory. Recoveries are numbered by *ballots*, and `promised` is the
-    /// greatest ballot that the node has promised to obey.
+    /// `own` is the id of this node's data directory. Each recovery has a unique number, its *ballot*. `promised` is
+    /// the greatest ballot of a recovery that this node has agreed to take part in.
     ///
-    /// A missing row is not enough evidence, for two reasons:
+    /// The node must have a row in `former`, and none in the table. A node that has just joined may also receive an
+    /// older table without its row, but has no row in `former`. In addition, one of these must hold:
     ///
-    /// * A node that has just joined may receive an older table without its row. Such a node has no row in `former`.
-    /// * A recovery merges the rows of the surviving nodes only after it has begun. A node that has promised the
-    ///   recovery's ballot therefore waits for its row, unless its node number has been given to another directory.
+    /// * The table has changed since the latest recovery, and this node took no part in that recovery. A node that did
+    ///   take part waits instead, because the recovery may still merge its row back.
+    /// * Since that recovery, this node's number has been given to another data directory.
     pub fn end_if_forgotten(&mut self, own: Incarnation, promised: Ballot) {
         let table = &self.table;
         let row = self.former.iter_mut().find(|it| it.incarnation == own);
@@ -90,7 +94,8 @@ impl KeptNodes {
         }
     }
 
-    /// Returns whether the cluster has a current node other than `own`, or `None` if the table has no rows.
+    /// Returns whether the table lists a node other than `own` that is not gone. Returns `None` if the table has no
+    /// rows.
     #[must_use]
     pub fn has_peers(&self, own: Incarnation) -> Option<bool> {
         let has_peers = self.table.members().any(|row| row.incarnation != own);
@@ -99,8 +104,12 @@ impl KeptNodes {
 
     /// Replaces the stored table with `table`.
     ///
-    /// If `table` reflects a later forced recovery, the old rows move to `former`. Former rows and operators' addresses
-    /// that add nothing to the new table are dropped.
+    /// If `table` is from after a forced recovery that the stored table does not know, the stored rows move to
+    /// `former`.
+    ///
+    /// Then drops what the new table has made obsolete. A row stays in `former` if the table lacks it. It also stays if
+    /// the table lists the node as a member, but the row says that the node is gone or has a newer address. An item
+    /// stays in `addresses` if it is newer than the address of a member in the table.
     pub fn adopt(&mut self, table: NodeTable) {
         let before = std::mem::replace(&mut self.table, table);
         let table = &self.table;
@@ -130,7 +139,8 @@ mod tests {
     const OWN: Incarnation = Incarnation::new([4; 16]);
     const BALLOT: Ballot = Ballot::new(7);
 
-    /// Node 1, and perhaps this data directory as node 4. The recovery has kept ten entries.
+    /// Returns a table at `index` with node 1. If `fourth` is given, that data directory is node 4. If `is_recovered`,
+    /// the table's history has one forced recovery, which kept the entries up to index 10.
     fn table(is_recovered: bool, index: u64, fourth: Option<Incarnation>) -> NodeTable {
         let row = |node, incarnation| NodeRow {
             since: Index::new(index),
@@ -167,7 +177,7 @@ mod tests {
         assert_eq!(end_after(absent, &[&joined, &kept, &later]), forgotten);
         let merged = table(true, 12, Some(OWN));
         assert_eq!(end_after(absent, &[&joined, &kept, &merged]), None);
-        // A survivor waits for the merge, unless its number is taken.
+        // A node that took part in the recovery waits for its row to be merged back, unless its number is taken.
         assert_eq!(end_after(BALLOT, &[&joined, &later]), None);
         let taken = table(true, 13, Some(Incarnation::new([5; 16])));
         assert_eq!(end_after(BALLOT, &[&joined, &taken]), forgotten);

@@ -31,18 +31,23 @@ pub enum KeyspaceRefusal {
     Exists,
     /// The name is empty, too long, or has invalid characters.
     BadName,
-    /// The server lacks this state machine or this version of it, or cannot use the machine.
+    /// The server cannot use this version of this state machine, for example because its binary lacks it.
     UnknownMachine,
     /// The options are not valid. For example, the machine cannot decode them.
     BadOptions,
-    /// The number of groups is 0, or larger than the cluster allows. The refusal also occurs, with a `max` of 0, if the
-    /// names of all keyspaces and their machines would be too long in total.
+    /// The number of groups is 0, or larger than the cluster allows.
+    ///
+    /// This refusal is also used, with `max` set to 0, if the cluster's keyspace names and machine names would together
+    /// exceed their length limit.
     BadGroupCount {
         /// The largest number that is allowed.
         max: u32,
     },
-    /// The requested number of replicas is too large: the cluster has too few nodes, too few of them answer to form a
-    /// quorum, or a group cannot have that many.
+    /// The requested number of replicas is too large, for one of these reasons:
+    ///
+    /// * The cluster has too few nodes.
+    /// * Too few nodes answer to form a quorum of that many replicas.
+    /// * The number exceeds the limit for one group.
     BadReplicaCount {
         /// The largest number that is allowed.
         max: u16,
@@ -67,8 +72,8 @@ pub struct Keyspace {
     pub name: String,
     /// The name of the state machine that the groups run.
     pub machine: String,
-    /// The version of the machine. In a `KeyspaceList`, this is the version that the groups should have. Elsewhere, it
-    /// is the version with which they started.
+    /// The version of the machine. In a `KeyspaceList`, this is the version that the groups should run now, which an
+    /// upgrade may have raised. Elsewhere, it is the version with which the groups started.
     pub machine_version: u32,
     /// The index of the entry of group 0 (the metadata group) that created the keyspace.
     pub created: Index,
@@ -82,8 +87,8 @@ pub struct Keyspace {
 pub struct KeyspaceDelete {
     /// The name of the keyspace.
     pub name: String,
-    /// The index at which the keyspace was created ([`Keyspace::created`]). It keeps a repeated request from deleting a
-    /// later keyspace with the same name.
+    /// The index at which the keyspace was created ([`Keyspace::created`]). With it, a repeated request cannot delete a
+    /// later keyspace that has the same name.
     pub created: Index,
 }
 
@@ -105,7 +110,7 @@ pub struct KeyspaceListRequest;
 /// The answer to a [`KeyspaceListRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceList {
-    /// The index of group 0 (the metadata group) at which the list was read.
+    /// The log index of group 0 (the metadata group) at which the list was read.
     pub index: Index,
     /// The keyspaces, sorted by name.
     pub keyspaces: Vec<Keyspace>,
@@ -113,8 +118,8 @@ pub struct KeyspaceList {
 
 /// Asks for the details of one keyspace.
 ///
-/// The request uses the same kind of frame as a [`KeyspaceListRequest`], and differs from it by having a body. A server
-/// of an older version refuses it as a bad request.
+/// This request uses the same kind of frame as a [`KeyspaceListRequest`], whose body is empty. A server that is too old
+/// to know this request refuses it as a bad request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyspaceDetailsRequest {
     /// The name of the keyspace.

@@ -1,6 +1,7 @@
-//! Defines the cluster map, from which a client learns the nodes, the keyspaces, and the nodes of each Raft group.
+//! Defines the cluster map, from which a client learns the nodes, the keyspaces (named sets of Raft groups), and the
+//! members of each group.
 //!
-//! Any node answers a request for the map from its own replica of group 0, the cluster's metadata group. The leaders in
+//! A node answers a request for the map from its own replica of group 0, the cluster's metadata group. The leaders in
 //! the map are only hints, and may be out of date.
 
 use super::keyspace::Keyspace;
@@ -19,8 +20,10 @@ pub struct MapRequest;
 pub struct Map {
     /// The id of the cluster.
     pub cluster: ClusterId,
-    /// The version of the map. A greater version is newer. The highest byte is the number of forced recoveries of group
-    /// 0 (the metadata group), and the other bytes are the index of group 0 at which the map was read.
+    /// The version of the map. A greater version is newer.
+    ///
+    /// The lower seven bytes are the log index of group 0 (the metadata group) at which the map was read. The highest
+    /// byte counts the forced recoveries of group 0, in which an operator let it continue without its quorum.
     pub version: Index,
     /// The nodes, sorted by id.
     pub nodes: Vec<MapNode>,
@@ -65,8 +68,8 @@ impl MapNode {
 pub struct MapGroup {
     /// The id of the group.
     pub group: GroupId,
-    /// The number of forced recoveries of the group, in which an operator let it continue without its quorum. It is
-    /// unrelated to `MapNode::incarnation`.
+    /// The number of forced recoveries of the group, in which an operator let it continue without its quorum. Despite
+    /// the name, this is a counter, and not the id of a data directory like `MapNode::incarnation`.
     pub incarnation: u32,
     /// The nodes that have a replica of the group, in ascending order.
     pub members: Vec<NodeId>,

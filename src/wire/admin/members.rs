@@ -13,8 +13,8 @@ pub struct ReplicaReplace {
     pub group: GroupId,
     /// The node that has the replica.
     pub node: NodeId,
-    /// The number of the replica to replace, or `None` for the node's current replica. If the node already has a later
-    /// replica, the replacement counts as done.
+    /// The number of the replica to replace, or `None` for the node's current replica. If the node already has a
+    /// replica with a higher number, the replacement counts as done.
     pub replica: Option<ReplicaNumber>,
     /// Whether to begin the replacement, or only to check whether it is possible.
     pub intent: Intent,
@@ -64,11 +64,11 @@ pub enum Replacement {
 /// The steps of a replacement, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplaceStep {
-    /// The new replica is being created: it does not answer the leader yet.
+    /// Step 1: the new replica is being created, and does not answer the leader yet.
     Birth,
-    /// The new replica receives the log of the group.
+    /// Step 2: the new replica is catching up with the group's log.
     Filling,
-    /// The new replica has caught up, and the group is changing its voters.
+    /// Step 3: the new replica has caught up, and the group is making it a voter in place of the old replica.
     Voters,
 }
 

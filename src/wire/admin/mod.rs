@@ -1,15 +1,15 @@
 //! Defines the requests that operators send to nodes, and the cluster map that clients use to find nodes and groups.
-//! These messages are rare, so they are encoded with serde instead of by hand.
 //!
-//! [`OperatorRequest`] lists the requests. Each is answered by a `Response` frame, whose output is the encoded
-//! [`Request::Answer`].
+//! [`OperatorRequest`] lists the requests. Each is answered by a `Response` frame. That frame has a fixed *head*,
+//! followed by the *output*, which is the encoded [`Request::Answer`].
 //!
 //! The `system` module lists the commands and queries of group 0, the Raft group that stores the cluster's metadata.
 //! They share some types with the requests.
 //!
-//! The encoding is postcard. It stores no field names, and the decoder rejects trailing bytes, so an older version
-//! could not read a struct with an additional field. Therefore, never add a field to a request or an answer: define a
-//! new request instead. Only [`ClusterMap`] can grow.
+//! These messages are rare, so they are encoded with serde and postcard instead of by hand. Postcard stores no field
+//! names, and the decoder rejects trailing bytes, so an older version could not read a struct with an additional field.
+//! Therefore, never add a field to a request or an answer: define a new request instead. The exception is
+//! [`ClusterMap`], whose requester says how many fields it can read.
 
 pub mod access;
 mod address;
@@ -174,8 +174,8 @@ pub fn read_answer<R: Request>(output: &[u8]) -> Result<R::Answer, WireError> {
     decode("operator answer", output)
 }
 
-/// Checks that an encoded request or answer of `have` bytes fits in a frame. The limit leaves space for the head of a
-/// response.
+/// Checks that an encoded request or answer of `have` bytes fits in a frame. The limit keeps a margin of twice
+/// `HEADER_BYTES`, which leaves space for the head of a response.
 fn check_fits_in_frame(have: usize) -> Result<(), WireError> {
     let max = FRAME_BYTES_MAX - 2 * HEADER_BYTES;
     if have <= max {

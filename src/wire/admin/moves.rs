@@ -1,11 +1,12 @@
-//! Defines the move counts by which nodes distinguish a moved data directory from the original that it was copied from.
+//! Defines the *move counts*, by which nodes distinguish a moved data directory from the original that it was copied
+//! from.
 //!
 //! An operator may move a node to a new address by copying its data directory. Both copies then have the same id (their
 //! *incarnation*), and both could claim to be the node. So the moves of each directory are counted:
 //!
-//! 1. `margay node move` increments the count in the node's row of the cluster's node table.
-//! 2. It sends `MovesConfirm` to the nodes. The process at the new address stores the count in its directory.
-//! 3. The other nodes store the count too, and refuse connections from a copy that states a lower count.
+//! 1. The command `margay node move` increments the count in the node's row of the cluster's node table.
+//! 2. The command sends `MovesConfirm` to the nodes. The process at the new address stores the count in its directory.
+//! 3. The other nodes store the count too. They refuse connections from a copy that presents a lower count.
 
 use margay_types::{Incarnation, ProcessLife};
 use serde::{Deserialize, Serialize};
@@ -16,8 +17,8 @@ use serde::{Deserialize, Serialize};
 pub struct ConfirmedMove {
     /// The id of the moved data directory, which all copies of the directory share.
     pub incarnation: Incarnation,
-    /// The boot id of the process that answered. Only that process adopts the count as its own, so other copies of the
-    /// directory keep their lower count.
+    /// The boot id (the random id of one process run) of the process that answered. Only that process stores the count
+    /// as its own. Other copies of the directory keep their lower count.
     pub life: ProcessLife,
     /// The number of moves in the node's row of the node table.
     pub count: u32,
@@ -43,8 +44,10 @@ impl ConfirmedMove {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MovesConfirm(pub Vec<ConfirmedMove>);
 
-/// The greatest move count that each moved data directory has confirmed, as far as one node knows. The entry for the
-/// node's own incarnation is the count of the node's own copy of that directory.
+/// The greatest confirmed move count of each moved data directory, as far as one node knows.
+///
+/// For the node's own directory, the entry holds the count of this particular copy. Another copy of the same directory
+/// may have a higher count.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveCounts(Vec<(Incarnation, u32)>);
 

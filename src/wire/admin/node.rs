@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeInfoRequest;
 
-/// Whether a node belongs to a cluster.
+/// Whether a node belongs to a cluster, and to which.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Formation {
     /// The node belongs to no cluster yet.
@@ -33,13 +33,13 @@ pub struct NodeInfo {
     pub version: String,
     /// The id of the node's data directory.
     pub incarnation: Incarnation,
-    /// The boot id of the node's process, which is new after each start.
+    /// The boot id of the node's process: a random number that is new after each start.
     pub life: ProcessLife,
     /// Whether the node belongs to a cluster, and to which.
     pub formation: Formation,
     /// The `host:port` on which the node listens.
     pub address: String,
-    /// The number of the node's shards.
+    /// The number of the node's shards (one event loop for each core that it uses).
     pub shards: u16,
     /// The port of each shard, in order. Empty if only the port of `address` is open.
     pub shard_ports: Vec<u16>,
@@ -55,9 +55,9 @@ pub struct Bootstrap {
 /// A node's answer to a `Bootstrap`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BootstrapAnswer {
-    /// The node belonged to no cluster, and has stored the genesis on its disk.
+    /// The node has joined the new cluster: it was blank, and has stored the genesis on its disk.
     Formed,
-    /// The node already has this genesis.
+    /// The node already has this genesis, so the request is a repetition.
     SameAttempt,
     /// The node belongs to another cluster, or is reserved for another bootstrap attempt.
     OtherCluster {
@@ -66,7 +66,8 @@ pub enum BootstrapAnswer {
         /// That cluster's name.
         name: String,
     },
-    /// The node belongs to no cluster, but its data directory has unknown files. This version never sends this answer.
+    /// The node belongs to no cluster, but its data directory has unknown files. Nodes of this release do not send this
+    /// answer.
     NotBlank,
     /// The genesis does not list the node's data directory.
     NotMe {

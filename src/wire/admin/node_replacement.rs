@@ -1,15 +1,15 @@
 //! Defines the requests that replace a node whose data directory is lost. The replacement is a *blank* node, which
-//! belongs to no cluster yet. It takes over the number of the lost node.
+//! belongs to no cluster yet. It takes over the number (the `NodeId`) of the lost node.
 //!
 //! The operator's command sends two requests:
 //!
-//! ```text
-//!   Replace ──> leader of group 0   records that the node number has a new data directory; answers with a Welcome
-//!   Join ─────> blank node          stores its identity from the Welcome, and admits the other nodes
-//! ```
+//! 1. `Replace` goes to the leader of group 0, the cluster's metadata group. The leader records that the node number
+//!    has a new data directory, and answers with a `Welcome`.
+//! 2. `Join` takes that `Welcome` to the blank node. The node stores its new identity, and accepts connections from the
+//!    other nodes.
 //!
-//! Group 0 is the cluster's metadata group. After these requests, the new node has no replicas yet. Each lost replica
-//! is then replaced, as by `ReplicaReplace`, beginning with that of group 0.
+//! After these requests, the new node has no replicas yet. Each lost replica is then replaced as with the request
+//! `ReplicaReplace`, beginning with the replica of group 0.
 
 use super::map::MapNode;
 use margay_types::{ClusterId, Incarnation, Index, NodeId, Rules};
@@ -40,8 +40,8 @@ pub struct Welcome {
     pub founders: u16,
     /// The number of the new node.
     pub node: NodeId,
-    /// The index of the entry of group 0 (the metadata group) that admitted the node. The node creates its own replicas
-    /// only for groups that later entries create.
+    /// The log index at which group 0 (the metadata group) admitted the node. The node creates replicas by itself only
+    /// for groups that are created after this index.
     pub since: Index,
     /// All nodes of the cluster, sorted by id.
     pub nodes: Vec<MapNode>,
@@ -50,9 +50,10 @@ pub struct Welcome {
 /// The answer to a [`NodeReplace`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeReplaced {
-    /// The new data directory has the node's number. Send this `Welcome` to the new node, in a `Join`.
+    /// `Replace` has succeeded: the node number belongs to the new data directory. Send this `Welcome` to the new node,
+    /// in a `Join`.
     InForce(Welcome),
-    /// The new node belongs to the cluster, and has stored that on its disk.
+    /// `Join` has succeeded: the new node belongs to the cluster, and has recorded this on its disk.
     Joined,
     /// The new node is not blank: it already belongs to the given cluster.
     OtherCluster {
@@ -61,7 +62,8 @@ pub enum NodeReplaced {
         /// That cluster's name.
         name: String,
     },
-    /// The cluster has no such node, or has recorded a different data directory for it.
+    /// The cluster has no node with this number, or that node's data directory is not the one that the request calls
+    /// `lost`.
     NoSuchNode,
     /// The cluster version is too old for a replacement. The value is the version that is required. Finalize the
     /// upgrade first.

@@ -1,13 +1,13 @@
 //! Defines the requests with which operators read and change the cluster's node table. All of them are safe to repeat.
 //!
-//! Group 0 (the metadata group) owns the table, and each node has a copy. Two of the requests need no quorum, so they
-//! work even if the addresses of all nodes have changed:
+//! Group 0 (the metadata group) owns the table, and each node has a copy.
 //!
-//! ```text
-//!   any node, without a quorum   KnownNodesRequest   returns the node's copy of the table
-//!                                AddressesSet        overrides addresses in that copy, until group 0 has them
-//!   leader of group 0            NodeChangeRequest   changes the table, and returns the result
-//! ```
+//! * `KnownNodesRequest` returns a node's copy of the table.
+//! * `AddressesSet` overrides addresses in a node's copy, until the table in group 0 has these addresses too.
+//! * `NodeChangeRequest` asks the leader of group 0 to change the table.
+//!
+//! Any node answers the first two requests, without a quorum. So they work even if the addresses of all nodes have
+//! changed, and the nodes cannot reach each other.
 
 use super::changes::Move;
 use super::node_replacement::Welcome;
@@ -30,20 +30,21 @@ pub struct KnownNodes {
     pub incarnation: Incarnation,
     /// The node's copy of the node table. Its addresses include the overrides from `AddressesSet`.
     pub table: NodeTable,
-    /// The rows that the node's copy had before an operator recovered group 0 by force, and that the recovered table
-    /// lacks, or has only in an older state.
+    /// Rows from the node's earlier copy of the table, from before an operator forced group 0 to continue without its
+    /// quorum. Only rows that `table` lacks, or has in an older state, are listed.
     pub former: Vec<NodeRow>,
-    /// The newest rules (cluster version) that the node's binary supports.
+    /// The newest cluster version (`Rules`) that the node's binary supports.
     pub rules_newest: Rules,
     /// The state machines in the node's binary.
     pub machines: Vec<MachineOffer>,
-    /// The number of replicas that the node still holds, not counting that of group 0. `None` unless the node is
-    /// leaving, and all its shards have reported their counts.
+    /// The number of replicas that a leaving node still holds, not counting its replica of group 0. `None` if the node
+    /// is not leaving, or if one of its shards (cores) has not reported its count yet.
     pub held_count: Option<u32>,
 }
 
 impl KnownNodes {
-    /// Creates an answer with the newest rules of this binary, and with no former rows and no machines.
+    /// Creates an answer in which `rules_newest` is this binary's newest cluster version. `former` and `machines` are
+    /// empty, and `held_count` is `None`.
     #[must_use]
     pub const fn new(cluster: ClusterId, incarnation: Incarnation, table: NodeTable) -> Self {
         Self {
@@ -68,8 +69,8 @@ pub struct AddressesSet(pub Vec<NodeAddress>);
 pub enum NodeChangeRequest {
     /// A dry run, which only reports what the change would do.
     Plan(NodeChange),
-    /// Makes the change. The leader refuses the request as `NotReady` until the change is applied, so the requester
-    /// must repeat it.
+    /// Makes the change. The leader answers `NotReady` until the change is applied, so the requester must repeat the
+    /// request until it gets another answer.
     Make(NodeChange),
 }
 
@@ -79,9 +80,9 @@ pub enum NodeChangeRequest {
 pub struct NodeChanged {
     /// The table after the change.
     pub table: NodeTable,
-    /// For a `Join` that was applied: the information to send to the new node.
+    /// For a `NodeChange::Join` that was applied: the information to send to the new node.
     pub welcome: Option<Welcome>,
-    /// For a dry run of a `Leave`: how the members of the groups would change.
+    /// For a dry run of a `NodeChange::Leave`: how the members of the groups would change.
     pub moves: Vec<Move>,
 }
 

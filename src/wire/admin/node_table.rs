@@ -2,17 +2,19 @@
 //!
 //! The table has a row for each data directory that has belonged to the cluster. A directory is identified by its
 //! *incarnation*. When a node leaves the cluster, its row stays as a *tombstone* in the state `Gone`, so that the
-//! directory cannot return. A replacement inherits the node number, so several rows can have the same number.
+//! directory cannot return. A replacement inherits the node number (the `NodeId`), so several rows can have the same
+//! number.
 //!
-//! ```text
-//!   Joining ──> Active <──> Draining
-//!      └──────────┴────────────┴──> Leaving ──> Gone      a dead node goes from any state to Gone
-//! ```
+//! A node's state changes as follows:
 //!
-//! `NodeChange::Undrain` also returns a `Leaving` node to `Active`.
+//! * A new node is `Joining`, and then becomes `Active`.
+//! * An `Active` node can become `Draining`.
+//! * A node in any of these three states can become `Leaving`, and is then `Gone` once it has handed over its replicas.
+//! * A `Draining` or `Leaving` node can return to `Active`.
+//! * A dead node can become `Gone` from any state.
 //!
-//! In a *forced recovery*, an operator lets groups continue without their quorums, and *gives up* the nodes that are
-//! lost.
+//! In a *forced recovery*, an operator lets groups continue without their quorums. The recovery *gives up* the nodes
+//! that are lost, which makes them `Gone`.
 
 use super::changes::ChangeRefusal;
 use super::map::MapNode;
@@ -33,8 +35,8 @@ pub enum NodeState {
     Joining,
     /// The node gets replicas, and leads groups.
     Active,
-    /// The node keeps its replicas. It gets a replica of a new group only if too few other nodes are available. It
-    /// leads no group that another node can lead.
+    /// The node keeps its replicas, but hands over the leadership of each group that another node can lead. It gets a
+    /// replica of a new group only if too few other nodes are available.
     Draining,
     /// The node's replicas are moving to other nodes. Afterwards the node is `Gone`.
     Leaving,
@@ -64,10 +66,11 @@ pub enum NodeEnd {
     Removed,
     /// Another data directory has taken over the node's number.
     Replaced,
-    /// A forced recovery has declared the node lost. The node can still be replaced or removed.
+    /// A forced recovery has declared the node lost. The row keeps its node number until an operator replaces or
+    /// removes the node.
     GivenUp,
-    /// Group 0 (the metadata group) was recovered by nodes that did not know this node. This reason is recorded only in
-    /// the node's own files. The cluster may have given the node's number to another node.
+    /// The nodes that took part in a forced recovery of group 0 (the metadata group) did not know this node. The
+    /// cluster may have given the node's number to another node. This reason is recorded only in the node's own files.
     Forgotten,
 }
 
@@ -98,7 +101,7 @@ pub struct NodeRow {
     pub move_count: u32,
     /// The node's failure zone: nodes in the same zone may fail together. Empty if the operator has named no zone.
     pub zone: String,
-    /// The number of the node's shards.
+    /// The number of the node's shards (one event loop for each core that it uses).
     pub shards: u16,
     /// The membership state of the node.
     pub state: NodeState,
@@ -160,7 +163,8 @@ impl From<&NodeRow> for MapNode {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeTable {
-    /// The index of the entry that last changed the table, together with the list of group 0's forced recoveries.
+    /// The version of the table. It consists of the index of the entry that last changed the table, and the list of
+    /// group 0's forced recoveries.
     pub revision: Revision,
     /// The rows, including those of nodes that are gone, sorted by node number. Rows with the same number are ordered
     /// oldest first.
@@ -200,7 +204,8 @@ impl NodeTable {
         self.rows.iter().find(|row| row.incarnation == incarnation)
     }
 
-    /// Returns the row that owns the node number `node`, or else the last row that did.
+    /// Returns the row that owns the node number `node` (see `NodeRow::has_number`). If no row owns the number, returns
+    /// the newest row that once did.
     #[must_use]
     pub fn node(&self, node: NodeId) -> Option<&NodeRow> {
         let rows = self.rows.iter().filter(|row| row.node == node);
@@ -255,8 +260,8 @@ impl NodeAddress {
     }
 }
 
-/// A change of the node table. Nodes are named by their data directories instead of their numbers, so that a delayed
-/// repetition cannot affect a replacement with the same number.
+/// A change of the node table. A change identifies a node by its data directory, and not by its number. Otherwise a
+/// delayed duplicate of the change could affect a replacement that has inherited the number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum NodeChange {
@@ -271,8 +276,7 @@ pub enum NodeChange {
         /// The node's failure zone, or an empty string for none.
         zone: String,
     },
-    /// Makes a joining node `Active`, once it has its replica of group 0. The leader of group 0 refuses this change
-    /// from an operator.
+    /// Makes a joining node `Active`, once it has its replica of group 0. Operators cannot request this change.
     Activate(Incarnation),
     /// Sets the failure zone of a node. An empty string means no zone.
     Zone(Incarnation, String),
@@ -284,8 +288,7 @@ pub enum NodeChange {
     Undrain(Incarnation),
     /// Makes a node `Leaving`, so that it hands over its replicas.
     Leave(Incarnation),
-    /// Makes a leaving node `Gone`, once it has handed over its replicas. The leader of group 0 refuses this change
-    /// from an operator.
+    /// Makes a leaving node `Gone`, once it has handed over its replicas. Operators cannot request this change.
     Release(Incarnation),
     /// Makes a dead node `Gone`.
     Remove(Incarnation),
@@ -307,9 +310,9 @@ pub enum NodeRefusal {
     NoSuchNode,
     /// The node is in a state that does not allow the change. The value is its row.
     State(NodeRow),
-    /// The node in this row already has the address.
+    /// The requested address belongs to another node. The value is that node's row.
     AddressTaken(NodeRow),
-    /// The node in this row was given a different address in the meantime.
+    /// Another request has given the node a different address in the meantime. The value is the node's current row.
     MovedMeanwhile(NodeRow),
     /// The cluster already has [`CLUSTER_NODES_MAX`] nodes, or has used up all node numbers.
     Full,
@@ -321,6 +324,6 @@ pub enum NodeRefusal {
     Invalid(String),
     /// The node is not dead: the leader of group 0 has recently heard from it, or runs on it.
     Connected,
-    /// The cluster's rules (its version) are too old. Finalize the upgrade first.
+    /// The cluster version (`Rules`) is too old for this change. Finalize the upgrade first.
     RulesNeeded,
 }

@@ -27,11 +27,11 @@ impl OptionsRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct OptionsChange {
-    /// The options that the operator has last read.
+    /// The options that the operator expects the group to have, as an earlier answer reported them.
     pub from: GroupOptions,
-    /// The new options, in the encoding of the machine version in `from`.
+    /// The new options, encoded for the state machine version `from.version`.
     pub to: Vec<u8>,
-    /// Whether this is a dry run, which only checks whether the machine would accept the new options.
+    /// Whether this is a dry run (a "plan"), which only checks whether the machine would accept the new options.
     pub is_plan: bool,
 }
 

@@ -1,13 +1,15 @@
-//! Defines the commands and queries with which group 0 (the metadata group) stores where each group has its replicas.
+//! Defines the commands and queries with which group 0 (the metadata group) stores where each Raft group has its
+//! replicas.
 //!
 //! A group's *placement* has two parts. The *wanted* members are the nodes on which the group should have replicas. The
 //! *actual* members are those that the group's leader last reported.
 //!
 //! The leader of group 0 chooses the wanted members, and writes its choice into these commands. Applying a command only
-//! stores the choice. So the placement algorithm can be improved without a new cluster version.
+//! stores the choice. Replicas with different binaries therefore stay in agreement even if their placement algorithms
+//! differ.
 //!
-//! A *forced recovery* lets a group continue without its quorum, and changes its members. Each recovery has a unique
-//! number, its *ballot*. A group's *history* is the list of its recoveries.
+//! A *keyspace* is a named set of groups. A *forced recovery* lets a group continue without its quorum, and changes its
+//! members. Each recovery has a unique number, its *ballot*. A group's *history* is the list of its recoveries.
 
 use super::changes::{Cause, Members};
 use super::keyspace::KeyspaceCreated;
@@ -32,30 +34,31 @@ pub fn last_ballot(history: &History) -> Ballot {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Wanted {
-    /// The index of the entry of group 0 that last changed the wanted members. In an `Edit::Want`, it is the index that
-    /// the leader saw when it made the edit.
+    /// The version of this record: the log index at which group 0 last changed it. An `Edit::Want` carries the version
+    /// that it expects to replace.
     pub at: Index,
-    /// The last ballots of group 0 and of this group, in that order, when the members were chosen.
+    /// The last recovery ballots at the time when the members were chosen, as
+    /// `(ballot of group 0, ballot of this group)`.
     ///
-    /// If this is `None`, or if either group has been recovered since, the choice may be out of date. The group is then
-    /// asked for its actual members before any replica moves.
+    /// The choice may be out of date if this field is `None`, or if either group has had a forced recovery since. The
+    /// group is then asked for its actual members before any replica moves.
     pub made_for: Option<(Ballot, Ballot)>,
     /// The nodes that should have replicas.
     pub members: Members,
-    /// The wanted numbers of voters and of passive (non-voting) members. `members` has fewer as long as no node can
-    /// take the missing replicas.
+    /// The wanted size of the group, as `(voters, passive members)`. Passive members never vote. `members` is smaller
+    /// while there are not enough suitable nodes.
     pub counts: (u16, u16),
-    /// The nodes whose data directory was replaced, so that their old replicas are lost.
+    /// The nodes that have lost their replica of the group, because their data directory was replaced. Such a node
+    /// needs a new replica if it is a wanted member.
     pub renew: Vec<NodeId>,
-    /// Whether the change is still in progress: the group has not yet reported that it has these members.
+    /// Whether a change of members is in progress: the group has not yet reported that it has the wanted members.
     pub is_open: bool,
-    /// The data for cancelling the current change: its cause, and the `members` and `counts` that were wanted before
-    /// it.
+    /// The data for cancelling the change in progress, as `(cause of the change, previous members, previous counts)`.
     pub undo: Option<(Cause, Members, (u16, u16))>,
 }
 
 impl Wanted {
-    /// Returns the nodes in [`Self::renew`] that are wanted members, and therefore need a new replica. The other nodes
+    /// Returns the wanted members that still need a new replica, because they are in [`Self::renew`]. The other nodes
     /// in that list matter only if they become wanted members again.
     pub fn renewed(&self) -> impl Iterator<Item = NodeId> {
         self.renew
@@ -69,7 +72,7 @@ impl Wanted {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Actual {
-    /// The history of the group, and the log index of the configuration.
+    /// The version of the configuration: the group's history of forced recoveries, and the configuration's log index.
     pub revision: Revision,
     /// The voters, sorted by replica number.
     pub voters: Vec<(ReplicaNumber, NodeId)>,
@@ -107,7 +110,7 @@ impl Actual {
 pub struct Placement {
     /// The id of the group.
     pub group: GroupId,
-    /// The group's stamp, which distinguishes it from other groups that were given the same id.
+    /// The generation number that distinguishes the group from other groups that were given the same id.
     pub stamp: Stamp,
     /// The name of the group's state machine, and the version with which the group was created. `None` for group 0.
     pub machine: Option<(String, u32)>,
@@ -121,7 +124,8 @@ pub struct Placement {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeyspacePlace {
-    /// The operator's request, and the settings with which the groups start.
+    /// The description of the keyspace to create ("found"): the operator's request, and the initial settings of the
+    /// groups.
     pub found: KeyspaceFound,
     /// The ballot of the last forced recovery of group 0.
     pub ballot: Ballot,
@@ -132,7 +136,8 @@ pub struct KeyspacePlace {
 }
 
 impl KeyspacePlace {
-    /// Creates a command without members. Such a command can only return a keyspace that already exists.
+    /// Creates a command whose `members` are empty. Until the caller fills them in, the command creates nothing, and
+    /// can only return an existing keyspace.
     #[must_use]
     pub const fn new(found: KeyspaceFound, ballot: Ballot) -> Self {
         Self {
@@ -165,18 +170,18 @@ pub enum Edit {
     /// Sets the wanted members. The edit is ignored if its [`Wanted::at`] differs from the stored one, which means that
     /// the wanted members have changed in the meantime.
     Want(Wanted),
-    /// Stores the configuration that the group has reported. The edit is ignored unless it is later than the stored
-    /// one.
+    /// Stores the actual members that the group has reported. The edit is ignored unless their [`Actual::rank`] is
+    /// greater than the stored one.
     Note(Actual),
-    /// Records that the group has reached its wanted members. The edit is ignored unless the index equals `Wanted::at`.
+    /// Ends the change of members in progress, because the group has its wanted members. The edit is ignored unless the
+    /// given index equals the stored `Wanted::at`.
     Close(Index),
-    /// Stores the configuration that the group has reported, even if it has a lower rank than the stored one. This is
-    /// needed when forced recoveries have forked the group's history, and the stored configuration belongs to the fork
-    /// that has ended.
+    /// Like `Note`, but ignores the rank. Forced recoveries can fork a group's history. This edit replaces a stored
+    /// configuration that belongs to an abandoned fork.
     Reset(Actual),
-    /// Sets or removes the group's entry in [`Policies::replica_targets`]. Requires rules (cluster version) 13.
+    /// Sets or removes the group's entry in [`Policies::replica_targets`]. Requires cluster version 13.
     ReplicaTarget(Option<u16>),
-    /// Sets the group's entry in [`Policies::preferred_leaders`]. Requires rules (cluster version) 13.
+    /// Sets the group's entry in [`Policies::preferred_leaders`]. Requires cluster version 13.
     PreferredLeader(NodeId),
 }
 
@@ -206,12 +211,12 @@ impl SystemCommand for SettingPut {
 pub struct PlacementsRead {
     /// The groups whose placements are requested.
     pub groups: Vec<GroupId>,
-    /// Selects the groups in the answer:
+    /// Whether the answer covers all groups, instead of only `groups`:
     ///
-    /// * `None`: only `groups`.
-    /// * `Some(None)`: all groups.
-    /// * `Some(Some(index))`: only `groups` if [`PlacementList::reshaped`] still equals `index`, and otherwise all
-    ///   groups.
+    /// * `None`: it covers only `groups`.
+    /// * `Some(None)`: it covers all groups.
+    /// * `Some(Some(index))`: it covers all groups if the caller's copy is out of date. `index` is the
+    ///   [`PlacementList::reshaped`] of that copy, and is compared with the current value.
     pub reshaped: Option<Option<Index>>,
 }
 
@@ -235,19 +240,19 @@ impl SystemQuery for PlacementsRead {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PlacementList {
-    /// The index of the last entry that changed placements without a [`PlacementsEdit`]: by creating or deleting a
-    /// keyspace, or by replacing a node's data directory.
+    /// The index of the last entry that created a keyspace, deleted a keyspace, or replaced a node's data directory.
+    /// Such entries change placements without a [`PlacementsEdit`].
     pub reshaped: Index,
     /// The id that the next new group will get.
     pub next_group: u32,
     /// The number of nodes with which the cluster was formed.
     pub founder_count: u16,
-    /// The rows of the node table, including those of nodes that are gone.
+    /// The table of the cluster's nodes, with one row for each current or former node.
     pub rows: Vec<NodeRow>,
     /// The cluster-wide settings that have been set, sorted by name.
     pub settings: Vec<(String, u64)>,
-    /// The requested placements. The placement of group 0 lists no actual members, because its replicas know those
-    /// themselves.
+    /// The requested placements. The `actual` members of group 0 are left empty, because its replicas can read them
+    /// from their own Raft configuration.
     pub placements: Vec<Placement>,
 }
 
@@ -261,22 +266,23 @@ impl SystemQuery for GroupsOn {
     type Output = Vec<(GroupId, Index)>;
 }
 
-/// The placement policies of groups, which group 0 stores since rules (cluster version) 13. They persist when the
-/// members of a group change.
+/// The placement policies of groups, which group 0 stores since cluster version 13. They persist when the members of a
+/// group change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Policies {
     /// The index of the last entry that changed the policies.
     pub changed: Index,
-    /// The number of voters to which a group grows as nodes join. A group has no entry if an operator chose its number
-    /// of voters, or if it was created under older rules.
+    /// For each group, the number of voters to which it grows as nodes join. A group is not listed if an operator chose
+    /// its number of voters, or if it was created before cluster version 13.
     pub replica_targets: BTreeMap<GroupId, u16>,
-    /// The node that a rebalancing chose to lead a group. The entry counts only while that node has a voting replica of
-    /// the group.
+    /// For each group, the node that a rebalancing chose as its leader. The preference applies only while that node has
+    /// a voting replica of the group.
     pub preferred_leaders: BTreeMap<GroupId, NodeId>,
 }
 
-/// A query for the [`Policies`]. The output is `None` if their [`Policies::changed`] equals this index.
+/// A query for the [`Policies`]. It carries the [`Policies::changed`] of the caller's copy. The output is `None` if
+/// that copy is up to date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoliciesRead(pub Index);
 

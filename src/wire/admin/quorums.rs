@@ -1,7 +1,8 @@
-//! Defines the request for the data that is needed to predict whether groups would keep their quorums if a node failed.
+//! Defines the request for a node's `QuorumsReport`, which helps to predict whether Raft groups would keep their
+//! quorums if a node failed.
 //!
-//! A node's `Status` lacks two facts for that: which nodes it hears from, and the old and new voters of its groups that
-//! are in a joint configuration.
+//! The report adds to the node's `Status`. It says which other nodes the node hears from, and which groups are changing
+//! their voters.
 
 use margay_types::{GroupId, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,8 @@ pub struct QuorumsRequest;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct QuorumsReport {
-    /// The nodes from which any shard of this node has heard recently.
+    /// The nodes from which this node has heard recently, on any of its shards. A shard is the part of a node that runs
+    /// on one core, and has its own connections.
     pub heard: Vec<NodeId>,
     /// The connections that should be up, but have been silent for a while. Each is given as the local shard and the
     /// remote node.

@@ -2,11 +2,11 @@
 //! the log of one replica.
 //!
 //! The operator's command inspects all replicas, and chooses one to keep. It makes the other replicas stop voting, and
-//! then makes the chosen replica the only voter. It sends these requests to each node separately, because the group has
-//! no leader that could coordinate them.
+//! then makes the chosen replica the only voter. The command sends each step directly to the replica's node, because
+//! the group has no leader that could coordinate the steps.
 //!
-//! `ReplicaRecover` is the older form of the request. `ballots.rs` has the newer form, which guards against concurrent
-//! recoveries.
+//! `ReplicaRecover` is the older request for a step. `ballots.rs` has a newer request, which also guards against
+//! concurrent recoveries.
 
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules, Term};
 use serde::{Deserialize, Serialize};
@@ -23,8 +23,8 @@ pub struct ReplicaRecover {
 
 /// A step that a forced recovery asks a replica to perform.
 ///
-/// Do not add variants to this enum or to [`ReplicaRecovered`]. Add a new step to
-/// [`OperatorRequest`](super::OperatorRequest) as a separate request, with its own fields and its own answer.
+/// Do not add variants to this enum or to [`ReplicaRecovered`]. For a new step, add a separate request to
+/// [`OperatorRequest`](super::OperatorRequest), with its own answer type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecoverStep {
     /// Only asks for a description of the replica, and changes nothing.
@@ -54,7 +54,7 @@ pub struct LogEnd {
     pub index: Index,
 }
 
-/// The answer to [`ReplicaRecover`].
+/// The answer to [`ReplicaRecover`]. Despite the name, it may also be a description or a refusal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicaRecovered {
     /// The description of the node's replica.
@@ -63,20 +63,22 @@ pub enum ReplicaRecovered {
     NoReplica,
     /// The replica has performed the step.
     Done,
-    /// The group has a leader. Nothing was changed.
+    /// The step was refused, because the group has a leader. Nothing was changed.
     Led,
     /// The replica's log no longer ends at the entry that the operator has seen. Nothing was changed.
     Changed(Remains),
     /// The replica has lost too much data for the group to continue with it.
     TooDamaged,
-    /// The group cannot continue with this replica. Either the replica has no vote and may lack any part of the log, or
-    /// it still waits for the state of a backup that is being restored.
+    /// The group cannot continue with this replica, for one of two reasons:
+    ///
+    /// * The replica is not a voter, and may lack any part of the log.
+    /// * The group is being restored from a backup, and the replica has not received the restored state yet.
     NoVote,
     /// The cluster version is too old for a forced recovery. The value is the version that is required.
     RulesNeeded(Rules),
 }
 
-/// The description of a node's replica of a group, for a forced recovery.
+/// The description of a node's replica, for a forced recovery: how much of the group's data remains in it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remains {
     /// The node that has the replica.
@@ -107,10 +109,10 @@ pub struct Remains {
 pub enum RemainsState {
     /// The replica is intact: it has all votes and entries that it has acknowledged.
     Whole,
-    /// The replica is fenced: it may have lost a vote or an acknowledged entry, and counts towards no quorum.
+    /// The replica may have forgotten a vote or an acknowledged entry, and therefore counts towards no quorum.
     Forgot,
-    /// The replica's committed entries differ from those of another replica, or an operator has let the group continue
-    /// without it.
+    /// The replica has split off from its group. Either its committed entries differ from those of another replica, or
+    /// an operator has let the group continue without it.
     Split,
     /// Some of the replica's data cannot be read.
     Damaged,

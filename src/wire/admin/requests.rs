@@ -1,7 +1,10 @@
-//! Lists all requests of operators in one table. Each row gives a request's kind of frame, the type of its answer, and
-//! whether it is addressed to the cluster or to one group.
+//! Lists the requests that operators send to a node, in one table from which a macro generates their decoding and
+//! routing.
 //!
-//! To add a request, add a row here, and an arm where the shard dispatches `OperatorRequest`. Several requests may
+//! A row has the form `Variant(RequestType) = KindOfFrame -> AnswerType, for Scope`. `Variant` becomes a variant of
+//! `OperatorRequest`. The scope says whether the request is addressed to the cluster or to one Raft group.
+//!
+//! To add a request, add a row here, and an arm to the server's `match` on `OperatorRequest`. Several requests may
 //! share a kind of frame, provided that no body decodes as more than one of them.
 
 use super::access::{
@@ -61,8 +64,9 @@ use serde::de::DeserializeOwned;
 
 /// An operator's request, with the kind of its frame and the type of its answer.
 pub trait Request: Serialize + DeserializeOwned {
-    /// The kind of frame that carries the request. Using this constant is a compile error if the kind was added after
-    /// `FrameKind` was frozen. `ANY_KIND` has no such restriction.
+    /// The kind of frame that carries the request, as a `FrameKind`. That enum never gets new variants, so newer kinds
+    /// are only in `AnyKind`. For a request of such a kind, using this constant is a compile error: use `ANY_KIND`
+    /// instead.
     const KIND: FrameKind;
     /// The kind of frame that carries the request. Unlike `KIND`, this constant works for all requests.
     const ANY_KIND: AnyKind = Self::KIND.any();
@@ -79,6 +83,7 @@ enum Scope {
     Group,
 }
 
+/// Expands to the id of the group to which a request with the given `Scope` is addressed.
 macro_rules! group_of {
     (Cluster, $request:ident) => {
         GroupId::SYSTEM
@@ -88,6 +93,7 @@ macro_rules! group_of {
     };
 }
 
+/// Implements `Request` for each row of the table below, and defines `OperatorRequest` with a variant for each row.
 macro_rules! requests {
     ($(
         $(#[cfg($only:meta)])?
@@ -212,21 +218,22 @@ requests! {
     Example(Example) = Example -> bool, for Group;
 }
 
-/// A server decodes this request as an [`OperatorRequest::Map`] without additional fields.
+/// The table has no row for this request. A server decodes it as an [`OperatorRequest::Map`] that asks for no optional
+/// fields.
 impl Request for MapRequest {
     const KIND: FrameKind = FrameKind::Map;
     type Answer = Map;
 }
 
-/// A server decodes this request as an [`OperatorRequest::Map`] that asks for one additional field, the assignment of
-/// key slots to groups.
+/// The table has no row for this request. A server decodes it as an [`OperatorRequest::Map`] that asks for one optional
+/// field: the assignment of key slots (hash buckets) to groups.
 impl Request for SlotMapRequest {
     const KIND: FrameKind = FrameKind::Map;
     type Answer = SlotMap;
 }
 
-/// A request with which this crate's tests exercise adding a request to the protocol. It resembles a new step of a
-/// forced recovery.
+/// A dummy request for this crate's tests, which check that a request can be added to the protocol. Its fields are
+/// arbitrary.
 #[cfg(test)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub struct Example {

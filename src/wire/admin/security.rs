@@ -15,19 +15,21 @@ pub struct SecurityReport {
     pub mode: String,
     /// The earliest expiry time among the node's certificates, in seconds since 1970. `None` without TLS.
     pub expiry_seconds: Option<u64>,
-    /// The principals (names in certificates) that the node's setting `security.admin` lists.
+    /// The names in the node's setting `security.admin`. They are compared with the names in certificates.
     pub administrators: Vec<String>,
-    /// The hosts that have or recently had connections without TLS, which the mode `mixed` allows.
+    /// The hosts that use connections without TLS, or did so recently. Such connections are allowed if `security.mode`
+    /// is `mixed`.
     pub plain: Vec<PlainSpeaker>,
 }
 
-/// The connections without TLS between a node and one remote host, for one kind of connection.
+/// A remote host that speaks plain text (no TLS) to this node. There is one record for each host and kind of
+/// connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PlainSpeaker {
     /// The kind of connection: `client`, `operator` or `peer`.
     pub kind: String,
-    /// The remote host. For a peer (another node), this is its address.
+    /// The remote host. If `kind` is `peer`, the host is another node, and this field holds that node's address.
     pub host: String,
     /// The number of these connections that are open.
     pub connections: u32,

@@ -1,16 +1,18 @@
-//! Defines the requests with which nodes and operators ask a node about its founding settings and its proxies.
+//! Defines the requests that ask a node about two things: the automatic forming of a cluster, and the node's proxies.
+//! Both operators and other nodes send them.
 //!
-//! In a *founding*, nodes that belong to no cluster yet form one without an operator. They use these requests to
-//! compare their settings, and to learn whether a cluster exists already.
+//! Nodes that belong to no cluster yet can *found* (form) one without an operator. They use these requests to compare
+//! their settings, and to learn whether a cluster exists already.
 //!
 //! A node can also run two proxies as child processes:
 //!
 //! * The *gateway* serves a JSON API.
-//! * The *door* serves etcd's API. Its data is in a keyspace, called its *store*.
+//! * The *door* serves etcd's API. Its data is in a keyspace (a named set of Raft groups), called its *store*. A store
+//!   is identified by the id of its group.
 //!
-//! During a migration, a real etcd may still use the door's port on some hosts, and clients could then write to two
-//! different databases. So before a store opens for the first time, the nodes ask each other whether they have seen
-//! that port in use. A node that has seen it *objects* to the store.
+//! During a migration, a real etcd may still use the door's port on some hosts. Clients could then write to two
+//! different databases. So before the doors first *open* (serve) a store, the nodes ask each other whether another
+//! program has used that port. A node whose port was in use *objects* to opening the store.
 
 use margay_types::{ClusterId, GroupId, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
@@ -31,14 +33,15 @@ pub struct Services {
     pub cluster_name: String,
     /// The setting `cluster.nodes`: the nodes that form the cluster, each as `host:port`.
     pub founders: Vec<String>,
-    /// The setting `cluster.found_until`: the deadline for forming the cluster, in seconds since 1970.
+    /// The setting `cluster.found_until`: the deadline for founding (forming) the cluster, in seconds since 1970.
     pub found_until_seconds: Option<u64>,
     /// The URL at which the node's door serves etcd clients. An empty host, as in `https://:2379`, stands for the
     /// node's own host.
     pub door_url: Option<String>,
-    /// Whether the node knows that its cluster has never deleted a keyspace.
+    /// Whether the cluster still has every keyspace that it ever created. False also if the node does not know.
     pub has_all_keyspaces: bool,
-    /// Whether data from an etcd may still be imported. No node may create an empty store for the door in that case.
+    /// Whether the node expects that data may still be imported from an etcd. While it does, no node may create an
+    /// empty store for the door.
     pub awaits_import: bool,
 }
 
@@ -74,25 +77,23 @@ impl ServiceStateRequest {
 pub struct ServiceState {
     /// The answer that the node gives to a [`ServicesRequest`].
     pub services: Services,
-    /// Whether the node has accepted connections for long enough that a member of an existing cluster would have
-    /// contacted it.
+    /// Whether the node has listened for connections for a waiting period. The period gives the members of an existing
+    /// cluster time to contact the node.
     pub has_listened: bool,
-    /// A description of an existing cluster, if one of its members contacted this node while this node belonged to no
-    /// cluster. Only the first such contact is recorded.
+    /// A description of the first cluster that contacted this node while the node belonged to none.
     pub contacted_by: Option<String>,
     /// The keyspace that the node's door is configured to serve.
     pub door_keyspace: Option<String>,
-    /// The group of the store for which the node last started its door.
+    /// The store for which the node last started its door.
     pub opened_store: Option<GroupId>,
-    /// An address of the door on which another program listens, or recently listened.
+    /// An address that the door is configured to use, but on which another program listens or recently listened.
     pub taken_address: Option<String>,
-    /// The group of a store that the door refuses to serve, because it may lack another program's data. This is the
-    /// newest store that existed while such a program listened on an address of the door.
+    /// The newest store that existed while another program listened on an address of the door. The door refuses to
+    /// serve this store, because it may lack data that clients wrote to that program.
     pub refused_store: Option<GroupId>,
-    /// The objections that this node has recorded: the group of a store that has not opened yet, and the nodes that
-    /// object to opening it.
+    /// A store that has not been opened yet, and the nodes that object to opening it, as this node has recorded them.
     pub recorded_objections: Option<(GroupId, Vec<Objector>)>,
-    /// The subcommands of the node's child processes that are serving clients: `etcd` or `gateway`.
+    /// The node's child processes that are serving clients, by subcommand: `etcd` (the door) or `gateway`.
     pub serving_children: Vec<String>,
     /// The earliest expiry time among the certificates of the child processes, in seconds since 1970.
     pub child_expiry_seconds: Option<u64>,
@@ -100,10 +101,10 @@ pub struct ServiceState {
     pub incarnation: Incarnation,
 }
 
-/// A node that has objected to opening a store, because an etcd may have the port of its door.
+/// A node that has objected to opening a store, because a real etcd may be using the port of the node's door.
 ///
-/// An objection is about the node's host. A node's number does not identify a host, because a replacement keeps the
-/// number. The data directory does not either, because it can be moved. So the address is recorded too.
+/// An objection concerns a host, so the record includes the node's address. The other two fields do not identify a
+/// host: a replacement node keeps the node's number, and a data directory can move to another host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Objector {
@@ -116,8 +117,7 @@ pub struct Objector {
 }
 
 impl Objector {
-    /// Creates the record of an objection by the data directory `incarnation`, which has the number `node` and answers
-    /// at `address`.
+    /// Creates the record of an objection from the node's number, the id of its data directory, and its address.
     #[must_use]
     pub const fn new(node: NodeId, incarnation: Incarnation, address: String) -> Self {
         Self {

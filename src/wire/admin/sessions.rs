@@ -32,7 +32,7 @@ impl SessionListRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SessionPage {
-    /// The rules (the cluster version) that are in force in the group.
+    /// The cluster version that the group runs. Margay calls this version the *rules*.
     pub rules: Rules,
     /// The sessions, by ascending id.
     pub sessions: Vec<SessionRow>,
@@ -64,21 +64,23 @@ pub struct SessionRow {
     pub address: Option<String>,
     /// The session timeout: how long the session stays open without hearing from its client.
     pub timeout_ms: u64,
-    /// The time since the client was last heard, or since an operator expired the session. Time during which the group
-    /// has no leader does not count.
+    /// The time since the client was last heard. If an operator has expired the session, the time counts from that
+    /// moment instead. Time during which the group has no leader does not count.
     pub silent_ms: u64,
-    /// The number of events that were published to the session, and that the log does not yet record as received.
+    /// The number of events that the state machine has published to the session, and whose receipt is not yet recorded
+    /// in the log.
     pub pending_events: u64,
     /// The number of command outputs that are retained, because the client may request them again.
     pub pending_outputs: u64,
-    /// If an operator has expired the session, the time until the state machine is notified of its end.
+    /// The time that remains until the state machine is notified of the session's end. `None` unless an operator has
+    /// expired the session.
     pub ends_in_ms: Option<u64>,
 }
 
-/// A request to end a session. The session accepts no more commands, and the state machine is notified of its end one
-/// session timeout later. Until then, the request is safe to repeat.
+/// A request to expire a session. The session accepts no more commands. One session timeout later, the state machine is
+/// notified that the session has ended. Until then, the request is safe to repeat.
 ///
-/// A group whose rules (cluster version) are older than [`Rules::RESTORING`] refuses it as a bad request.
+/// A group whose cluster version is older than [`Rules::RESTORING`] refuses the request as a bad request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SessionExpire {
@@ -86,8 +88,8 @@ pub struct SessionExpire {
     pub group: GroupId,
     /// The id of the session.
     pub session: SessionId,
-    /// The client of the session. The id alone is ambiguous, because a group may reuse session ids after a forced
-    /// recovery.
+    /// The client that opened the session. The session id alone is ambiguous: a group may reuse ids after an operator
+    /// has forced it to continue without its quorum.
     pub client: ClientId,
 }
 

@@ -1,5 +1,5 @@
-//! Defines the cluster-wide settings, which group 0 (the metadata group) stores. Also defines the requests that read
-//! and change them, and that report the timeouts which a node has derived from them.
+//! Defines the cluster-wide settings, which group 0 (the metadata group) stores, and two requests. `SettingsRequest`
+//! reads and changes the settings. `TimingRequest` reports the timeouts that a node has derived from them.
 
 use super::changes::ChangeRefusal;
 use margay_types::Rules;
@@ -10,8 +10,10 @@ const LEASE_LABELS: &[&str] = &["auto", "on", "off"];
 
 /// The definition of a cluster-wide setting.
 ///
-/// A setting is either a duration or a choice. The value of a duration is in milliseconds, or is [`Self::NEVER`]. The
-/// value of a choice is an index into `words`, even in the fields whose names end in `_ms`.
+/// Every value is a `u64`. There are two kinds of settings:
+///
+/// * A *duration* is in milliseconds, or is [`Self::NEVER`].
+/// * A *choice* is an index into `words`. The fields whose names end in `_ms` then hold such indexes too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterSetting {
@@ -21,11 +23,11 @@ pub struct ClusterSetting {
     pub default_ms: u64,
     /// The minimum value.
     pub least_ms: u64,
-    /// The maximum value. For a choice, this is the index of the last word.
+    /// The maximum value. For a choice, this is the last index of `words`.
     pub greatest_ms: u64,
-    /// The names of the choices, in the order of their values from 0. Empty for a duration.
+    /// For a choice, the names of its values: value `i` is called `words[i]`. Empty for a duration.
     pub words: &'static [&'static str],
-    /// The first rules (cluster version) under which the setting can be set.
+    /// The first cluster version in which the setting can be set.
     pub since: Rules,
     /// A one-line description for users.
     pub meaning: &'static str,
@@ -95,13 +97,14 @@ impl ClusterSetting {
         })
     }
 
-    /// Returns the name of the choice `value`, or `None` if there is no such choice.
+    /// Returns the name of `value` in `words`. Returns `None` if the value is out of range, or if the setting is a
+    /// duration.
     #[must_use]
     pub fn word(&self, value: u64) -> Option<&'static str> {
         self.words.get(usize::try_from(value).ok()?).copied()
     }
 
-    /// Returns the value of the choice named `word`, or `None` if there is no such choice.
+    /// Returns the value whose name is `word`, or `None` if `words` does not contain that name.
     #[must_use]
     pub fn value_of(&self, word: &str) -> Option<u64> {
         let position = self.words.iter().position(|it| *it == word)?;
@@ -134,7 +137,8 @@ pub struct TimingRequest;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeTiming {
-    /// The node's minimum election timeout. After the setting was lowered, the node keeps the old value for a while.
+    /// The node's minimum election timeout. If the setting `election_timeout` is lowered, the node keeps the old value
+    /// for a while.
     pub election_timeout_ms: u64,
     /// The interval between the heartbeats of the node's leaders.
     pub heartbeat_ms: u64,
@@ -146,13 +150,15 @@ pub struct NodeTiming {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Leases {
-    /// The node has not learned the setting `leases` since it started, or the cluster's version is too old for leases.
+    /// Leases are not in use yet. Either the node has not learned the setting `leases` since it started, or the cluster
+    /// version is too old for leases.
     #[default]
     NotYet,
     /// The leaders use leases.
     On,
     /// The setting is `off`.
     Off,
-    /// The setting is `auto`, and the node runs on a virtual machine or cannot determine whether it does.
+    /// Leases are off because the setting is `auto` and the node may be on a virtual machine. This includes a node that
+    /// cannot determine whether it is on one.
     Virtual,
 }

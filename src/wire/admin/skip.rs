@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 pub struct GroupSkip {
     /// The group whose machine has stopped.
     pub group: GroupId,
-    /// The index of the entry and the number of the callback within it, as an earlier `SkipState::Panicked` has
-    /// reported them. No other callback is skipped.
+    /// The callback to skip, as `(index of the entry, number of the callback within the
+    /// entry)`. Copy it from an earlier `SkipState::Panicked`. No other callback is skipped.
     pub callback: (Index, u64),
-    /// Whether to skip the callback, or only to report the state of the machine.
+    /// Whether to skip the callback, or to make a dry run that only reports the state of the machine.
     pub intent: Intent,
 }
 
@@ -33,8 +33,8 @@ pub enum SkipState {
         operation: Option<u16>,
         /// The message of the panic.
         message: String,
-        /// The nodes whose replicas have not reported that they have stopped too. Those replicas may have answered
-        /// later commands.
+        /// The nodes whose replicas are not known to have stopped at the same entry. Such a replica may have got past
+        /// the callback, and answered later commands. Unresponsive non-voting members are left out.
         unsure: Vec<NodeId>,
     },
     /// The machine has stopped for the given reason, which a skip cannot fix.

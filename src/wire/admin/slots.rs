@@ -7,6 +7,8 @@
 //!
 //! A keyspace is *spread* if its slots are divided between its groups. Group 0, the cluster's metadata group, then
 //! stores the assignment. Any other keyspace has all slots in its first group, and needs no stored assignment.
+//!
+//! The *cluster map* lists the cluster's nodes, keyspaces and groups. `SlotMap` adds the slots to it.
 
 use super::keyspace::{KeyspaceCreate, KeyspaceCreated};
 use super::map::Map;
@@ -144,7 +146,7 @@ pub enum Spread {
 /// The answer to the creation of a spread keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SpreadCreated {
-    /// The same answer as for the creation of a keyspace that is not spread.
+    /// The cluster supports slots, and gives the same answer as for a keyspace that is not spread.
     Answered(KeyspaceCreated),
     /// The cluster version is too old for slots. The value is the version that is required. `margay upgrade finalize`
     /// raises the version.
@@ -153,8 +155,8 @@ pub enum SpreadCreated {
 
 /// Asks for the cluster map together with the slots.
 ///
-/// The request uses the same kind of frame as a [`super::MapRequest`], and differs from it by having a body. Servers
-/// whose newest protocol version is below [`Rules::SLOTS`] do not support it.
+/// The request uses the same kind of frame as a [`super::MapRequest`], which has an empty body. This request has a
+/// body, which tells the two apart. It needs a server that supports protocol version [`Rules::SLOTS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SlotMapRequest {
     /// Requests the slots of all keyspaces.
@@ -209,7 +211,7 @@ mod tests {
         (1..=count).map(GroupId::new).collect()
     }
 
-    /// Programs and servers of all versions must agree, or they would look for a key in the wrong group.
+    /// All versions of clients and servers must compute the same slot, or they would look for a key in the wrong group.
     #[test]
     fn the_slot_of_a_key_never_changes() {
         let keys: [&[u8]; 4] = [b"", b"a", b"greeting", &[0xff; 300]];

@@ -24,7 +24,7 @@ pub struct Status {
     pub version: String,
     /// The id of the node's data directory.
     pub incarnation: Incarnation,
-    /// The boot id of the node's process, which is new after each start.
+    /// The id of this run of the node's process. Each start of the process gets a new id.
     pub life: ProcessLife,
     /// Whether the node belongs to a cluster, and to which.
     pub formation: Formation,
@@ -36,7 +36,7 @@ pub struct Status {
     pub shards: Vec<ShardStatus>,
     /// The node's replicas, sorted by group id, starting at `StatusRequest::from_group`.
     pub groups: Vec<GroupStatus>,
-    /// The first group of the next page; `None` on the last page.
+    /// The `StatusRequest::from_group` of the next page, or `None` on the last page.
     pub more_from: Option<GroupId>,
     /// The node's problems; empty when it is healthy.
     pub health: Vec<HealthReason>,
@@ -55,7 +55,8 @@ pub struct ShardStatus {
     pub sessions: u32,
     /// Number of connections from clients and operators.
     pub connections: u32,
-    /// The number of requests that arrived at another shard of the node, and were forwarded to this shard.
+    /// The number of requests that made an extra hop: they arrived at another shard of the node, which forwarded them
+    /// to this shard.
     pub hopped_requests: u64,
     /// The total number of requests.
     pub requests: u64,
@@ -69,13 +70,13 @@ pub struct ShardStatus {
     pub io: IoSettings,
 }
 
-/// How full a shard's log is.
+/// How full a shard's log is. The variants are ordered from emptiest to fullest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SpaceMark {
     /// The log has enough free space.
     Free,
-    /// The log has reached its soft limit. A leader refuses ordinary commands if its own log is this full, or if the
-    /// members that still have space are not a quorum.
+    /// The log has reached its soft limit. A leader refuses ordinary commands if its own log has reached that limit. It
+    /// also refuses them if the members that still have space do not form a quorum.
     Soft,
     /// The log has reached its hard limit, at which followers refuse appends.
     Hard,
@@ -84,7 +85,7 @@ pub enum SpaceMark {
 /// Whether completed writes are known to be durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Durability {
-    /// Writes are durable. Either each write is forced to the medium, or the node has measured that its flushes reach
+    /// Writes are durable. Either each write bypasses the disk's cache, or the node has measured that its flushes reach
     /// the disk.
     Proven,
     /// The node's measurement of its disk could not confirm that writes are durable.
@@ -109,11 +110,11 @@ pub struct IoSettings {
 }
 
 impl IoSettings {
-    /// The value of `sync` for a device that reports a write-through cache. The kernel sends no flush to such a device,
-    /// so the node cannot measure one.
+    /// The value of `sync` for a device that claims to have a write-through cache. The kernel sends no flushes to such
+    /// a device, so the node cannot verify durability by timing a flush.
     pub const WRITES_THROUGH: &'static str =
         "O_DIRECT RWF_DSYNC, write-through by the device's word";
-    /// The value of `sync` for a file system that is mounted so that it sends no flushes.
+    /// The value of `sync` for a file system whose mount options disable flushes.
     pub const WITHOUT_FLUSHES: &'static str =
         "O_DIRECT RWF_DSYNC, but the file system sends no flushes";
 }
@@ -135,8 +136,8 @@ pub enum ReplicaRole {
     /// The replica is out of service, for one of these reasons:
     ///
     /// * Its state machine has stopped.
-    /// * It is *fenced*: it may have lost votes or entries.
-    /// * It is *split*: its log has diverged from the group's.
+    /// * It may have lost votes or entries, or was removed from the group without noticing.
+    /// * Its log has diverged from another member's, or an operator has let the group continue without it.
     Inactive,
     /// The replica receives entries from a leader, and does not vote.
     Passive,
@@ -150,14 +151,14 @@ pub enum ReplicaRole {
     Leader,
 }
 
-/// The status of a replica.
+/// The status of this node's replica of one Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {
     /// The group to which the replica belongs.
     pub group: GroupId,
     /// The number of the replica in the group.
     pub replica: ReplicaNumber,
-    /// The name of the group's keyspace. Empty for group 0, the cluster's metadata group.
+    /// The name of the group's keyspace (a named set of groups). Empty for group 0, the cluster's metadata group.
     pub keyspace: String,
     /// The shard of this node that hosts the replica.
     pub shard: ShardId,
@@ -196,16 +197,17 @@ pub struct MemberStatus {
     pub member_type: MemberType,
     /// The highest index that is known to be on the member's disk. Only a leader knows it.
     pub match_index: Option<Index>,
-    /// The time since the member last confirmed this leader, in milliseconds. Only a leader knows it.
+    /// The time since the member last acknowledged the reporting replica as its leader, in milliseconds. Only a leader
+    /// knows it.
     pub silent_ms: Option<u64>,
 }
 
 /// A problem of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthReason {
-    /// The number of the problem's message code, such as 212 for `M212`.
+    /// The number in the problem's error code, such as 212 for the code `M212`.
     pub code: u16,
-    /// How long the problem has existed, in milliseconds.
+    /// How long the problem has existed, in milliseconds. This is a duration, not a point in time.
     pub since_ms: u64,
     /// The shard, if the problem is limited to one.
     pub shard: Option<ShardId>,

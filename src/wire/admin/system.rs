@@ -1,35 +1,41 @@
 //! Defines the commands and queries of the state machine of group 0, the Raft group that stores the cluster's metadata.
-//! The types are plain data: shards send them, and the machine applies or answers them.
+//! The types are plain data: nodes send them, and the machine applies or answers them.
 //!
-//! The table gives each operation's id and output:
+//! A *keyspace* is a named set of Raft groups. To *found* a keyspace is to create it.
+//!
+//! Commands and queries are numbered separately. "Since" is the version of the machine that added the operation.
 //!
 //! ```text
-//!   commands   1 KeyspaceCreate -> KeyspaceCreated      2 NodeReport -> ()   (unused)
-//!   queries    1 Creations      -> CreationList         2 Directory  -> DirectoryAnswer
+//!   id  command              since  output
+//!    1  KeyspaceCreate       1      KeyspaceCreated
+//!    2  NodeReport (unused)  -      ()
+//!    3  KeyspaceFound        2      KeyspaceCreated
+//!    4  MachinesRaise        2      ()
+//!    5  KeyspaceFoundSpread  3      SpreadCreated
+//!    6  KeyspaceDelete       4      KeyspaceDeleted
+//!    7  PlaceChange          4      ()
+//!    8  NodeChange           6      Result<(), NodeRefusal>
 //!
-//!   since version 2 of the machine
-//!   commands   3 KeyspaceFound  -> KeyspaceCreated      4 MachinesRaise   -> ()
-//!   queries    4 BirthSettings  -> Option<Vec<u8>>      5 MachineVersions -> Vec<(String, u32)>
-//!
-//!   since version 3 of the machine
-//!   commands   5 KeyspaceFoundSpread -> SpreadCreated
-//!   queries    6 SpreadKeyspaces     -> Vec<KeyspaceSlots>
-//!
-//!   since version 4 of the machine
-//!   commands   6 KeyspaceDelete      -> KeyspaceDeleted
-//!   queries    7 CensusRequest       -> Option<Census>
-//!   commands   7 PlaceChange         -> ()
-//!   queries    8 Places              -> Vec<Placed>
-//!
-//!   since version 6 of the machine
-//!   commands   8 NodeChange          -> Result<(), NodeRefusal>
-//!   queries    9 NodeRows            -> (Index, Vec<NodeRow>)
-//!             10 NodeChangeCheck     -> Result<Vec<NodeRow>, NodeRefusal>
+//!   id  query                since  output
+//!    1  Creations            1      CreationList
+//!    2  Directory            1      DirectoryAnswer
+//!    4  BirthSettings        2      Option<Vec<u8>>
+//!    5  MachineVersions      2      Vec<(String, u32)>
+//!    6  SpreadKeyspaces      3      Vec<KeyspaceSlots>
+//!    7  CensusRequest        4      Option<Census>
+//!    8  Places               4      Vec<Placed>
+//!    9  NodeRows             6      (Index, Vec<NodeRow>)
+//!   10  NodeChangeCheck      6      Result<Vec<NodeRow>, NodeRefusal>
 //! ```
 //!
-//! Query 3 is `KeyspaceListRequest`. The operations with higher ids are defined elsewhere: 16 to 19 in
-//! [`placement`](super::placement), 30 in `ballots`, 40 in [`backup`](super::backup), 50 in [`access`](super::access),
-//! 51 and 52 in [`audit`](super::audit), and 53 in `backup_times`.
+//! Query 3 is `KeyspaceListRequest`. Operations with ids above 10 are defined in other modules:
+//!
+//! * 16 to 19 in [`placement`](super::placement)
+//! * 30 in `ballots`
+//! * 40 in [`backup`](super::backup)
+//! * 50 in [`access`](super::access)
+//! * 51 and 52 in [`audit`](super::audit)
+//! * 53 in `backup_times`
 
 use super::census::{Census, CensusRequest};
 use super::keyspace::{Keyspace, KeyspaceCreate, KeyspaceCreated, KeyspaceDelete, KeyspaceDeleted};
@@ -47,8 +53,8 @@ pub const MACHINE: &str = "system";
 pub trait SystemCommand: Serialize + DeserializeOwned {
     /// The id of the command on the wire. It never changes.
     const OPERATION: OperationId;
-    /// Whether this is a housekeeping command, such as one that frees space or repairs a group. A log that is short of
-    /// space still accepts such commands.
+    /// Whether this is an upkeep (housekeeping) command, such as one that frees space or repairs a group. A log that is
+    /// short of space still accepts such commands.
     const IS_UPKEEP: bool = false;
     /// The output of the command.
     type Output: Serialize + DeserializeOwned;
@@ -67,8 +73,8 @@ impl SystemCommand for KeyspaceCreate {
     type Output = KeyspaceCreated;
 }
 
-/// A command with which a node would report its address and its versions. No node sends it, and the machine of group 0
-/// does not implement it.
+/// An unused command that reports a node's address and versions. No node sends it, and the machine of group 0 does not
+/// implement it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
     /// The node's id, data directory, address, shards and ports.
@@ -89,8 +95,8 @@ impl SystemCommand for NodeReport {
 pub struct KeyspaceFound {
     /// The request of the user.
     pub asked: KeyspaceCreate,
-    /// The settings of the groups, as the leader of group 0 has encoded them. They include the machine's version, its
-    /// options with their defaults, the limits, and the sizes of outputs.
+    /// The settings of the groups, encoded by the leader of group 0. They include the state machine's version, its
+    /// options (with defaults filled in), its limits, and the sizes of its outputs.
     pub settings: Vec<u8>,
 }
 
@@ -114,13 +120,14 @@ impl SystemCommand for KeyspaceDelete {
     type Output = KeyspaceDeleted;
 }
 
-/// A command that gives the number of a lost node to a new data directory.
+/// A command that replaces a lost node. A node with a new data directory takes the lost node's *place*, which means
+/// that it inherits its node id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlaceChange {
-    /// The id of the lost data directory. Nothing changes if the node has a different directory by the time the command
-    /// is applied.
+    /// The id of the lost data directory. The command does nothing if the node id already belongs to a different
+    /// directory.
     pub lost: Incarnation,
-    /// The new node, which has the number of the lost one.
+    /// The new node, which has the node id of the lost one.
     pub new: MapNode,
 }
 
@@ -130,7 +137,8 @@ impl SystemCommand for PlaceChange {
     type Output = ();
 }
 
-/// A query for the nodes whose original data directory, with which the cluster was formed, has been replaced.
+/// A query for the nodes whose original data directory has been replaced by a `PlaceChange`. The original directory is
+/// the one that the node had when the cluster was formed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Places;
 
@@ -154,8 +162,8 @@ impl SystemCommand for NodeChange {
     type Output = Result<(), NodeRefusal>;
 }
 
-/// A query for the node table. The output is the index of the entry that last changed the table, and all rows,
-/// including those of nodes that are gone.
+/// A query for the table of the cluster's nodes. The output is `(index, rows)`, where `index` is the log entry that
+/// last changed the table. The rows include former nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRows;
 
@@ -199,7 +207,7 @@ impl SystemQuery for BirthSettings {
     type Output = Option<Vec<u8>>;
 }
 
-/// A query for the version of each state machine that groups should run, by the machine's name.
+/// A query for the versions that groups should run. The output lists the name of each state machine with its version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineVersions;
 
@@ -208,7 +216,8 @@ impl SystemQuery for MachineVersions {
     type Output = Vec<(String, u32)>;
 }
 
-/// A query for the assignment of key slots to groups, for each keyspace whose keys are spread over its groups.
+/// A query for the keyspaces whose keys are spread over their groups. For each of them, the output says which group has
+/// which key slots (hash buckets).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpreadKeyspaces;
 
@@ -222,8 +231,8 @@ impl SystemQuery for CensusRequest {
     type Output = Option<Census>;
 }
 
-/// A query for the groups that were created after a given index of group 0, in the order of their creation. A node uses
-/// it to learn which replicas it must create.
+/// A query for the groups that were created after the log index `above` of group 0, in the order of their creation. A
+/// node uses it to learn which replicas it must create.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Creations {
     /// The index up to which the node has already handled all creations.
@@ -255,10 +264,10 @@ pub struct Creation {
     pub machine: String,
     /// The version of the machine with which the group starts.
     pub machine_version: u32,
-    /// The machine's options, encoded by its own codec. A group that is restored from a backup has a `backup::Seed`
-    /// here instead.
+    /// The machine's options, encoded by the machine's codec. For a group that is restored from a backup, the field
+    /// holds an encoded `backup::Seed` instead.
     pub options: Vec<u8>,
-    /// The first members of the group, sorted by replica number. They are the initial configuration of each replica.
+    /// The first members of the group, sorted by replica number. They form its initial Raft configuration.
     pub members: Vec<CreationMember>,
 }
 
@@ -273,8 +282,8 @@ pub struct CreationMember {
     pub incarnation: Incarnation,
 }
 
-/// A query for the nodes, the keyspaces and the members of all groups. This is the data of the cluster map, without the
-/// leaders.
+/// A query for the cluster's nodes, its keyspaces, and the members of its groups. The answer does not say which members
+/// are leaders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Directory;
 
@@ -299,7 +308,8 @@ pub struct DirectoryAnswer {
 pub struct DirectoryGroup {
     /// The id of the group.
     pub group: GroupId,
-    /// The number of forced recoveries of the group, in which an operator let it continue without its quorum.
+    /// The number of the group's forced recoveries. In a forced recovery, an operator lets a group continue without its
+    /// quorum. This field is unrelated to the type `Incarnation`, which identifies a data directory.
     pub incarnation: u32,
     /// The nodes that have a replica of the group, in ascending order.
     pub members: Vec<NodeId>,

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// Asks the leader of a group to transfer its leadership to a given node.
 ///
-/// The old leader refuses the request as `NotReady` while the transfer is in progress, and as `NotLeader` afterwards. A
-/// requester that keeps retrying therefore ends up at the new leader, which answers `Done`.
+/// The sender should retry until it gets an answer. The old leader refuses the request as `NotReady` while the transfer
+/// is in progress, and as `NotLeader` afterwards. The retries then go to the new leader, which answers `Done`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct GroupTransfer {
@@ -27,7 +27,7 @@ impl GroupTransfer {
     }
 }
 
-/// The answer to a [`GroupTransfer`].
+/// The answer to a [`GroupTransfer`]: success, the result of a dry run, or the reason for a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Transferred {
@@ -39,6 +39,7 @@ pub enum Transferred {
     NoVoter,
     /// The target's replica does not answer the leader.
     Silent,
-    /// The target's state machine is not applying entries, or its replica may have lost votes or acknowledged entries.
+    /// The target is unfit to lead. Either its state machine is not applying entries, or its replica may have lost
+    /// votes or acknowledged entries.
     Unfit,
 }

@@ -20,25 +20,26 @@ pub struct TuningReport {
     pub times: CommandTimes,
 }
 
-/// The time that a sample of commands has spent on their leaders, in four consecutive stages: batch, disk, quorum and
-/// apply. Each time is the sum over all sampled commands.
+/// The time that sampled commands have spent on their leaders. A command passes four stages in order: batch, disk,
+/// quorum and apply. Each time is the sum over all sampled commands, in nanoseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CommandTimes {
     /// The number of commands in the sample.
     pub commands: u64,
-    /// The time from the append to the log until the write of the batch began.
+    /// The batch stage: from appending the command to the in-memory log until the disk write of its batch began.
     pub batch_ns: u64,
-    /// The part of `batch_ns` during which the settings `disk.iops`, `disk.bandwidth` or `log.write_interval_us`
-    /// delayed the write. For the rest of `batch_ns`, the device was busy with earlier writes.
+    /// The part of `batch_ns` during which the write was delayed on purpose, by the settings `disk.iops`,
+    /// `disk.bandwidth` or `log.write_interval_us`. For the rest of `batch_ns`, the device was busy with earlier
+    /// writes.
     pub paced_ns: u64,
-    /// The time from the start of the write until the batch was durable, or until the followers had committed the
-    /// command without the leader.
+    /// The disk stage: from the start of the write until the batch was durable on the leader. The stage ends earlier if
+    /// the followers' copies alone were enough to commit the command.
     pub disk_ns: u64,
-    /// The time from the end of the disk stage until the commit. It covers the network, and the batching and disks of
-    /// the followers.
+    /// The quorum stage: from the end of the disk stage until the commit. It covers the network, and the time that the
+    /// followers need to batch and write the command.
     pub quorum_ns: u64,
-    /// The time from the commit until the command was applied.
+    /// The apply stage: from the commit until the command was applied.
     pub apply_ns: u64,
 }
 
@@ -55,6 +56,7 @@ impl CommandTimes {
         self.combine(earlier, u64::saturating_sub)
     }
 
+    /// Applies a function to each pair of corresponding fields.
     fn combine(self, other: Self, by: fn(u64, u64) -> u64) -> Self {
         Self {
             commands: by(self.commands, other.commands),

@@ -1,7 +1,8 @@
 //! Defines the request that reports the versions of a node, and that finalizes an upgrade.
 //!
-//! During a rolling upgrade, nodes run different binaries. So the cluster keeps behaving according to the old versions,
-//! which are said to be *in force*, until an operator *raises* them. There are two kinds of versions:
+//! During a rolling upgrade, nodes run different binaries. The cluster therefore keeps using the old versions until an
+//! operator finalizes the upgrade, which *raises* the versions. The versions that the cluster uses are *in force*.
+//! There are two kinds of versions:
 //!
 //! * The *rules* (the cluster version) cover Margay's own behaviour and formats.
 //! * Each state machine has its own version.
@@ -19,18 +20,19 @@ pub struct UpgradeRequest {
     pub raise: Option<Raise>,
 }
 
-/// The versions that an upgrade puts in force. All nodes must support them.
+/// The versions that an upgrade puts in force. All nodes must support them, except those in `without`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Raise {
     /// The new rules (the cluster version).
     pub rules: Rules,
-    /// The name of each state machine that keyspaces use, with its new version.
+    /// The name of each state machine that is in use, with its new version.
     pub machines: Vec<(String, u32)>,
-    /// Dead nodes that the upgrade does not wait for. They cannot return until they support the new rules.
+    /// Dead nodes that the upgrade does not wait for. They cannot rejoin the cluster until their binaries support the
+    /// new rules.
     pub without: Vec<NodeId>,
 }
 
-/// The versions that a node supports, and those that are in force in its cluster.
+/// The answer to an `UpgradeRequest`: the versions that a node supports, and those that are in force in its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upgrade {
     /// The node's id in the cluster.
@@ -45,8 +47,8 @@ pub struct Upgrade {
     pub machines: Vec<MachineOffer>,
     /// The number of replicas on this node whose groups have not been upgraded to the versions in force yet.
     pub groups_behind: u32,
-    /// The nodes that do not support the requested rules, or could not be reached. Only the leader of group 0 (the
-    /// metadata group) reports them.
+    /// The other nodes that are not known to support the requested rules, apart from those in `Raise::without`. Only
+    /// the leader of group 0 (the metadata group) fills this list.
     pub lacking: Vec<NodeId>,
 }
 
@@ -55,11 +57,11 @@ pub struct Upgrade {
 pub struct MachineOffer {
     /// The name of the machine.
     pub name: String,
-    /// The oldest version that the binary still supports unchanged.
+    /// The oldest version of the machine that the binary can still run with unchanged behaviour.
     pub oldest: u32,
     /// The newest version that the binary supports.
     pub newest: u32,
-    /// The version that the cluster's groups should have; `None` when no keyspace uses the machine, or the version was
-    /// never raised.
+    /// The version of the machine that the cluster's groups should run. `None` if no group uses the machine, or if its
+    /// version was never raised.
     pub in_force: Option<u32>,
 }

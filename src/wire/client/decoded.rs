@@ -1,6 +1,7 @@
 //! Decodes a client's frames about sessions, commands, queries and events into one enum, `ClientRequest`.
 //!
-//! A request names either its Raft group or an *attachment*, the number that identifies a session on one connection.
+//! A request names either its Raft group or an *attachment*, the number that identifies a session on one connection. An
+//! *event* is a notification from the group's state machine to a session.
 
 use super::event::{Listen, listen};
 use super::reading::{Identify, LaterQuery, Receipt, RecentQuery, Renew};
@@ -28,24 +29,26 @@ pub enum ClientRequest<'a> {
     Query(Query<'a>),
     /// Asks the leader for a session's events, or acknowledges them.
     Listen(Listen),
-    /// The undecoded body of a keep-alive, which has one item for each session. The function `keep_alive` decodes the
-    /// items one by one. The items before a malformed item still take effect.
+    /// A keep-alive, which has one item for each session. The body is left undecoded, so that the items before a
+    /// malformed item can still take effect. The function `keep_alive` decodes the items one by one.
     KeepAlive(&'a [u8]),
     /// Closes a session.
     Close(Close),
-    /// A keep-alive for one session. It is answered only after an applied log entry has refreshed the session.
+    /// A keep-alive for one session. The leader logs an entry that restarts the session's timeout, and answers only
+    /// after applying it.
     Renew(Renew),
-    /// Binds a session to this connection for queries and events. Followers accept this request too.
+    /// Like `Attach`, but only for queries and events. Followers accept this request too.
     ReaderAttach(Attach),
-    /// Asks for a session's events, or acknowledges them, after a `ReaderAttach`.
+    /// Like `Listen`, but for a session that was bound with `ReaderAttach`.
     ReaderListen(Listen),
-    /// Acknowledges to the leader the events that a session has received, usually from another replica.
+    /// Tells the leader which events a session has received. The events usually came from another replica.
     Receipt(Receipt),
     /// A query that limits how stale its answer may be.
     RecentQuery(RecentQuery<'a>),
-    /// Asks a replica for its `Identity`, which shows whether its group was recreated or recovered by force.
+    /// Asks a replica for its `Identity`. The answer shows whether the group was recreated, or was forced to continue
+    /// without its quorum.
     Identify(Identify),
-    /// A query that waits briefly for a log entry after a given index.
+    /// A long poll: a query that waits briefly until a log entry after a given index is applied.
     LaterQuery(LaterQuery<'a>),
 }
 
@@ -53,7 +56,7 @@ impl<'a> ClientRequest<'a> {
     /// Decodes a client's frame.
     ///
     /// # Errors
-    /// Fails if the body is malformed, or if the frame's kind is not sent exclusively by clients.
+    /// Fails if the body is malformed, or if this enum has no variant for the kind of the frame.
     #[inline]
     #[expect(
         clippy::wildcard_enum_match_arm,
@@ -83,8 +86,8 @@ impl<'a> ClientRequest<'a> {
         }
     }
 
-    /// Returns the group that the request names. Returns `None` for requests that name only attachments, from which the
-    /// server finds the groups.
+    /// Returns the group that the request names. Returns `None` if the request names only attachments. The server then
+    /// looks up the group of each attachment.
     #[must_use]
     pub const fn group(&self) -> Option<GroupId> {
         match self {

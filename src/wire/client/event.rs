@@ -1,7 +1,8 @@
 //! Encodes and decodes events, and the `Listen` request with which a client asks for events and acknowledges them.
 //!
 //! An *event* is a notification from a state machine to a session. Both frames identify the session by its
-//! *attachment*, the number that the session has on this connection.
+//! *attachment*, the number that the session has on this connection. Their bodies have these fields, at these byte
+//! offsets:
 //!
 //! ```text
 //!            0            4         8          16      24
@@ -9,8 +10,8 @@
 //!   Listen   │ attachment │ binding │ received │
 //! ```
 //!
-//! An event is not the response to a request. So its frame header uses the field of the request number for another
-//! value: the number of events that were lost directly before this event.
+//! Every frame header has a field for a request number. An event answers no request, so that field instead holds the
+//! number of events that were lost directly before this event.
 
 use super::request::Attachment;
 use crate::error::WireError;
@@ -27,7 +28,8 @@ pub struct Event<'a> {
     pub attachment: Attachment,
     /// The event's sequence number. The events of a session are numbered from 1, without gaps.
     pub number: u64,
-    /// The index of the log entry that published the event, either by being applied or by firing a timer.
+    /// The index of the log entry that caused the event. The state machine published the event while it applied that
+    /// entry, or in a timer that the entry fired.
     pub index: Index,
     /// The event, as the state machine encoded it.
     pub payload: &'a [u8],
@@ -48,8 +50,7 @@ impl Event<'_> {
         self.write_after(out, 0);
     }
 
-    /// Appends this event to `out` as a frame, which also reports that the client will never get the `lost` events
-    /// directly before it.
+    /// Like `write`, but also reports a gap: the client will never get the last `lost` events before this one.
     pub fn write_after(&self, out: &mut Vec<u8>, lost: u64) {
         let mut frame = FrameWriter::begin(out, FrameKind::Event, lost);
         let layout = Layout {
@@ -85,10 +86,11 @@ pub fn event(body: &[u8]) -> Result<Event<'_>, WireError> {
 pub struct Listen {
     /// The session's number on this connection.
     pub attachment: Attachment,
-    /// The number of the current *binding*, which is the client's choice of a connection for the session's events. The
-    /// client increases the number with each new choice. Events are sent through the binding with the greatest number.
+    /// A counter that the client increases each time that it chooses a connection for the session's events. Such a
+    /// choice is called a *binding*. Events are sent on the connection whose binding has the greatest number.
     pub binding: u32,
-    /// The number of the last event that the client has received. A new binding continues after that event.
+    /// The number of the last event that the client has received. On a newly chosen connection, delivery continues
+    /// after that event.
     pub received: u64,
 }
 

@@ -1,19 +1,23 @@
-//! Defines the messages between clients and servers: sessions, commands, queries and events.
-//!
-//! ```text
-//!   Open, Attach    ──>  Response (Attached: the attachment, the next sequence number, the window)
-//!   Command         ──>  Response, with the index of the command's log entry
-//!   Query           ──>  Response, with the index at which the query was evaluated
-//!   KeepAlive       ──>  Response (Detached: the connection's sessions that could not be refreshed)
-//!   Listen          ──>  Event, Event, ...; another Listen acknowledges them
-//!   Renew           ──>  Response, once an applied log entry has refreshed the session
-//! ```
+//! Defines the messages between clients and servers: sessions, commands, queries and events. An *event* is a
+//! notification from a state machine to a session.
 //!
 //! [`Open`] or [`Attach`] binds a session to a connection. From then on, a small number called the *attachment*
-//! identifies the session there. A client may send many commands without waiting for the responses, up to the *window*.
+//! identifies the session on that connection. A client may send several commands without waiting for their responses.
+//! The *window* is the limit on such commands.
 //!
-//! `ReaderAttach`, `ReaderListen` and `Query` may be sent to any replica of a group. A client that gets its events from
-//! a follower also acknowledges them to the leader, with a `Receipt`.
+//! ```text
+//!   request        the server's reply
+//!   Open, Attach   a Response with the attachment, the next command's sequence number, and the window
+//!   Command        a Response with the index of the command's log entry
+//!   Query          a Response with the index at which the query was evaluated
+//!   KeepAlive      a Response that lists the sessions that could not be kept alive
+//!   Renew          a Response, once an applied log entry has restarted the session's timeout
+//!   Listen         a stream of Event frames, which the client acknowledges with another Listen
+//! ```
+//!
+//! Followers can serve reads too. A client may send them `Query`, and also `ReaderAttach` and `ReaderListen`, which are
+//! variants of `Attach` and `Listen`. A client that gets its events from a follower also acknowledges them to the
+//! leader, with a `Receipt`.
 //!
 //! The payload of a command is also the payload of its log record, so the server copies it unchanged.
 

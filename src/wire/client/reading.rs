@@ -1,7 +1,11 @@
-//! Encodes and decodes the requests with which a client reads from any replica, or confirms that its session is alive.
+//! Encodes and decodes the client requests that support reading from any replica, and the request `Renew`, which
+//! confirms that a session is alive.
 //!
-//! An *attachment* is the number that identifies a session on one connection. `ReaderAttach` and `ReaderListen` are the
-//! variants of `Attach` and `Listen` that followers accept too.
+//! An *attachment* is the number that identifies a session on one connection. An *event* is a notification from a state
+//! machine to a session. `ReaderAttach` and `ReaderListen` are variants of `Attach` and `Listen` that followers accept
+//! too.
+//!
+//! The bodies of the frames have these fields. `zero 3` stands for three zero bytes.
 //!
 //! ```text
 //!   Renew         │ attachment u32 │ is urgent u8 │ zero 3 │
@@ -25,16 +29,16 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 /// A keep-alive for one session, whose response proves that the session is alive.
 ///
-/// The leader responds only after it has applied a log entry that refreshed the session after the request arrived. If
-/// several renewals of a session are waiting, the leader may answer only a later one. The head of the response contains
-/// the number of events that were published to the session.
+/// After the request arrives, the leader logs an entry that *refreshes* the session (restarts its timeout). It responds
+/// once that entry is applied. If several renewals of a session are waiting, earlier ones may get no response. The head
+/// of the response contains the number of events that were published to the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Renew {
     /// The session's number on this connection.
     pub attachment: Attachment,
-    /// Whether the leader should log the refresh sooner. Normally it waits until a quarter of the session's timeout has
-    /// passed since its previous refresh entry. For an urgent renewal, it waits only for a twentieth.
+    /// Whether the leader should log the refresh sooner. The leader normally leaves a quarter of the session's timeout
+    /// between two refresh entries. For an urgent renewal, it leaves only a twentieth.
     pub is_urgent: bool,
 }
 
@@ -43,13 +47,13 @@ pub struct Renew {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Receipt {
-    /// The session's attachment on the connection to the leader, its binding number, and the last event that it has
-    /// received. `Listen` describes these fields.
+    /// The acknowledgement itself, with the same fields as a `Listen` request. Its `attachment` refers to the
+    /// connection to the leader.
     pub listen: Listen,
-    /// The index of the last log entry whose events the session may have lost.
+    /// The last log index at which the session may have missed events.
     pub lost: Index,
-    /// The node from which the session gets its events. If this is the leader's node, the leader sends the events.
-    /// Otherwise it notifies that node of each commit immediately.
+    /// The node from which the session gets its events. If this is the leader's node, the leader sends the events. If
+    /// it is a follower's node, the leader notifies that follower of each commit immediately.
     pub node: NodeId,
 }
 
@@ -77,8 +81,8 @@ pub struct LaterQuery<'a> {
 
 /// Asks a replica for its [`Identity`], and checks that its group has reached a log index.
 ///
-/// The index in the head of the response is below `index` only if a quorum has confirmed that the group has not reached
-/// `index`.
+/// The head of the response carries a log index too. A value below `index` means that the group has not reached
+/// `index`, and that a quorum has confirmed this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Identify {
@@ -88,8 +92,8 @@ pub struct Identify {
     pub index: Index,
 }
 
-/// The response to `Identify`. It distinguishes a group from other groups that had the same id, and from the same group
-/// before or after a forced recovery.
+/// The response to `Identify`. It lets a client notice that a group was replaced by another with the same id, or has
+/// had a forced recovery.
 ///
 /// In a forced recovery, an operator lets a group continue without its quorum, which can lose committed entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,8 +103,8 @@ pub struct Identity<'a> {
     pub stamp: Stamp,
     /// The group's recovery number, which changes with each forced recovery.
     pub recovery: u32,
-    /// The name that the type of the group's state machine declares for itself, if any. The server may have registered
-    /// the machine under a different name.
+    /// The name that the group's state machine declares in its code, if any. The server may have registered the machine
+    /// under a different name.
     pub machine: Option<&'a str>,
 }
 

@@ -4,6 +4,11 @@
 //! `Attach` bind a session to a connection. Later requests name the session by its *attachment*, the number that it has
 //! on that connection.
 //!
+//! An *event* is a notification from the state machine to a session. The session's *overflow* policy says what happens
+//! if the client cannot keep up with its events.
+//!
+//! The bodies of the frames have these fields. A plain number is a size in bytes.
+//!
 //! ```text
 //!   Open          │ client id 16 │ attempt u64 │ group u32 │ timeout ms u32 │ overflow u32, unless the default │
 //!   Attach        │ client id 16 │ session u64 │ events received u64 │ group u32 │ incarnation u32 │
@@ -43,7 +48,8 @@ pub struct Open {
     /// A number that the client increases each time that it wants a new session in this group. A retry repeats the
     /// number.
     ///
-    /// If the session stands for an idempotency key, the field holds a marked hash of the command instead.
+    /// A command with an idempotency key gets a session of its own. For such a session, the field instead holds a hash
+    /// of the command, with marker bits that distinguish it from a counter.
     pub attempt: u64,
     /// The Raft group.
     pub group: GroupId,
@@ -62,8 +68,8 @@ pub struct Attach {
     pub events_received: u64,
     /// The Raft group of the session.
     pub group: GroupId,
-    /// The recovery number that the group had when the session was opened. This number changes when an operator lets
-    /// the group continue without its quorum. If it has changed, the request is refused.
+    /// The group's recovery number at the time when the session was opened. That number changes when an operator forces
+    /// the group to continue without its quorum. The request is refused if the group's current number differs.
     pub incarnation: u32,
 }
 
@@ -95,11 +101,12 @@ pub enum QueryLevel {
     /// The query sees all commands that the session issued before it, and never an older state than the session has
     /// already seen.
     Sequential = 1,
-    /// The query is linearizable as long as no node's clock stands still, or runs over a tenth slower than another's.
+    /// The query is linearizable provided that clock drift is bounded: no node's clock may stop, or run more than 10%
+    /// slower than another node's.
     ///
-    /// A leader that holds a lease answers without a round trip to its followers. Without a lease, the query is handled
-    /// as `Linearizable`. That is the case at a follower, and if the cluster's setting `leases` turns leases off, as
-    /// its default does on virtual machines.
+    /// A leader that holds a lease answers without a round trip to its followers. A replica without a lease handles the
+    /// query as `Linearizable`. Followers have no lease. Neither do leaders if the cluster's setting `leases` turns
+    /// leases off, which is the default on virtual machines.
     BoundedLinearizable = 2,
     /// The query is linearizable, without any assumption about clocks.
     #[default]

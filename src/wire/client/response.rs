@@ -2,23 +2,21 @@
 //! the detail of a refusal.
 //!
 //! ```text
-//!   0      2      4      8       16              24
-//!   │ code │ flag │ term │ index │ event counter │ output, or the detail of a refusal ...
-//!
-//!   The output of Open and Attach:
-//!   Attached   │ session u64 │ next u64 │ attachment u32 │ incarnation u32 │ window u32 │ zero u32 │
-//!
-//!   The output of KeepAlive, for each session that was not refreshed:
-//!   Detached   │ attachment u32 │ code u16 │ leader u16 │ term u32 │ zero u32 │ ...
+//!   0      2      4      8       16       24
+//!   │ code │ flag │ term │ index │ events │ output, or the detail of a refusal ...
 //! ```
 //!
-//! * `term` is the term of the responding replica. If a refusal names a leader (a *leader hint*), the field holds the
-//!   term of that hint instead.
+//! * `term` is the term of the responding replica. A refusal may name a leader, which is called a *leader hint*. In
+//!   that case, `term` is the term of that leader.
 //! * `index` is the index of the command's log entry, or of the state that a query saw.
-//! * `event counter` is the number of events (notifications from the state machine) that were published to the session
-//!   before the command was applied. The client delivers those events before the response.
-//! * `flag` is normally zero. A command of level `Linearizable` waits until its events are received, and the flag is
-//!   set if that wait has failed.
+//! * `events` counts the *events* (notifications from the state machine) that were published to the session before the
+//!   command was applied. The client delivers those events before the response.
+//! * `flag` is normally zero. The response to a `Linearizable` command is held back until all sessions have received
+//!   the events that the command published. The flag is set if they did not receive them in time.
+//!
+//! A client *attaches* a session to a connection with an `Open` or `Attach` request. The session then has a number on
+//! that connection, its *attachment*. Both requests have the output `Attached`. The output of a keep-alive has one
+//! `Detached` for each session that was not refreshed.
 
 use super::request::Attachment;
 use crate::code::{AnyCode, Code};
@@ -68,10 +66,12 @@ pub struct Attached {
     pub next: SequenceNumber,
     /// The number that identifies the session on this connection from now on.
     pub attachment: Attachment,
-    /// The group's recovery number, which changes when an operator lets the group continue without its quorum.
+    /// The group's recovery number. Despite the field's name, it identifies no process or data directory. It changes
+    /// when an operator lets the group continue without its quorum.
     pub incarnation: u32,
-    /// The maximum number of unacknowledged commands. The leader admits this many sequence numbers, starting at the
-    /// first command whose output the client has not acknowledged. The window is 0 in the response to a `ReaderAttach`.
+    /// The maximum number of commands whose outputs the client has not acknowledged. The leader admits this many
+    /// sequence numbers, starting at the first such command. The window is 0 in the response to `ReaderAttach`, which
+    /// attaches a session only for queries and events.
     pub window: u32,
 }
 
@@ -82,9 +82,10 @@ pub struct Detached {
     pub attachment: Attachment,
     /// The reason why the session was not refreshed.
     pub code: Code,
-    /// The leader of the session's group, if `code` says that this node is not the leader, and the leader is known.
+    /// The leader of the session's group. It is set if `code` says that this node is not the leader, and the node knows
+    /// the leader.
     pub leader: Option<NodeId>,
-    /// The term of the hint in `leader`.
+    /// The term of the leader that `leader` names.
     pub term: Term,
 }
 
@@ -130,7 +131,7 @@ const _: () = assert!(size_of::<AttachedLayout>() == 32 && size_of::<DetachedLay
 /// Test: `an_answer_that_no_frame_can_carry_is_refused`.
 pub const OUTPUT_BYTES_MAX: usize = FRAME_BYTES_MAX - HEADER_BYTES - size_of::<HeadLayout>();
 
-/// The value of the head's flag if a command's events were not received by all sessions in time.
+/// The value of the head's `flag` if some session did not receive a command's events in time.
 const UNRECEIVED: U16 = U16::new(0x8000);
 
 impl HeadLayout {
@@ -188,8 +189,8 @@ pub fn write_done(out: &mut Vec<u8>, request: u64, head: ResponseHead, output: &
     response.finish();
 }
 
-/// Appends the response to a `Linearizable` command that was applied, but whose events were not received by all
-/// sessions in time.
+/// Appends a successful response with the flag set. Use it if a `Linearizable` command was applied, but some session
+/// did not receive the command's events in time.
 pub fn write_unreceived(out: &mut Vec<u8>, request: u64, head: ResponseHead, output: &[u8]) {
     let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
     let head = HeadLayout {
@@ -201,8 +202,8 @@ pub fn write_unreceived(out: &mut Vec<u8>, request: u64, head: ResponseHead, out
     frame.finish();
 }
 
-/// Returns whether the response with this body reports that a command's events were not received by all sessions in
-/// time.
+/// Returns whether the flag is set in the response `body`. The flag means that some session did not receive the
+/// command's events in time.
 #[must_use]
 pub fn is_unreceived(body: &[u8]) -> bool {
     take::<HeadLayout>("response", body).is_ok_and(|(head, _)| head.flag == UNRECEIVED)
@@ -219,8 +220,8 @@ pub fn write_refusal(out: &mut Vec<u8>, request: u64, head: ResponseHead, refusa
     frame.finish();
 }
 
-/// Appends a refusal with a code that was added after `Code` was frozen. Such a code exists only in `AnyCode`, and has
-/// no [`Refusal`]. The decoder [`response`] ignores its `detail`.
+/// Appends a refusal whose code has no [`Refusal`] variant. `Refusal` and `Code` cannot get new variants, so newer
+/// codes exist only in `AnyCode`. The decoder [`response`] ignores the `detail` of such a refusal.
 pub fn write_code(
     out: &mut Vec<u8>,
     request: u64,
@@ -239,7 +240,8 @@ pub fn write_code(
 /// Returns the exact code in the body of a response, and the bytes after the head. Returns `None` if the body is too
 /// short, or if this version does not know the code.
 ///
-/// Use this for codes that exist only in `AnyCode`, because [`response`] maps them to the nearest [`Refusal`].
+/// Use this for codes that exist only in `AnyCode`. The decoder [`response`] replaces such a code with a fallback
+/// [`Refusal`], which it chooses by the range of the code's number.
 #[must_use]
 pub fn exact_code(body: &[u8]) -> Option<(AnyCode, &[u8])> {
     let (head, detail) = take::<HeadLayout>("response", body).ok()?;
@@ -259,7 +261,8 @@ pub fn write_attached(out: &mut Vec<u8>, request: u64, head: ResponseHead, attac
     write_done(out, request, head, layout.as_bytes());
 }
 
-/// Appends the response to a keep-alive to `out`. It lists the sessions that were not refreshed, and is usually empty.
+/// Appends the response to a keep-alive to `out`. The output lists the sessions that were not refreshed, and is usually
+/// empty.
 pub fn write_detached(out: &mut Vec<u8>, request: u64, detached: impl Iterator<Item = Detached>) {
     let mut response = ResponseWriter::begin(out, request, ResponseHead::default());
     for item in detached {
@@ -275,11 +278,12 @@ pub fn write_detached(out: &mut Vec<u8>, request: u64, detached: impl Iterator<I
     response.finish();
 }
 
-/// Decodes the body of a [`FrameKind::Response`] frame.
+/// Decodes the body of a [`FrameKind::Response`] frame. A code that [`Code`] lacks is decoded as the fallback refusal
+/// for its range of numbers, which the module `code` lists.
 ///
 /// # Errors
-/// Fails if the body is too short, if its flag is unknown, if the code is outside all ranges of [`Code`], or if the
-/// detail of a refusal is malformed.
+/// Fails if the body is too short, if its flag is unknown, if the code is in none of those ranges, or if the detail of
+/// a refusal is malformed.
 pub fn response(body: &[u8]) -> Result<Response<'_>, WireError> {
     let (layout, output) = take::<HeadLayout>("response", body)?;
     if layout.flag != UNRECEIVED {
@@ -322,7 +326,8 @@ pub fn attached(output: &[u8]) -> Result<Attached, WireError> {
     })
 }
 
-/// Decodes the items in the output of a keep-alive. The caller should stop at the first error.
+/// Decodes the output of a keep-alive, which lists the sessions that were not refreshed. The caller should stop at the
+/// first error.
 pub fn detached(output: &[u8]) -> impl Iterator<Item = Result<Detached, WireError>> + '_ {
     output.chunks(size_of::<DetachedLayout>()).map(|chunk| {
         let layout: &DetachedLayout = exactly("detached", chunk)?;

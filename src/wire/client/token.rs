@@ -1,14 +1,15 @@
-//! Formats and parses *tokens*, which record how far a program has seen the logs of some Raft groups.
+//! Formats and parses *tokens*. A token records the last log index that a program has seen in each of several Raft
+//! groups.
 //!
-//! A replica that lags behind may answer a query from an old state. A program that has written something can pass a
-//! token to another program, whose reads then reflect those writes at any replica.
+//! A replica that lags behind may answer a query from an old state. To avoid stale reads, a writer can pass a token to
+//! another program. That program's reads then reflect the writes, at any replica.
 //!
 //! ```text
 //!   m1-CLUSTER-GROUP.STAMP.RECOVERY.INDEX-GROUP.STAMP.RECOVERY.INDEX-CHECKSUM        all hexadecimal
 //! ```
 //!
-//! The checksum covers all text before it. Without the checksum, a truncated token could still be valid, and name an
-//! earlier index.
+//! Each `GROUP.STAMP.RECOVERY.INDEX` is one `Position`. The checksum covers all text before it. Without the checksum, a
+//! truncated token could still be valid, and name an earlier index.
 
 use core::fmt::{self, Write};
 use core::str::FromStr;
@@ -17,8 +18,8 @@ use margay_types::{ClusterId, GroupId, Index, Stamp};
 /// The start of every token. It includes the version of the format.
 const PREFIX: &str = "m1";
 
-/// Records how far a program has seen the logs of some groups, so that another program can read at least that state.
-/// The text form needs no quoting in shells, URLs or HTTP headers.
+/// Records the last log index that a program has seen in each of several groups. With it, another program can read a
+/// state that is at least as new. The text form needs no quoting in shells, URLs or HTTP headers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
     cluster: ClusterId,
@@ -31,10 +32,10 @@ pub struct Token {
 pub struct Position {
     /// The id of the group.
     pub group: GroupId,
-    /// The generation number that distinguishes the group from other groups with the same id.
+    /// The group's generation number, which distinguishes it from other groups with the same id.
     pub stamp: Stamp,
-    /// The group's recovery number. It changes when an operator lets the group continue without its quorum, after which
-    /// an index may refer to a different entry.
+    /// The group's recovery number. It changes when an operator lets the group continue without its quorum. After such
+    /// a recovery, the same index may refer to a different entry.
     pub recovery: u32,
     /// The index of the last log entry that was seen.
     pub index: Index,

@@ -1,5 +1,5 @@
-//! Encodes and decodes a Raft append request. Its body is a fixed head, followed by records exactly as they are stored
-//! in the log.
+//! Encodes and decodes a Raft append request. Its body is a fixed head, followed by *records*: the log entries, exactly
+//! as they are stored in the log.
 //!
 //! ```text
 //!   0       4      6    8      12      16              20     24
@@ -8,8 +8,8 @@
 //!   │ previous index │ last │ commit │ stable │ round │ records ...
 //! ```
 //!
-//! `from` and `to` are replica numbers. The other fields are those of `AppendEntries`. If bit 0 of the flags is set,
-//! the frame may contain fewer records than `last` implies.
+//! `from` and `to` are replica numbers. The other fields are documented in `AppendEntries`. `last` is the index of the
+//! request's last entry. If bit 0 of the flags is set, the records may end before that entry.
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
@@ -25,7 +25,7 @@ pub const APPEND_HEAD_BYTES: usize = size_of::<AppendHead>();
 
 const WHAT: &str = "append head";
 
-/// The flag that allows the frame to contain fewer records than `last` implies.
+/// The flag that allows the records to end before the index `last`.
 const MAY_SHORTEN: u32 = 1;
 
 const _: () = assert!(APPEND_HEAD_BYTES == 64, "records start at a multiple of 8");
@@ -64,8 +64,8 @@ impl AppendHead {
         }
     }
 
-    /// Appends the frame header and this head to `out`. The caller must send `records_bytes` bytes of log records
-    /// directly after them, and may take those from another buffer.
+    /// Appends the frame header and this head to `out`, but not the log records. The caller must send the records
+    /// directly afterwards, possibly from another buffer. `records_bytes` is their total size.
     ///
     /// # Panics
     /// Panics if the frame would be larger than [`frame::FRAME_BYTES_MAX`].
@@ -76,6 +76,7 @@ impl AppendHead {
         out.extend_from_slice(self.as_bytes());
     }
 
+    /// Converts this head to an `AppendEntries`, which describes the request but contains no records.
     fn entries(&self) -> AppendEntries {
         AppendEntries {
             term: Term::new(self.term.get()),
@@ -92,8 +93,8 @@ impl AppendHead {
     }
 }
 
-/// Decodes the body of a [`FrameKind::PeerAppend`] frame. Returns the envelope, the request and the log records. The
-/// records are not validated here.
+/// Decodes the body of a [`FrameKind::PeerAppend`] frame. Returns the envelope (the group, the sender and the
+/// receiver), the request and the log records. The records are not validated here.
 ///
 /// # Errors
 /// Fails if the head is too short, if it has unknown flags or non-zero reserved bytes, or if `last` is below the

@@ -1,8 +1,18 @@
-//! Defines the bodies of the small Raft messages that `messages` packs into frames. Each kind of message has a body of
-//! a fixed size.
+//! Defines the bodies of the small Raft messages that the module `messages` packs into frames. Each kind of message has
+//! a body of a fixed size.
 //!
-//! This file also has the functions that convert between these bodies and the message types of `margay_raft`, where the
-//! fields are documented. Each `read_*` function also returns the bytes after the body.
+//! This file also converts between these bodies and the message types of `margay_raft`. Each `read_*` function decodes
+//! one body, and also returns the bytes after it.
+//!
+//! `margay_raft` documents all fields. These are some that the Raft paper does not have:
+//!
+//! * `transfer`: whether the previous leader initiated the election.
+//! * `proven`: the last index at which the follower knows that its log matches the leader's.
+//! * `round`: a sequence number that the leader sends and the follower echoes, to confirm reads.
+//! * `sticky_ticks`: for how long after hearing from the leader the follower refuses to vote for other candidates.
+//! * `applies`: whether the follower's state machine is running.
+//! * `fenced`: whether the follower is excluded from quorums.
+//! * `stable_index`: the index up to which the log is durable on the members that the group waits for.
 
 use crate::error::WireError;
 use crate::layout::{flag, take, zeros};
@@ -36,7 +46,8 @@ layouts! {
     AppendAcceptedBody(24) {
         proven: U64, round: U64, sticky_ticks: U32, applies: u8, fenced: u8, zero: [u8; 2],
     }
-    /// The body of an `AppendResponse` that rejects the append.
+    /// The body of an `AppendResponse` that refuses the append. `previous` is the request's previous index. The hint is
+    /// the last position at which the two logs may still match.
     AppendRefusedBody(40) {
         previous: U64, hint_index: U64, round: U64, hint_term: U32, sticky_ticks: U32,
         applies: u8, fenced: u8, zero: [u8; 6],
@@ -52,13 +63,18 @@ layouts! {
     ReadIndexBody(8) { request: U64, }
     /// The body of the leader's `ReadIndexResponse`. `index` is valid only if `known` is 1.
     ReadIndexResponseBody(24) { request: U64, index: U64, known: u8, zero: [u8; 7], }
-    /// The body of `Recollection`, which helps a replica to detect that it has lost data. It lists the term and the
-    /// entries that the receiver has acknowledged, as the sender remembers them.
+    /// The body of `Recollection`, with which the receiver can detect that it has lost data. The sender reports what it
+    /// remembers about the receiver:
+    ///
+    /// * `committed_*` is the last committed entry that the receiver had on disk.
+    /// * `matched_*` is the last index that the receiver acknowledged, with the term of the leader at that time.
+    /// * `answered` is the greatest term recorded from the receiver's messages.
     RecollectionBody(32) {
         committed_index: U64, matched_index: U64, committed_term: U32, matched_term: U32,
         answered: U32, zero: [u8; 4],
     }
-    /// The position of one log entry. This is the body of `LeaderProgress`, `Readmission` and `Contradiction`.
+    /// The position (index and term) of one log entry. Three messages have this body: `LeaderProgress`, `Readmission`
+    /// and `Contradiction`.
     PositionBody(16) { index: U64, term: U32, zero: [u8; 4], }
 }
 
@@ -187,6 +203,7 @@ pub(super) fn read_recollection(term: Term, body: &[u8]) -> Result<(Message, &[u
     Ok((Message::Recollection(recollection), remainder))
 }
 
+/// Returns the candidate's last log position, the `transfer` flag, and the remaining bytes.
 pub(super) fn read_vote_request(body: &[u8]) -> Result<(Position, bool, &[u8]), WireError> {
     let (request, remainder) = take::<VoteRequestBody>("vote request", body)?;
     zeros("vote request", &request.zero)?;
@@ -201,6 +218,7 @@ pub(super) fn read_vote_request(body: &[u8]) -> Result<(Position, bool, &[u8]), 
     ))
 }
 
+/// Returns whether the vote was granted, and the remaining bytes.
 pub(super) fn read_vote_response(body: &[u8]) -> Result<(bool, &[u8]), WireError> {
     let (response, remainder) = take::<VoteResponseBody>("vote", body)?;
     zeros("vote", &response.zero)?;

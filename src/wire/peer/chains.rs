@@ -2,7 +2,10 @@
 //!
 //! An effect chain is a running hash of the outputs, events and timer changes of a replica's state machine. Replicas
 //! that applied the same entries must have the same chain, so a difference reveals a nondeterministic or faulty
-//! machine. The messages have a fixed size, and one frame may contain many of them:
+//! machine.
+//!
+//! A message is called a *word* (`ChainWord`), and its field `says` gives its type. Messages have a fixed size, and one
+//! frame may contain many of them:
 //!
 //! ```text
 //!   0       4      6    8       16               32      33        40
@@ -25,7 +28,8 @@ pub enum ChainSays {
     Mine = 1,
     /// Reports the majority's chain at the index. The receiver has a different chain, and must stop its state machine.
     NotYours = 2,
-    /// Asks for the receiver's chain at the index, or at a later index. The message contains the sender's chain.
+    /// Asks for the receiver's chain at the index. If the receiver does not have that chain, it may report its newest
+    /// one instead. The request also contains the sender's chain.
     WhatIsYours = 3,
     /// Reports that the replicas differ at the index, and that no chain has a majority. The receiver must stop its
     /// state machine.

@@ -1,4 +1,4 @@
-//! Sorts the frames that a node receives from other nodes into one enum, `PeerFrame`.
+//! Decodes the frames that a node receives from other nodes into one enum, `PeerFrame`. A *group* is a Raft group.
 
 use super::append::append;
 use super::envelope::Envelope;
@@ -9,41 +9,45 @@ use crate::frame::{AnyFrame, AnyKind};
 use margay_raft::AppendEntries;
 use margay_types::GroupId;
 
-/// A frame from another node, which borrows its body from the receive buffer.
+/// A frame from another node. It borrows its body from the receive buffer.
 ///
-/// `decode` decodes only the frames for replication: `Append`, `Messages` and `Stream`. The other variants contain the
-/// raw body, because their handlers decide what a malformed body means. For example, even a malformed `Rest` frame
-/// shows that its sender is alive.
+/// Only the frames for replication are decoded fully: `Append`, `Messages` and `Stream`. The other variants contain the
+/// raw body, so that their handlers can decide what a malformed body means. For example, even a malformed heartbeat
+/// (`Rest`) shows that its sender is alive.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum PeerFrame<'a> {
     /// A Raft append request, with its log records.
     Append(Envelope, AppendEntries, &'a [u8]),
-    /// Small Raft messages of any number of groups. The messages before a malformed message still take effect.
+    /// An iterator over small Raft messages of any number of groups. It decodes them one by one, so the messages before
+    /// a malformed one still take effect.
     Messages(Messages<'a>),
-    /// One message in the transfer of a checkpoint.
+    /// One message in the transfer of a checkpoint (a snapshot).
     Stream(StreamWord<'a>),
     /// Compares effect chains, the running hashes of the results of state machines.
     Chains(&'a [u8]),
     /// Reports whether the sending shard has free space for commands.
     Room(&'a [u8]),
-    /// The sending shard's heartbeat, with the idle groups that stop or resume their own heartbeats.
+    /// The sending shard's heartbeat. It also lists the groups that go to *rest* or wake up. A group at rest is idle,
+    /// and sends no heartbeats of its own.
     Rest(&'a [u8]),
-    /// The generation numbers of the sender's groups, which distinguish groups with the same id.
+    /// Reports the *stamps* of the sender's groups. A stamp is a generation number that distinguishes groups with the
+    /// same id.
     Stamps(&'a [u8]),
-    /// The forced recoveries of a group, as the sender's replica knows them.
+    /// Lists the forced recoveries of a group that the sender's replica knows of. In a forced recovery, an operator
+    /// lets a group continue without its quorum.
     History(&'a [u8]),
     /// Asks the receiver to create a replica.
     Invitation(&'a [u8]),
-    /// Asks leaders to replace the sender's damaged replicas.
+    /// Carries repair requests (*pleas*), which ask leaders to replace the sender's damaged replicas.
     Pleas(&'a [u8]),
     /// Lists the nodes whose data directories were replaced.
     Places(&'a [u8]),
     /// Shares the table of the cluster's nodes, or facts about the sending node.
     Nodes(&'a [u8]),
-    /// Asks a group to change its members, or responds to such a request.
+    /// Asks a group to take a step in a membership change, or responds to such a request.
     Steps(&'a [u8]),
-    /// Asks whether replicas were removed from their groups, or confirms it.
+    /// Asks whether replicas were removed from their groups, or confirms their removal.
     Removals(&'a [u8]),
     /// Compares the terms in the logs of two replicas, to detect divergence.
     Lineage(&'a [u8]),
@@ -93,8 +97,8 @@ impl<'a> PeerFrame<'a> {
         })
     }
 
-    /// Returns the group of an `Append` or a `Stream`. Returns `None` for the other variants, whose bodies are not
-    /// decoded yet.
+    /// Returns the group of an `Append` or a `Stream`. Returns `None` for the other variants, whose bodies are still
+    /// undecoded or may concern several groups.
     #[must_use]
     pub const fn group(&self) -> Option<GroupId> {
         match self {

@@ -1,7 +1,8 @@
-//! Encodes and decodes the frame with which a shard reports to other nodes whether it has free space for commands.
+//! Encodes and decodes the `PeerRoom` frame, with which a shard reports to other nodes whether it has *room*: free
+//! space for new commands.
 //!
-//! All groups of a shard share one log, so a single byte covers them all. Leaders use the reports to find out whether a
-//! quorum can store new commands.
+//! A shard is a part of a node that runs many Raft groups. These groups share one log, so one flag is enough for all of
+//! them. Leaders use the reports to find out whether a quorum can store new commands.
 //!
 //! ```text
 //!   0           1       8

@@ -1,9 +1,11 @@
-//! Encodes and decodes the message with which a replica reports its group's *history*, the list of its forced
-//! recoveries.
+//! Encodes and decodes the message that reports a Raft group's *history*, the list of its forced recoveries. The types
+//! of such messages between nodes have names that end in `Word`.
 //!
 //! In a forced recovery, an operator lets a group continue without its quorum, which can lose committed entries.
-//! Replicas with different histories may have conflicting logs, so they must not exchange Raft messages. For a group
-//! that was recovered, a shard sends this message instead of a `StampWord`.
+//! Replicas with different histories may have conflicting logs, so they must not exchange Raft messages.
+//!
+//! A node normally identifies a group to its peers with a `StampWord`, which has the group's generation number. For a
+//! group that was recovered, it sends a `HistoryWord` instead.
 
 use crate::admin::{decode, encode};
 use crate::error::WireError;
@@ -11,7 +13,7 @@ use crate::frame::{AnyKind, FrameWriter};
 use margay_types::{GroupId, History, Stamp};
 use serde::{Deserialize, Serialize};
 
-/// The message in which a shard describes its replica of a group that was recovered by force.
+/// A message that describes the sender's replica of a group that has had a forced recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HistoryWord {
@@ -19,12 +21,11 @@ pub struct HistoryWord {
     pub group: GroupId,
     /// The group's generation number on the sender, which distinguishes groups with the same id.
     pub stamp: Stamp,
-    /// Whether the sender asks for the receiver's history, because it does not know it.
+    /// Whether the sender asks the receiver to reply with its own history, which the sender does not know yet.
     pub asks: bool,
-    /// The [`History::number`] of the replica's history.
+    /// The number that identifies the replica's whole history. See [`History::number`].
     pub number: u32,
-    /// The list of the group's forced recoveries. A new replica knows only a prefix of the list until it has received
-    /// the log.
+    /// The group's forced recoveries. A new replica may list only the earliest ones, until it has received the log.
     pub history: History,
     /// The encoded `Lineage` of the replica, which lists the terms in its log.
     pub lineage: Vec<u8>,

@@ -7,8 +7,9 @@
 //!   │ u32   │ u16  │ u16│ u32             │ u32            │ u64                 │
 //! ```
 //!
-//! `to` is the number of the new replica. The name of the state machine and the description are those with which the
-//! group was created. Every replica of the group stores them.
+//! `from` is the leader's replica number, and `to` is that of the new replica. `machine` is the name of the group's
+//! state machine, and `machine length` is the size of that name in bytes. `description` holds the settings with which
+//! the group was created. Every replica of the group stores the name and the description.
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
@@ -31,7 +32,8 @@ pub struct Invitation<'a> {
     pub configuration: Index,
     /// The name of the group's state machine.
     pub machine: &'a str,
-    /// The version, the options and the first members of the group, as the servers encode them.
+    /// The encoded settings with which the group was created: its version, its options and its first members. This
+    /// crate does not interpret them.
     pub description: &'a [u8],
 }
 

@@ -1,16 +1,19 @@
-//! Encodes and decodes the messages about *kept entries*, the log entries that a state machine retains as part of its
-//! state.
+//! Encodes and decodes `PeerKept` frames, which carry messages about kept entries and about rebuilding a state machine.
 //!
-//! A member that lacks such entries requests them from another member. Each entry is identified by its index and its
-//! checksum, which is unambiguous even if logs have diverged. So any member may respond, in any term.
+//! *Kept entries* are log entries that a state machine retains as part of its state. A member that lacks such entries
+//! requests them from another member. The request identifies each entry by its index and its checksum, which is
+//! unambiguous even if logs have diverged. So any member may respond, in any term.
 //!
 //! ```text
 //!   0       4      6    8      9      16
-//!   │ group │ from │ to │ says │ zero │ a list of (index u64, checksum u32), or records, or a u64, or nothing
+//!   │ group │ from │ to │ says │ zero │ content ...
 //! ```
 //!
-//! The same kind of frame carries messages about rebuilding a member's state machine. `says` is the type of the
-//! message.
+//! `says` is the type of the message, and determines the content:
+//!
+//! * `Wants`: a list of (index `u64`, checksum `u32`).
+//! * `Sends`: log records.
+//! * `Rebuilds` and `Repack`: a `u64`, except that `Repack::Later` has no content.
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
@@ -20,8 +23,10 @@ use margay_types::Index;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
+/// The name of these messages in decoding errors.
 const WHAT: &str = "a word about kept entries";
 
+// The values of `Layout::says`, the type of the message.
 const WANTS: u8 = 1;
 const SENDS: u8 = 2;
 const REBUILDS: u8 = 3;
@@ -40,10 +45,11 @@ pub enum KeptSays<'a> {
     /// Reports to the leader that the sender is rebuilding its state machine. The number is the progress:
     ///
     /// * 0 while the sender waits for its checkpoint to be decoded.
-    /// * Then the size in bytes of the kept entries that the machine has got back.
+    /// * After that, the total bytes of the kept entries that have been loaded back into the state machine.
     /// * `u64::MAX` while the sender replays its log or rewrites a damaged log segment.
     Rebuilds(u64),
-    /// Negotiates an optional rebuild. Older nodes ignore this message.
+    /// Requests, grants or postpones a rebuild that defragments the state machine's memory. Older nodes ignore this
+    /// message.
     Repack(Repack),
 }
 
@@ -54,7 +60,7 @@ pub enum KeptSays<'a> {
 pub enum Repack {
     /// The member asks for permission. The number is the time of the request, by the member's own clock.
     Asks(u64),
-    /// The leader grants a request. The number repeats the time from that request's `Asks`.
+    /// The leader grants a request. The number is copied from the `Asks` message, and identifies the request.
     Admitted(u64),
     /// The leader does not grant the request for now, for example because another member repacks first.
     Later,
@@ -69,6 +75,7 @@ struct Layout {
     zero: [u8; 7],
 }
 
+/// One element of the list in a `Wants` message.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct EntryIdLayout {

@@ -1,16 +1,19 @@
-//! Encodes and decodes the messages with which replicas compare their *lineages*, the lists of the terms in their logs.
+//! Encodes and decodes the messages with which replicas compare their lineages. A *lineage* lists the terms of a log.
 //!
-//! After a disk rollback, two replicas may have committed different entries at the same index. Comparing the lineages
-//! reveals that.
+//! If a disk is rolled back to an earlier state, two replicas may commit different entries at the same index. Comparing
+//! their lineages reveals such a conflict.
 //!
 //! ```text
 //!   0       4      6    8      12     13     16
 //!   │ group │ from │ to │ term │ says │ zero │ content ...
 //! ```
 //!
-//! `says` selects the variant of `LineageBody`. The content is empty for `Request`, and an encoded lineage for `Leader`
-//! and `Committed`. For `Started`, it is the last index (`u64`) and the term (`u32`) that the sender found on its disk
-//! at startup.
+//! `says` is the type of the message. It selects the variant of `LineageBody`, and determines the content:
+//!
+//! * `Request`: no content.
+//! * `Leader`: the encoded lineage of the leader's whole log.
+//! * `Committed`: the encoded lineage of a follower's committed entries.
+//! * `Started`: the last index (`u64`) and the term (`u32`) that the sender found on its disk at startup.
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
@@ -21,6 +24,7 @@ use margay_types::{Index, Term};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
+/// The name of these messages in decoding errors.
 const WHAT: &str = "a message about a lineage";
 
 /// The fixed part at the start of the body.
@@ -33,6 +37,7 @@ struct Layout {
     zero: [u8; 3],
 }
 
+/// The content of a `Started` message.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct StartLayout {
@@ -42,6 +47,7 @@ struct StartLayout {
 
 const _: () = assert!(size_of::<Layout>() == 16, "as drawn above");
 
+// The values of `Layout::says`, the type of the message.
 const ASK: u8 = 1;
 const LEADER: u8 = 2;
 const COMMITTED: u8 = 3;

@@ -1,14 +1,16 @@
 //! Packs the small Raft messages of many groups into one frame, and unpacks them. This avoids a frame header for each
 //! vote, heartbeat or response.
 //!
+//! Each message has this layout:
+//!
 //! ```text
 //!   0       4      6    8      9      12     16
-//!   │ group │ from │ to │ kind │ zero │ term │ body of that kind (see `bodies`): a multiple of 8 bytes
+//!   │ group │ from │ to │ kind │ zero │ term │ body ...
 //! ```
 //!
-//! The body of each kind has a fixed size, so the messages need no length fields. As a result, a reader cannot skip a
-//! kind that it does not know, and loses the rest of the frame. That cannot happen between versions that have agreed on
-//! a protocol.
+//! The module `bodies` defines the body for each kind. Its size is fixed, and is a multiple of 8 bytes, so the messages
+//! need no length fields. The drawback is that a reader cannot skip a kind that it does not know, and loses the rest of
+//! the frame. A sender must therefore use only the kinds of the protocol version that both sides have agreed on.
 
 use super::bodies::{
     AppendRefusedBody, HeartbeatBody, HeartbeatResponseBody, ReadIndexBody, ReadIndexResponseBody,
@@ -46,6 +48,9 @@ const _: () = assert!(size_of::<Head>() == 16, "bodies begin at a multiple of 8"
 const MESSAGE_BYTES_MAX: usize = size_of::<Head>() + size_of::<AppendRefusedBody>();
 
 /// The kind of a message, as it is encoded in its head.
+///
+/// The kinds from `Recall` on are additions to Raft. They detect and handle a replica that has lost votes or entries.
+/// The variants of `Message` with the same names describe them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 enum Kind {
@@ -141,6 +146,7 @@ impl MessagesWriter {
     }
 }
 
+/// Appends the head and the body of `message` to `out`.
 fn write(out: &mut Vec<u8>, envelope: Envelope, message: &Message) {
     let mut put = |kind, term, body: &[u8]| put(out, Head::new(envelope, kind, term), body);
     match message {
@@ -222,7 +228,8 @@ fn write_append_response(response: &AppendResponse, put: &mut impl FnMut(Kind, T
     }
 }
 
-/// Encodes the messages that detect and handle a replica that has lost votes or entries.
+/// Encodes one of the messages that detect and handle a replica that has lost votes or entries. Panics for any other
+/// message.
 fn write_loss_message(message: &Message, put: &mut impl FnMut(Kind, Term, &[u8])) {
     match message {
         Message::Recall(it) => put(Kind::Recall, it.term, &[]),
@@ -304,6 +311,7 @@ impl Iterator for Messages<'_> {
     }
 }
 
+/// Decodes the message at the start of `bytes`. Also returns the bytes that follow the message.
 fn read(bytes: &[u8]) -> Result<(Envelope, Message, &[u8]), WireError> {
     let (head, body) = take::<Head>("message head", bytes)?;
     zeros("message head", &head.zero)?;
@@ -316,6 +324,7 @@ fn read(bytes: &[u8]) -> Result<(Envelope, Message, &[u8]), WireError> {
     Ok((envelope, message, remainder))
 }
 
+/// Decodes the body at the start of `body`. Also returns the bytes that follow it, which belong to later messages.
 fn read_body(kind: Kind, term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
     match kind {
         Kind::PreVote => {

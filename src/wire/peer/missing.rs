@@ -1,16 +1,20 @@
 //! Encodes and decodes the messages with which a damaged replica fetches the log entries that it lacks. Any member may
 //! have the entries, so no leader is needed.
 //!
-//! The request describes the entries with a `Missing`. The response repeats that description, and adds the records.
+//! The request describes the entries with a `Missing`. The response repeats that description, and adds the entries as
+//! log records.
 //!
 //! ```text
 //!   0       4           8       16           24        32      40
 //!   │ group │ last term │ first │ last index │ created │ stamp │ in a response: log records ...
 //! ```
 //!
-//! A damaged replica may not know its own replica number, so these messages have no envelope. They identify the group
-//! by its id and two more values. `created` is the index of the entry that created the group, in the log of the
-//! cluster's metadata group. `stamp` is the generation number that distinguishes groups with the same id.
+//! A damaged replica may not know its own replica number, so these messages name no sending or receiving replica. They
+//! identify the group by three values:
+//!
+//! * `group` is its id, which may have been assigned more than once.
+//! * `created` is the index of the entry that created the group, in the log of the cluster's metadata group.
+//! * `stamp` is a generation number that distinguishes groups with the same id.
 
 use crate::error::WireError;
 use crate::frame::{FrameKind, FrameWriter};
@@ -25,15 +29,17 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 pub struct Missing {
     /// The group of the replica.
     pub group: GroupId,
-    /// The index of the metadata group's entry that created the group, and the group's generation number.
+    /// Two values that distinguish the group from others with the same id. The `Index` is that of the entry that
+    /// created the group, in the log of the cluster's metadata group. The `Stamp` is the group's generation number.
     pub origin: (Index, Stamp),
     /// The index of the first missing entry.
     pub first: Index,
-    /// The position of the last missing entry, or of a later entry. By Raft's log matching, any log that contains this
-    /// entry has the right versions of the missing entries.
+    /// The term and the index of the last missing entry, or of a later entry. By Raft's Log Matching Property, any log
+    /// that contains this entry has the right versions of the missing entries.
     pub last: Position,
 }
 
+/// The fixed part at the start of the body.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 struct Layout {

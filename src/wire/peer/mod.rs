@@ -1,7 +1,11 @@
 //! Defines the messages between nodes: Raft's messages, and those for repairs and membership changes.
 //!
-//! Each append has its own frame, because its records are sent directly from the log's buffers. The other Raft messages
-//! are small, so a shard packs those for one peer into a shared frame in each iteration of its event loop.
+//! Each append (Raft's AppendEntries) has its own frame, because its records are sent directly from the log's buffers.
+//! The other Raft messages are small, so they can share a frame. A shard (one of a node's event loops) packs the
+//! small messages for one peer together in each iteration.
+//!
+//! The table shows which module encodes each kind of frame. "postcard" means a value that is serialized with the crate
+//! of that name.
 //!
 //! ```text
 //!   kind           module          body, after the frame's header of 24 bytes
@@ -25,8 +29,10 @@
 //!   PeerAudit      admin::audit    postcard
 //! ```
 //!
-//! The hello (the handshake of the connection) identifies the two nodes. Most messages between two replicas identify
-//! them in an [`Envelope`].
+//! The handshake of a connection identifies the two nodes. Most messages also carry an [`Envelope`], which names the
+//! group, the sending replica and the receiving replica.
+//!
+//! In the exported names, `Word` means a message, and `Says` means the type or the content of a message.
 
 mod append;
 mod bodies;

@@ -1,9 +1,10 @@
-//! Encodes and decodes the messages about the *node table*, the list of the cluster's nodes. They are sent between the
-//! first shards of two nodes.
+//! Encodes and decodes the messages about the *node table*, the list of the cluster's nodes. A node sends and receives
+//! them on its first shard (event loop).
 //!
-//! A node with an outdated table would refuse nodes that have joined since. So two nodes of one cluster exchange their
-//! tables even if one refuses the other's hello (the handshake). Each sends one frame after the hellos. In this way, a
-//! node that was down learns which nodes have joined, and a node that was removed learns of its removal.
+//! A node with an outdated table refuses connections from nodes that its table does not list yet. To correct such a
+//! table, two nodes of one cluster exchange their tables even if one refuses the other's handshake. Each sends its
+//! table in one frame after the handshake. In this way, a node that was down learns which nodes have joined, and a node
+//! that was removed learns of its removal.
 
 use crate::admin::{MachineOffer, NodeTable, decode, encode};
 use crate::error::WireError;
@@ -17,8 +18,8 @@ use serde::{Deserialize, Serialize};
 pub enum NodeWord {
     /// The sender's copy of the node table.
     Table(NodeTable),
-    /// Reports that the sender is leaving the cluster according to this revision of the table, and has no replicas left
-    /// except that of the metadata group.
+    /// Reports that the sender, which is leaving the cluster, has no replicas left except that of the cluster's
+    /// metadata group. The `Revision` is the version of the node table that lists the sender as leaving.
     Empty(Revision),
     /// The state machines that the sender's binary supports.
     Machines(Vec<MachineOffer>),

@@ -1,12 +1,12 @@
-//! Encodes and decodes the messages for *quiescence* (called "rest" in the names here), in which an idle group stops
-//! sending Raft heartbeats.
+//! Encodes and decodes the messages for *quiescence*, in which an idle group stops sending Raft heartbeats. The names
+//! in this file call quiescence "rest".
 //!
-//! With many groups, heartbeats alone would keep a shard busy. So the leader of an idle group announces once that the
-//! group is quiescent. From then on, one *shard heartbeat* between two shards replaces the heartbeats of all their
-//! quiescent groups.
+//! A shard (one of a node's event loops) may host so many groups that their heartbeats alone would keep it busy. So the
+//! leader of an idle group announces once that the group is quiescent. From then on, one *shard heartbeat* between two
+//! shards replaces the heartbeats of all their quiescent groups.
 //!
-//! A `PeerRest` frame contains any number of the following messages. A shard heartbeat is such a frame without
-//! messages.
+//! A shard heartbeat is a `PeerRest` frame with an empty body. Other `PeerRest` frames contain one or more messages
+//! with this layout, where `says` is the type of the message:
 //!
 //! ```text
 //!   0       4      6    8      12     13     16
@@ -25,8 +25,8 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum RestSays {
-    /// The leader announces that all members have the log up to `last`, and that shard heartbeats replace its Raft
-    /// heartbeats from now on.
+    /// The leader announces that the group is quiescent. All members have the log up to `RestWord::last`, and shard
+    /// heartbeats replace the leader's Raft heartbeats from now on.
     Rest = 1,
     /// The sender is not quiescent, so the receiver must stop relying on shard heartbeats for this group.
     Wake = 2,
@@ -73,7 +73,7 @@ pub fn write_rest(out: &mut Vec<u8>, messages: &[RestWord]) {
     frame.finish();
 }
 
-/// Decodes the body of a `PeerRest` frame. Messages of an unknown type are skipped.
+/// Decodes the quiescence messages in the body of a `PeerRest` frame. Messages of an unknown type are skipped.
 ///
 /// # Errors
 /// Fails if the length of the body is not a multiple of the size of a message.

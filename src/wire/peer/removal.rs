@@ -1,7 +1,8 @@
 //! Encodes and decodes the messages from which a replica learns that it was removed from its group.
 //!
-//! A removed replica gets no more entries, so it may never see its removal in the log. It deletes its data only when a
-//! leader sends it a `Proof`. The body of the frame is one [`RemovalWord`], encoded with postcard.
+//! A removed replica gets no more entries, so it may never see its removal in the log. Instead, the group's leader
+//! confirms the removal with a `Proof`, which allows the replica to delete its data. The body of the frame is one
+//! [`RemovalWord`], encoded with postcard.
 
 use crate::admin::decode;
 use crate::error::WireError;
@@ -9,23 +10,24 @@ use crate::frame::AnyKind;
 use margay_types::{GroupId, History, Index, ReplicaNumber, Stamp};
 use serde::{Deserialize, Serialize};
 
-/// A leader's statement that its group's committed configuration has no member on the receiving node.
+/// A leader's statement that the receiving node has no member in the group's committed configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Proof {
     /// The id of the group.
     pub group: GroupId,
-    /// The index of the metadata group's entry that created the group, and the group's generation number. They
-    /// distinguish groups with the same id.
+    /// Two values that distinguish the group from others with the same id. The `Index` is that of the entry that
+    /// created the group, in the log of the cluster's metadata group. The `Stamp` is the group's generation number.
     pub origin: (Index, Stamp),
-    /// The list of the group's forced recoveries, in which an operator let it continue without its quorum.
+    /// The list of the group's forced recoveries. In a forced recovery, an operator lets a group continue without its
+    /// quorum.
     pub history: History,
-    /// The recovery number that the leader sends in an `Invitation` to a new replica.
+    /// The group's recovery number, which changes with a forced recovery.
     pub recovery_number: u32,
     /// The greatest replica number that the group has assigned. The proof says nothing about replicas with greater
     /// numbers.
     pub greatest: ReplicaNumber,
-    /// The encoded `Lineage` of the leader, which lists the terms of its committed entries.
+    /// The terms of the leader's committed entries, as an encoded `Lineage`.
     pub lineage: Vec<u8>,
 }
 
@@ -39,8 +41,8 @@ pub enum RemovalWord {
     Proofs(Vec<Proof>),
 }
 
-/// Appends a `PeerRemovals` frame with `message` to `out`. The caller must limit the message's list, so that it fits
-/// into a frame.
+/// Appends a `PeerRemovals` frame with `message` to `out`. The caller must keep the list in `message` short enough to
+/// fit into one frame.
 ///
 /// # Errors
 /// Fails if the message cannot be encoded. Nothing is appended in that case.

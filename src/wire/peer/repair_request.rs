@@ -1,5 +1,5 @@
-//! Encodes and decodes the requests with which a node asks the leaders of groups to replace its damaged replicas. One
-//! frame may contain many requests:
+//! Encodes and decodes *repair requests*, which the names in this file call "pleas". With such a request, a node asks a
+//! group's leader to replace the node's damaged replica. One frame may contain many requests, each with this layout:
 //!
 //! ```text
 //!   0       4         6      8
@@ -7,7 +7,7 @@
 //!   │ u32   │ u16     │ u16  │
 //! ```
 //!
-//! `replica` is 0 if the damage has also destroyed the replica's number.
+//! `replica` is the number of the damaged replica, or 0 if the damage has destroyed that number too.
 
 use crate::error::WireError;
 use crate::frame::{FrameKind, FrameWriter};

@@ -1,8 +1,11 @@
-//! Encodes and decodes the list of the nodes whose data directories were replaced since the cluster was formed.
+//! Encodes and decodes the list of *node replacements*. A node is replaced when it gets a new data directory. A
+//! `Placed` describes one replaced node, and the names in this file call the list "places".
 //!
-//! A node that has just started knows only the replacements in its last checkpoint of the metadata group. It would
-//! refuse connections from nodes that were replaced later. One of those may lead the metadata group, so the node could
-//! not catch up. Therefore the other nodes send it the list. The body of the frame is that list, encoded with postcard.
+//! A node that has just started knows only the replacements in its last checkpoint of the cluster's metadata group. It
+//! would refuse connections from nodes that were replaced later. If such a node leads the metadata group, the started
+//! node could not catch up. Therefore the other nodes send the list to the started node.
+//!
+//! The body of the frame is the list, encoded with postcard.
 
 use crate::admin::system::Placed;
 use crate::admin::{decode, encode};

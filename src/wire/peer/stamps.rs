@@ -1,8 +1,11 @@
-//! Encodes and decodes the messages with which two shards exchange the *stamps* of the groups that they have in common.
+//! Encodes and decodes the messages with which two shards (event loops on different nodes) exchange the *stamps* of the
+//! groups that both host.
 //!
-//! If an operator recovers the cluster's metadata group by force, it may assign a group id a second time. A stamp is a
-//! generation number that distinguishes such groups, so that their replicas do not accept each other's messages. One
-//! frame may contain many stamps:
+//! The cluster's metadata group assigns group ids. If an operator forces it to continue without its quorum, it may
+//! forget an id, and assign that id again. A stamp is a generation number that distinguishes groups with the same id,
+//! so that their replicas do not accept each other's messages.
+//!
+//! One frame may contain many messages, each with this layout:
 //!
 //! ```text
 //!   0       4      8       16
@@ -23,7 +26,7 @@ pub struct StampWord {
     pub group: GroupId,
     /// The stamp of the sender's group with that id.
     pub stamp: Stamp,
-    /// Whether the sender asks for the receiver's stamp, because it does not know it.
+    /// Whether the sender does not know the receiver's stamp for this group, and asks for it.
     pub asks: bool,
 }
 
@@ -37,7 +40,7 @@ struct Layout {
 
 const _: () = assert!(size_of::<Layout>() == 16, "as drawn above");
 
-/// Appends a `PeerStamps` frame with `messages` to `out`. The caller must limit their number, so that they fit into a
+/// Appends a `PeerStamps` frame with `messages` to `out`. The caller must pass no more messages than fit into one
 /// frame.
 pub fn write_stamps(out: &mut Vec<u8>, messages: &[StampWord]) {
     let mut frame = FrameWriter::begin(out, FrameKind::PeerStamps, 0);

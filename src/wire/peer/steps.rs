@@ -11,11 +11,11 @@
 //!                     ── Noted ──> once group 0 has recorded the reported configuration
 //! ```
 //!
-//! These messages travel between the first shards of two nodes, because only those shards are always connected. The
-//! body of a frame is one [`StepWord`], encoded with postcard.
+//! A node sends and receives these messages on its first shard (event loop), because only the first shards of two nodes
+//! are always connected. The body of a frame is one [`StepWord`], encoded with postcard.
 //!
-//! A `Revision` is a log index together with the group's *history*. The history lists the forced recoveries, in which
-//! an operator let the group continue without its quorum.
+//! Requests and configurations are versioned by a `Revision`, which is a log index together with a history. A group's
+//! *history* lists its forced recoveries, in which an operator let the group continue without its quorum.
 
 use crate::admin::{decode, encode};
 use crate::error::WireError;
@@ -28,18 +28,19 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Wishes {
-    /// The version of this request: the position of the entry of group 0 that last changed the desired members. It
-    /// stays the same when the request is repeated.
+    /// The version of this request. It identifies the entry in the log of group 0 that last changed the desired
+    /// members, and stays the same when the request is repeated.
     pub wanted_at: Revision,
-    /// The configuration for which this request was made, as reported in [`Report::actual`]. If the group has already
-    /// accepted the request, a repetition may name an earlier configuration of the same history.
+    /// The version of the configuration that this request is meant to change, taken from [`Report::actual`]. The leader
+    /// refuses the request if its committed configuration has another version. The exception is a repetition of an
+    /// accepted request, for which only the history must match.
     pub expected: Revision,
     /// The nodes that should have a voting replica.
     pub voters: Vec<NodeId>,
     /// The nodes that should have a non-voting replica.
     pub passive: Vec<NodeId>,
-    /// The nodes whose data directories were replaced. Each gets a new replica, unless its existing member still
-    /// responds.
+    /// The nodes whose data directories were replaced. If the voter on such a node does not respond, the node gets a
+    /// new replica.
     pub renew: Vec<NodeId>,
 }
 
@@ -80,7 +81,7 @@ impl Step {
     }
 }
 
-/// The progress of a learner, a new replica that is catching up before it may vote.
+/// The progress of a learner in catching up. A learner is a new replica that may not vote yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Filling {
@@ -98,9 +99,10 @@ pub struct Filling {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Hold {
-    /// The request was made for a different configuration than the reported one.
+    /// The request was made for another configuration: `Wishes::expected` differs from `Report::actual`.
     Unexpected,
-    /// The group has accepted a newer request, or the request comes from a different history of group 0.
+    /// The request is obsolete. For example, the group has accepted a newer request, or the sender has missed a forced
+    /// recovery of group 0.
     Outdated,
     /// The request names no voter, too many voters or members, or the same node twice.
     Invalid,
@@ -141,7 +143,7 @@ pub struct Report {
     pub group: GroupId,
     /// The generation number that distinguishes groups with the same id.
     pub stamp: Stamp,
-    /// The version of the configuration: the group's history, and the configuration's log index. The initial
+    /// The version of the committed configuration: the group's history, and the configuration's log index. The initial
     /// configuration has index 0.
     pub actual: Revision,
     /// The version (`Wishes::wanted_at`) of the last request that the configuration reflects.
@@ -156,8 +158,8 @@ pub struct Report {
     pub passive: Vec<(ReplicaNumber, NodeId)>,
     /// The members that are meant to vote once they have caught up.
     pub learners: Vec<Filling>,
-    /// Whether the request with the version `wanted_at` is fulfilled. A leader reports this once for each `Step`, and
-    /// then forgets the request.
+    /// Whether the request with the version `wanted_at` has just been fulfilled. The leader then forgets the request,
+    /// so later reports have `false` here until another `Step` is fulfilled.
     pub is_settled: bool,
     /// The reason why the request is not being fulfilled. `None` if it is fulfilled, or if the group is making
     /// progress.
@@ -192,10 +194,11 @@ pub enum StepWord {
     Report(Report),
     /// Tells the leader of group 0 that the sender is not the group's leader.
     Hint(Hint),
-    /// Tells a group's leader that group 0 has recorded this configuration, and needs no further report of it.
+    /// Tells a group's leader that group 0 has recorded the configuration with this version, and needs no further
+    /// report of it.
     Noted(GroupId, Revision),
-    /// Tells the leader of group 0 that this group has asked the sender to create a replica, but the sender's log
-    /// cannot hold any more groups.
+    /// Tells the leader of group 0 that the sending node cannot create a replica of this group, because the log in
+    /// which it would store the replica has reached its limit of groups.
     NoSlot(GroupId),
 }
 
@@ -207,6 +210,7 @@ pub fn write_step_word(out: &mut Vec<u8>, message: &StepWord) -> Result<(), Wire
     write_encoded(out, AnyKind::PeerSteps, message)
 }
 
+/// Appends a frame of `kind` to `out`, with `message` encoded by postcard as its body. Appends nothing on failure.
 pub(super) fn write_encoded(
     out: &mut Vec<u8>,
     kind: AnyKind,

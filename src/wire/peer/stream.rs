@@ -1,21 +1,31 @@
 //! Encodes and decodes the messages of a *stream*, the transfer of a checkpoint (a snapshot) from a leader to a member.
 //! This is Margay's form of Raft's InstallSnapshot.
 //!
-//! A member needs the checkpoint if the leader has discarded the entries that the member needs next, or if the member's
-//! state machine has stopped. The leader offers the checkpoint, and the member requests a few chunks at a time.
+//! A member needs the checkpoint if, for example, the leader has discarded the entries that the member needs next, or
+//! the member's state machine has stopped. The leader offers the checkpoint, and the member requests a few chunks at a
+//! time:
 //!
 //! ```text
-//!   leader ── Offer ──> member ── Ask, some chunks at a time ──> leader ── Chunk ──> ...
-//!
-//!   0       4      6    8      12     13    16      24     28      32      36    40
-//!   │ group │ from │ to │ term │ says │ zero │ index │ term │ first │ count │ crc │
-//!   40             48                      64                 80
-//!   │ total bytes  │ hash of all chunks    │ effect chain     │ bytes of a chunk ...
+//!   leader ── Offer ──> member   describes the checkpoint
+//!          <── Ask ───           requests a few chunks
+//!          ── Chunk ──>          one message for each chunk
 //! ```
 //!
-//! All three messages have this layout, and leave the fields that they do not need zero. `says` is the type of the
-//! message. The `index` and the second `term` are the position of the checkpoint. In an `Offer`, `count` is the total
-//! number of chunks. In a `Chunk`, `first` is the chunk's number and `crc` is its checksum.
+//! All three messages have the following layout. Fields that a message does not need are zero.
+//!
+//! ```text
+//!   0       4      6    8      12     13     16         24        28      32      36    40
+//!   │ group │ from │ to │ term │ says │ zero │ at_index │ at_term │ first │ count │ crc │
+//!   40            48                   64             80
+//!   │ total bytes │ hash of all chunks │ effect chain │ bytes of a chunk ...
+//! ```
+//!
+//! * `says` is the type of the message.
+//! * `at_index` and `at_term` identify the last log entry that the checkpoint includes.
+//! * In an `Offer`, `count` is the total number of chunks. The fields from offset 40 to 80 hold the rest of the
+//!   `StreamOffer`.
+//! * In an `Ask`, `first` and `count` give the range of the requested chunks.
+//! * In a `Chunk`, `first` is the chunk's number, and `crc` is its checksum.
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
@@ -26,6 +36,7 @@ use margay_types::{Index, Term};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
+/// The name of these messages in decoding errors.
 const WHAT: &str = "a word about a stream";
 
 /// One message in the transfer of a checkpoint between two replicas of a group.
@@ -67,12 +78,12 @@ pub enum StreamSays<'a> {
 pub struct StreamOffer {
     /// The number of chunks.
     pub chunks: u32,
-    /// The total size of all chunks.
+    /// The total size of all chunks, in bytes.
     pub bytes: u64,
     /// The 128-bit hash of all chunks.
     pub hash: [u8; 16],
-    /// The effect chain at the checkpoint. This is the running hash of the state machine's results, with which replicas
-    /// detect that they have diverged.
+    /// The running hash of the state machine's results, up to the checkpoint. Replicas compare this hash to detect that
+    /// they have diverged.
     pub effect_chain: [u8; 16],
 }
 
@@ -95,6 +106,7 @@ struct Layout {
 
 const _: () = assert!(size_of::<Layout>() == 80, "as drawn above");
 
+// The values of `Layout::says`, the type of the message.
 const OFFER: u8 = 1;
 const ASK: u8 = 2;
 const CHUNK: u8 = 3;

@@ -1,8 +1,8 @@
-//! Parses the command line. Options that the user did not type are taken from the TOML file of `--workload`, if one is
-//! given.
+//! Parses the load generator's command line. `--workload` may name a TOML file, which supplies the options that the
+//! user did not type.
 //!
 //! Each key of the file is converted to the command-line option of the same name, and parsed by clap. A key therefore
-//! has the same values, limits and error messages as its option.
+//! accepts the same values as its option, and causes the same error messages.
 
 use crate::failure::{Exit, Failure};
 use crate::options::{Arguments, LoadgenCommand, Sweep};
@@ -12,8 +12,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
-/// The options that a workload file may set. They describe the load, its faults and its limits, so a file cannot choose
-/// the target cluster or the server program.
+/// The options that a workload file may set. They describe the load, the faults to inject, and the conditions under
+/// which the run fails. The options that choose the target cluster or the server program are left out.
 const WORKLOAD_KEYS: [&str; 22] = [
     "machine",
     "batch",
@@ -39,7 +39,7 @@ const WORKLOAD_KEYS: [&str; 22] = [
     "fail-if",
 ];
 
-/// The built-in workloads, which `--workload` accepts by name: each name with its TOML text.
+/// The built-in workloads, as pairs of a name and a TOML text. `--workload` accepts such a name in place of a path.
 const BUILT_IN: [(&str, &str); 7] = [
     ("one-client", include_str!("workloads/one-client.toml")),
     ("read-mostly", include_str!("workloads/read-mostly.toml")),
@@ -50,7 +50,7 @@ const BUILT_IN: [(&str, &str); 7] = [
     ("failover", include_str!("workloads/failover.toml")),
 ];
 
-/// The width at which the help of an option is wrapped. With its indentation, a line of `--help` has 100 columns.
+/// The width at which the help of an option is wrapped. `--help` indents it by 10 more columns.
 const HELP_COLUMNS: usize = 90;
 
 /// Returns the subcommand with its validated options. Exits the process if the user asks for help, or if clap cannot
@@ -59,6 +59,7 @@ pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<LoadgenCommand, Fail
     let command = Arguments::command().mut_subcommands(|verb| verb.mut_args(wrap_help));
     let matches = command.get_matches_from(&arguments);
     let mut workload = None;
+    // `typed` holds the options of the subcommand as the user typed them, without those of the workload.
     if let Some(("run" | "sweep" | "tune", typed)) = matches.subcommand()
         && let Some(path) = typed.get_one::<PathBuf>("workload")
     {
@@ -119,6 +120,7 @@ fn wrap_help(option: Arg) -> Arg {
     option.long_help(lines.join("\n"))
 }
 
+/// Returns the text of the built-in workload named `path`, or else the text of the file at `path`.
 fn read_workload(path: &Path) -> Result<String, String> {
     if let Some((_, text)) = BUILT_IN.iter().find(|(name, _)| path == Path::new(name)) {
         return Ok((*text).to_owned());
@@ -140,8 +142,8 @@ fn read_workload(path: &Path) -> Result<String, String> {
     text.ok_or_else(|| "it is not UTF-8 text: save it as UTF-8".to_owned())
 }
 
-/// Parses a workload file, and returns each key with the equivalent command-line argument. A key with a list of values
-/// is returned once per value.
+/// Parses a workload file, and returns pairs of a key and the equivalent command-line argument. `fault` and `fail-if`
+/// may hold a list, which yields one pair for each value.
 fn parse_workload(text: &str) -> Result<Vec<(String, String)>, String> {
     let table = text.parse::<Table>().map_err(|error| error.to_string())?;
     let mut options = Vec::new();
@@ -162,6 +164,7 @@ fn parse_workload(text: &str) -> Result<Vec<(String, String)>, String> {
     Ok(options)
 }
 
+/// Converts a key and its value to the argument `--key=value`, and checks that clap accepts it.
 fn argument(key: &str, value: &Value) -> Result<String, String> {
     let argument = match value {
         Value::String(text) => format!("--{key}={text}"),
@@ -170,8 +173,8 @@ fn argument(key: &str, value: &Value) -> Result<String, String> {
             return Err(format!("`{key}` takes a string or a number, not {value}"));
         }
     };
-    // Parse the argument on its own first. An error is then reported for the file, and not for a combined command line
-    // that the user never typed.
+    // Parse the argument on its own first, so that an error is blamed on the file. Otherwise clap would complain about
+    // a command line that the user never typed.
     if let Err(error) = Arguments::try_parse_from(["loadgen", "run", &argument]) {
         let text = error.to_string();
         let cause = text.split("\n\n").next().unwrap_or_default();

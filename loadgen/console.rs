@@ -1,9 +1,11 @@
-//! Prints the final result of a subcommand, and its *stages*. A stage is any text that reports on a run as it proceeds,
-//! such as a completed step, a warning or a table of latencies.
+//! Prints the three kinds of output of the load generator:
 //!
-//! The result goes to standard output. With table output, stages go there too. With JSON output they go to standard
-//! error, so that standard output contains only the JSON object. On a terminal, an additional progress line is
-//! overwritten in place. That line is not written to a pipe or a file.
+//! * The *result* of a subcommand goes to standard output.
+//! * *Status* text reports on a run, for example a completed step, a warning or a table of latencies. With table output
+//!   it goes to standard output. With JSON output it goes to standard error, so that standard output contains only
+//!   JSON.
+//! * The *progress line* goes to the same stream as status text, and is overwritten in place. It is printed only if
+//!   that stream is a terminal.
 
 use crate::failure::Failure;
 use crate::options::Output;
@@ -12,7 +14,7 @@ use std::io::{ErrorKind, IsTerminal, Write, stderr, stdout};
 /// The terminal sequence that moves the cursor to the start of the line and clears the line.
 const CLEAR: &str = "\r\x1b[K";
 
-/// The output format of a run, and whether it prints to a terminal.
+/// The settings for printing. `is_terminal` refers to the stream that receives status text and the progress line.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Console {
     output: Output,
@@ -33,8 +35,7 @@ impl Console {
         }
     }
 
-    /// Returns a console that prints progress and results, but no stages. Used for a series of runs, whose stages would
-    /// all look alike.
+    /// Returns a console that prints no status text. Used for a series of runs, which would all print much the same.
     pub(crate) const fn without_stages(self) -> Self {
         Self {
             has_stages: false,
@@ -46,8 +47,7 @@ impl Console {
         self.output
     }
 
-    /// Prints a stage, unless stages are turned off. Write errors are ignored, because a reader that closed the pipe
-    /// needs no more lines.
+    /// Prints status text, unless it is turned off. Write errors, such as a closed pipe, are ignored.
     pub(crate) fn print_stage(self, line: &str) {
         if self.has_stages {
             self.print(&format!("{line}\n"));

@@ -1,5 +1,5 @@
 //! The error type of `loadgen`. A failure has an exit code for scripts, a title, and a list of *facts*: labelled lines
-//! that give details or suggest a remedy. It is printed like this:
+//! that give details or suggest a remedy. This example has two facts:
 //!
 //! ```text
 //! loadgen: the check failed: a session was lost
@@ -22,16 +22,17 @@ pub(crate) enum Exit {
     Usage = 2,
     /// This host or installation lacks something that the run needs.
     Configuration = 3,
-    /// The cluster was not reached or did not answer in time, one of its nodes exited, or the run was stopped.
+    /// The run could not proceed. For example, the cluster was unreachable or too slow to answer, a node exited, or the
+    /// run was stopped.
     NotReached = 4,
-    /// The cluster refused a request, or is unfit for the load. For example, the keyspace runs another state machine.
+    /// The cluster refused a request, or is unfit for the load, for example because it runs the wrong state machine.
     Refused = 5,
     /// It is unknown whether the cluster executed a request.
     OutcomeUnknown = 6,
     /// The correctness check failed, or a result violates a limit that the user set.
     ConditionFalse = 10,
     /// The measurement is invalid or inconclusive, for example because the generator was too slow and distorted the
-    /// latencies. The report of such a run is still produced.
+    /// latencies. An invalid measurement is still reported.
     Invalid = 11,
 }
 
@@ -88,14 +89,14 @@ impl Failure {
         self
     }
 
-    /// Adds a fact that tells the user how to solve the problem.
+    /// Adds a fact with the label `do`, which tells the user how to solve the problem.
     #[must_use]
     pub(crate) fn remedy(self, remedy: impl fmt::Display) -> Self {
         self.with("do", remedy)
     }
 
-    /// Returns the first failure of two results. If both failed, the title and facts of the second are appended to the
-    /// facts of the first.
+    /// Combines two results, and fails if either has failed. If both have, the title and the facts of `second` are
+    /// appended to the facts of `first`.
     pub(crate) fn first_of(first: Result<(), Self>, second: Result<(), Self>) -> Result<(), Self> {
         match (first, second) {
             (Err(first), Err(second)) => {
@@ -117,8 +118,7 @@ impl Failure {
     }
 }
 
-/// Returns the exit code for a failed request, depending on whether it was not applied, was refused, or has an unknown
-/// outcome.
+/// Returns the exit code for a failed request. `conclusion` says what is known about the request's effect.
 const fn exit(conclusion: Conclusion) -> Exit {
     match conclusion {
         Conclusion::NotApplied => Exit::NotReached,

@@ -1,32 +1,30 @@
 //! The load generator: puts a cluster under load, checks the responses and measures latencies.
 //!
-//! The load is either a *closed loop*, in which a client sends its next operation when an earlier one is answered, or
-//! an *open loop*, in which operations are sent on a schedule regardless of the responses. The main modules are:
+//! The load is a closed loop or an open loop. In a *closed loop*, a client sends its next operation when an earlier one
+//! is answered. In an *open loop*, operations are sent on a schedule, regardless of the responses.
 //!
-//! ```text
-//!   run ──> servers     spawns a cluster or connects to one, and waits until every group has a leader
-//!            │
-//!           load        threads with one epoll each, which drive client sessions in a closed or an open loop
-//!            │  ├─ plan        which operations are sent, and when, derived from the options and a seed
-//!            │  ├─ checks      compares each response with the expected one, and finally the replicas
-//!            │  └─ latency     how long operations took, and how late the generator itself was
-//!            │
-//!           reports     the printed text, and `run.json`
+//! The module `run` carries out one run, with the help of these modules:
 //!
-//!   studies ──> several runs: sweeps over rates, A/B pairs, comparisons, and Markdown pages with charts
+//! * `servers` starts a cluster or connects to one, and waits until every Raft group has a leader.
+//! * `plan` derives from the options and a seed which operations are sent, and when.
+//! * `load` drives the client sessions, on threads with one epoll instance each.
+//! * `checks` compares the responses with the expected ones, and at the end compares the replicas with each other.
+//! * `latency` records how long operations took, and how late the generator sent them.
+//! * `reports` prints the results, and writes `run.json`.
 //!
-//!   tune ──> A/B pairs of runs that find good server settings for a disk and a load
+//! The other subcommands are in these modules:
 //!
-//!   etcd ──> a load on etcd's API, served by `margay etcd` or by etcd itself
-//!
-//!   host::floor ──> the latency of the disk and the network without Margay
-//! ```
+//! * `studies` works with several runs. It measures at rising rates, makes A/B comparisons, and writes Markdown pages
+//!   with charts.
+//! * `tune` uses A/B comparisons to find good server settings for a disk and a load.
+//! * `etcd` puts load on etcd's API, which is served by `margay etcd` or by etcd itself.
+//! * `host::floor` measures the latency of the disk and the network without Margay.
 //!
 //! The generator keeps these invariants:
 //!
-//! * On the default state machine, `bench`, it computes the expected response to each command from the commands that it
-//!   has sent. In a checked run, the next response therefore reveals a command that was lost, applied twice or
-//!   reordered. `checks` has the rules for the other state machines.
+//! * On the default state machine, `bench`, the generator computes each expected response from the commands that it has
+//!   sent. If a command is lost, applied twice or reordered, the next response therefore reveals it. `checks` has the
+//!   rules for the other state machines.
 //! * In an open loop, latency counts from the scheduled time of an operation, so a stalled cluster cannot hide its
 //!   delay by holding up the sends.
 

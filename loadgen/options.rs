@@ -1,7 +1,12 @@
 //! Defines the subcommands (`LoadgenCommand`) and their options, and rejects options that contradict each other.
 //!
-//! A *pair* is an A/B comparison: two server programs or two sets of settings, its *sides*, are measured in alternating
-//! runs. The *check* verifies that each command was applied exactly once and that the replicas agree.
+//! * A *pair* is an A/B comparison of two server programs or of two sets of settings. Its two *sides* are measured in
+//!   alternating runs.
+//! * The *check* verifies that each command was applied exactly once, and that the replicas agree.
+//! * The *keyspace* is the set of Raft groups that the load runs on.
+//! * A *shard* is one of a node's threads. Clients connect to each shard separately.
+//! * A *door* is Margay's proxy for etcd's API (`margay etcd`).
+//! * A *verb* is a subcommand.
 
 use crate::plan::condition::{Condition, Figure};
 use crate::plan::etcd::{self, Etcd};
@@ -24,11 +29,12 @@ use std::time::Duration;
 /// The default number of nodes to start if no endpoint is given.
 const SPAWN_DEFAULT: u16 = 3;
 
-/// By default, there is one connection to each shard per client, but at most this many. If the generator has more
-/// threads than this, the number of threads is the limit.
+/// The limit for the default of `--connections`, which is one connection per client. If `--threads` is higher, it
+/// replaces this limit.
 const CONNECTIONS_DEFAULT_MAX: u16 = 8;
 
-/// The options of `run` that `sweep` and `tune` inherit, but reject and hide from their help.
+/// The options of `run` that do not apply to `sweep` and `tune`. These embed the options of `run`, so they must reject
+/// the listed ones and hide them from their help.
 const RUN_ONLY_OPTIONS: [&str; 6] = ["pair", "b_profile", "b_set", "rounds", "fault", "fail_if"];
 
 /// The help text that lists the exit codes of `failure::Exit`.
@@ -479,6 +485,7 @@ fn hide_if_listed(option: Arg, names: &[&str]) -> Arg {
     option.hide(is_hidden)
 }
 
+/// Parses the value of `--pair`: the paths of two server programs.
 fn pair(text: &str) -> Result<[PathBuf; 2], &'static str> {
     match text.split(',').collect::<Vec<_>>()[..] {
         [a, b] if !a.is_empty() && !b.is_empty() => Ok([a.into(), b.into()]),
@@ -486,6 +493,7 @@ fn pair(text: &str) -> Result<[PathBuf; 2], &'static str> {
     }
 }
 
+/// Parses the value of `--fail-below`.
 fn ratio(text: &str) -> Result<f64, &'static str> {
     let ratio = text.parse().ok().filter(|it| *it > 0.0 && *it <= 1.0);
     ratio.ok_or("a ratio is above 0 and at most 1: 0.97 allows a loss of 3 %")

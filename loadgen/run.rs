@@ -1,17 +1,20 @@
 //! The subcommand `loadgen run`: prepares a cluster, puts it under load, checks the outcome and writes a report.
 //!
-//! ```text
-//!   floor ──> cluster ready ──> totals before ──> load ──> totals after ──> replicas agree ──> report
-//! ```
+//! The steps are:
 //!
-//! The *floor* is the latency of the disk and the network without Margay. It is measured only if the nodes are started
-//! for the run.
+//! 1. Measure the *floor*: the latency of the disk and the network without Margay. This is done only if the nodes are
+//!    started for the run.
+//! 2. Start the cluster or connect to it, and wait until it is ready.
+//! 3. Read each Raft group's *total*: the number of commands that it has applied.
+//! 4. Run the load.
+//! 5. Read the totals again. Each must have grown by exactly the number of commands that the clients counted.
+//! 6. Check that the replicas agree.
+//! 7. Write the report.
 //!
-//! The totals are read only in a checked run on the state machine `bench`. A group's *total* is the number of commands
-//! that it has applied. It must grow by exactly the number of commands that the generator's sessions counted.
+//! Steps 3, 5 and 6 are skipped if checking is turned off. Steps 3 and 5 also require the state machine `bench`.
 //!
-//! Nodes that were started for the run are killed and their data is removed when the `Cluster` is dropped, which also
-//! happens after a failure.
+//! If nodes were started for the run, dropping the `Cluster` kills them and removes their data. This also happens after
+//! a failure.
 
 use crate::checks::agreement::{Agreement, await_catch_up, check_all_groups, hex};
 use crate::console::Console;
@@ -91,8 +94,8 @@ impl Testbed {
 
     /// Runs the load once, and saves the report in `out`.
     ///
-    /// The outer result fails if nothing was measured. A failure after the warm-up is returned in the inner result,
-    /// next to the report.
+    /// Returns an error if the run failed before anything was measured. Otherwise returns the report, together with the
+    /// outcome of the run, which may still be a failure.
     pub(crate) fn measure(
         &mut self,
         options: &Run,
@@ -123,7 +126,8 @@ pub(crate) fn require_within_limits(options: &Run, report: &Report) -> Result<()
     Err(failure.with("found", missed.join("\n")))
 }
 
-/// Runs the final checks after the load has ended. Returns `None` if checking is turned off.
+/// Runs the final checks after the load has ended. `before` has the totals from before the load. Returns `None` if
+/// checking is turned off.
 fn verify(
     cluster: &Cluster,
     options: &Run,
@@ -134,8 +138,8 @@ fn verify(
     if !options.is_checked() {
         return Ok(None);
     }
-    // A node that was started for the run will recover from an injected fault or a disk stall, so wait until it has
-    // caught up.
+    // If the nodes were started for the run, some may still be recovering from an injected fault or a disk stall. Wait
+    // until they have caught up.
     if cluster.directory().is_some() {
         await_catch_up(cluster, &tally.seen, stop)?;
     }
@@ -181,8 +185,8 @@ pub(crate) fn prepare(
     let host = Host::of(Some(processes.directory()));
     let version = processes.version().unwrap_or_default();
     print_header(console, &version, &host);
-    // Measure the floor before the nodes start, so that they do not use the disk at the same time. The subcommand
-    // `tune`, which alone sets `nodes.parent`, skips the measurement to save time.
+    // Measure the floor before the nodes start, so that they do not use the disk at the same time. `nodes.parent` is
+    // set only by the subcommand `tune`, which skips the floor to save time.
     let has_floor = options.nodes.parent.is_none();
     let floor = has_floor
         .then(|| measure_summary(processes.directory()))
@@ -203,8 +207,8 @@ pub(crate) fn prepare(
     })
 }
 
-/// Prints the server's version and the host. Also warns about unoptimised builds, so that the user does not have to
-/// wait for the end of the run to learn that it is useless as a measurement.
+/// Prints the server's version and the host. Also warns about unoptimised builds, so that the user learns at once that
+/// the run is useless as a measurement.
 fn print_header(console: Console, version: &str, host: &Host) {
     console.print_stage(&report_text::header_line(
         &ServerVersion::parse(version),
@@ -251,8 +255,8 @@ fn query_totals(cluster: &Cluster, options: &Run) -> Result<BTreeMap<GroupId, u6
     Ok(totals)
 }
 
-/// Runs the checks that need all responses: each group's total must have grown by the right amount, and the replicas
-/// must agree.
+/// Checks the state after the load. Each group's total must have grown, from `before` to `after`, by the number of
+/// commands that the clients counted. The replicas must agree.
 fn check_final_state(
     cluster: &Cluster,
     tally: &mut RunTally,
@@ -289,6 +293,7 @@ fn check_final_state(
     })
 }
 
+/// Builds the report from the results of the load and the description of the cluster.
 fn report(
     options: &Run,
     testbed: &Testbed,
@@ -443,8 +448,7 @@ mod tests {
         assert_eq!(require_valid(&report).unwrap_err().exit(), Exit::Invalid);
     }
 
-    /// If the nodes run on the same machine, the generator always limits them, and nobody takes that for a
-    /// measurement.
+    /// A busy generator is tolerated if the nodes share its host, because such a run is no real measurement anyway.
     #[test]
     fn a_closed_loop_that_the_generator_limits_is_invalid_where_it_measures() {
         let mut report = report();

@@ -1,5 +1,5 @@
-//! Turns SIGINT, SIGTERM and SIGHUP into a flag, so that an interrupted run can clean up. Code that waits polls the
-//! flag and returns an error. Destructors then remove the started nodes and their files.
+//! Turns SIGINT, SIGTERM and SIGHUP into a flag, so that an interrupted run can clean up. Waiting loops poll the flag,
+//! and return an error once it is set. Destructors then stop the nodes that the run started, and remove their files.
 
 use crate::failure::{Exit, Failure};
 use margay_client::clock::now_ns;
@@ -38,6 +38,7 @@ impl StopFlag {
         }
     }
 
+    /// Returns the time until the deadline, or `Duration::MAX` if there is no deadline.
     pub(crate) fn time_left(&self) -> Duration {
         self.end.map_or(Duration::MAX, |it| {
             it.saturating_sub(Duration::from_nanos(now_ns()))
@@ -75,8 +76,9 @@ impl StopFlag {
     }
 }
 
-/// Makes SIGINT and SIGTERM exit the process if it has pid 1, as in a container. The kernel drops these signals for pid
-/// 1 unless it has a handler. `loadgen floor` needs this, because it does not call `StopFlag::on_signals`.
+/// Makes SIGINT and SIGTERM exit the process if it has pid 1, as in a container. The kernel delivers these signals to
+/// pid 1 only if the process has installed a handler. `loadgen floor` needs this function, because it does not call
+/// `StopFlag::on_signals`.
 pub(crate) fn exit_on_signal_as_init() {
     if rustix::process::getpid().is_init() {
         for signal in [SIGINT, SIGTERM] {

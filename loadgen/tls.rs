@@ -1,28 +1,30 @@
-//! Decides how a run uses TLS. For an existing cluster, the generator uses the user's certificate, from the options or
-//! the environment. A cluster that is started for the run gets newly created certificates instead.
+//! Decides how the load generator uses TLS. For an existing cluster, it takes the user's certificate from the options
+//! or the environment. If the generator starts a cluster with TLS itself, it creates new certificates instead.
 
 use crate::failure::{Exit, Failure};
 use crate::plan::tls::TlsOptions;
 use margay_client::tls::{self, Choice, Mode, Tls};
 
 impl TlsOptions {
-    /// Returns whether nodes that are started for the run require TLS. Only `--tls` counts, because the `MARGAY_TLS`
-    /// variables are meant for existing clusters.
+    /// Returns whether the nodes that the generator starts itself must require TLS. This depends only on `--tls`,
+    /// because the `MARGAY_TLS` environment variables are meant for existing clusters.
     pub(crate) fn is_for_started_nodes(&self) -> bool {
         self.tls.is_some_and(|it| it != Mode::Off)
     }
 
-    /// Returns whether the options or the environment enable TLS for connections to an existing cluster.
+    /// Returns whether the options or the environment enable TLS for connections to an existing cluster. Returns
+    /// `false` if the TLS configuration is invalid.
     pub(crate) fn is_chosen(&self) -> bool {
         self.chosen().is_ok_and(|it| it.is_some())
     }
 
-    /// Makes the TLS configuration from the options and the environment the default for all connections of this
-    /// process.
+    /// Reads the TLS configuration from the options and the environment, and makes it the default for this process's
+    /// clients.
     pub(crate) fn apply(&self) -> Result<(), Failure> {
         self.chosen().map(tls::set_default)
     }
 
+    /// Builds the TLS configuration from the options and the environment. Returns `Ok(None)` if TLS is off.
     fn chosen(&self) -> Result<Option<Tls>, Failure> {
         let mut choice = Choice::default();
         (choice.mode, choice.authorities) = (self.tls, self.tls_ca.clone());

@@ -3,9 +3,9 @@
 //! Each replica keeps an *effect chain*: a running hash of everything that its state machine has produced, entry by
 //! entry. Two replicas with the same hash at the same index have computed the same results up to that index.
 //!
-//! Replicas are not always at the same index, so each replica also reports its hashes at some earlier indexes. The
-//! check polls the replicas until they all report a hash for the same index. That index must be at least the highest
-//! index that the run has seen in the group.
+//! Replicas are not always at the same index, so each replica also reports its hashes at some earlier indexes
+//! (`samples`). The check polls the replicas until they all report a hash for the same index. That index must be at
+//! least the highest index that the load has seen in the group.
 
 use crate::failure::{Exit, Failure};
 use crate::servers::cluster::Cluster;
@@ -19,11 +19,11 @@ use std::time::Duration;
 /// The pause between two polls of the replicas.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The maximum number of polls before the replicas of a group must agree. The pauses add up to about five seconds.
+/// The number of polls after which the check of a group fails. The pauses add up to about five seconds.
 const POLLS_MAX: usize = 50;
 
-/// The number of initial polls that require an answer from every member that is asked. If loadgen did not start the
-/// cluster, the later polls need only a majority, provided that all answers agree.
+/// The number of initial polls in which every member that is asked must answer. After that, a majority is enough,
+/// unless loadgen itself started the cluster.
 const POLLS_AWAITING_ALL: usize = 10;
 
 /// The maximum number of retries in `await_catch_up`, counted over all groups and nodes. The pauses add up to about a
@@ -50,15 +50,14 @@ pub(crate) struct Agreement {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ChainComparison {
     Equal(ChainLink),
-    /// The replicas have no index in common, or too few of them answered.
+    /// No index was reported by all replicas that answered, or too few replicas answered.
     NoCommonIndex,
     /// Two nodes report different hashes at this index.
     Diverged(Index, [NodeId; 2]),
 }
 
-/// Waits until the members of each group have applied the index that `reached` gives for the group. This lets nodes
-/// that were down catch up. A member that does not catch up in time causes no error here, and is left to
-/// [`check_all_groups`].
+/// Waits until the members of each group have applied the group's index in `reached`. This lets nodes that were down
+/// catch up. A member that does not catch up in time causes no error here. Judging it is left to [`check_all_groups`].
 pub(crate) fn await_catch_up(
     cluster: &Cluster,
     reached: &BTreeMap<GroupId, Index>,
@@ -79,10 +78,12 @@ pub(crate) fn await_catch_up(
     Ok(())
 }
 
-/// Compares the replicas of all groups. `reached` holds the highest index that this run has seen in each group.
+/// Compares the replicas of all groups. `reached` holds the highest index that the load has seen in each group.
 ///
-/// The result has the index and the hash of the group with the highest common index. Its counts of replicas and members
-/// are those of the group in which the fewest replicas answered.
+/// The result summarises the groups:
+///
+/// * `index` and `hash` come from the group that agreed at the highest index.
+/// * `replicas` and `members` come from the group in which the fewest replicas answered.
 pub(crate) fn check_all_groups(
     cluster: &Cluster,
     reached: &BTreeMap<GroupId, Index>,
@@ -111,9 +112,9 @@ pub(crate) fn check_all_groups(
 
 /// Compares the replicas of one group.
 ///
-/// `silent` holds the nodes that are not asked any more, so that a node that is down does not delay the check of every
-/// group. A node is added if it does not answer poll number `POLLS_AWAITING_ALL`, while a quorum does. That can happen
-/// only in a cluster that loadgen did not start.
+/// `silent` holds the nodes that are no longer asked, so that a node that is down does not delay the check of every
+/// group. A node is added if it does not answer the last of the initial polls (`POLLS_AWAITING_ALL`), while a majority
+/// does. If loadgen started the cluster, no node is ever added.
 fn check_group(
     cluster: &Cluster,
     group: GroupId,
@@ -170,8 +171,8 @@ fn check_group(
         .with("wanted", format!("index {reached}")))
 }
 
-/// Returns the highest index for which every chain has a hash, provided that there are at least `wanted` chains. If two
-/// chains differ at any index, returns that divergence instead.
+/// Finds the highest index for which every chain has a hash. There must be at least `wanted` chains. If two chains
+/// differ at any index, returns that divergence instead, however few chains there are.
 fn compare_chains(chains: &[(NodeId, Chain)], wanted: usize) -> ChainComparison {
     let mut reported: BTreeMap<Index, BTreeMap<NodeId, [u8; 16]>> = BTreeMap::new();
     for (node, chain) in chains {
@@ -284,7 +285,7 @@ mod tests {
         assert_eq!(compare_chains(&apart, 2), ChainComparison::NoCommonIndex);
     }
 
-    /// One node is down. The others still agree.
+    /// Two of three replicas are enough for a majority. But if the third answers, it must share an index with them.
     #[test]
     fn where_a_quorum_is_enough_all_that_answer_must_agree() {
         let two = [chain(1, link(9, 5), &[]), chain(2, link(9, 5), &[])];

@@ -1,11 +1,12 @@
 //! Computes the expected state of one client session.
 //!
-//! The state machine `bench` keeps a command count and a running hash of the payloads for each session. The generator
-//! computes both from the commands that it issued, so that it can verify the outputs.
+//! The load generator sends commands to the state machine `bench`. For each session, `bench` keeps a command count and
+//! a hash chain (a running hash) of the payloads. The generator computes the same two values from its own commands, and
+//! compares them with the outputs.
 
 use margay_resources::bench::next_hash;
 
-/// The number of applied commands of one session, and the running hash of their payloads.
+/// The hash chain of one session: the number of applied commands, and the running hash of their payloads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Chain {
     count: u64,
@@ -13,7 +14,7 @@ pub(crate) struct Chain {
 }
 
 impl Chain {
-    /// Adds a command that was applied.
+    /// Extends the chain by one applied command.
     pub(crate) fn advance(&mut self, payload: &[u8]) {
         self.count += 1;
         self.hash = next_hash(self.hash, payload);

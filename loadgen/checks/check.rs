@@ -1,16 +1,21 @@
-//! Checks the cluster's answers during a run, and builds the failure that is reported if an answer breaks a rule.
+//! Checks the cluster's answers during a load run, and builds the failure that is reported if an answer breaks a rule.
 //!
-//! The state machine `bench` answers each command with three numbers: the *count* of the session's commands, a running
-//! *hash* of their payloads, and the *total*, which counts the commands of all sessions in the Raft group. The rules
-//! are:
+//! The state machine `bench` answers each command with an output of three numbers (`Appended`):
+//!
+//! * `count`: the number of commands of this session so far.
+//! * `hash`: a running hash of the payloads of those commands.
+//! * `total`: the number of commands of all sessions in the Raft group so far.
+//!
+//! The rules are:
 //!
 //! * The output of a session's `n`th command has the count `n`, and the hash that the generator computed (see `Chain`).
 //! * The totals of a group rise with the log index, and no total occurs twice.
 //! * A *repeat* (a command that is sent a second time, on another connection) receives the same output as the original.
-//! * No session is lost. At the end, the total of a group has grown by the sum of its sessions' counts.
+//! * No session is lost.
+//! * At the end, the total of a group has grown by the sum of its sessions' counts.
 //!
-//! The checks of queues and keys are in `items` and `versions`, but their violations are recorded here too. Only the
-//! first violation is reported, because later ones are mostly its consequences.
+//! The modules `items` and `versions` check queues and keys, but their violations are recorded here too. Only the first
+//! violation is reported, because later ones are mostly its consequences.
 
 use crate::checks::chain::Chain;
 use crate::checks::items::Violation;
@@ -21,7 +26,8 @@ use margay_resources::bench::Appended;
 use margay_types::{GroupId, Index, SequenceNumber, SessionId};
 use std::collections::BTreeMap;
 
-/// Identifies the command that an answer belongs to.
+/// Identifies the command that an answer belongs to. For a read, `sequence` is the number of commands that the session
+/// has issued, and `index` is the log index that came with the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CommandPosition {
     /// The group of the session.
@@ -43,8 +49,8 @@ pub(crate) struct ObservedTotal {
     pub(crate) total: u64,
 }
 
-/// The output that has arrived so far for a command that was sent twice. `First` is the output of the original and
-/// `Second` that of the repeat. They may arrive in either order.
+/// Which of the two outputs of a repeated command has arrived, with its log index. They may arrive in either order.
+/// `First` holds the output of the original, and `Second` holds the output of the repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RepeatState {
     NoOutput,
@@ -112,7 +118,7 @@ impl Checker {
         self.first_violation.clone().map_or(Ok(()), Err)
     }
 
-    /// Checks the answer to a command. `chain` is the expected state of its session.
+    /// Checks the output of a command. `chain` holds the count and the hash that the output must have.
     pub(crate) fn on_output(&mut self, position: CommandPosition, chain: Chain, output: &[u8]) {
         if self.first_violation.is_none()
             && let Err(failure) = self.try_output(position, chain, output)
@@ -168,7 +174,7 @@ impl Checker {
             })
     }
 
-    /// Records that a command is sent twice, so that its two outputs are compared when they arrive.
+    /// Records that a command will be repeated, so that its two outputs are compared when they arrive.
     pub(crate) fn expect_repeat(&mut self, position: CommandPosition) {
         self.repeats.insert(key(position), RepeatState::NoOutput);
     }
@@ -192,7 +198,8 @@ impl Checker {
         }
     }
 
-    /// Stores one output of a repeated command, or compares the two outputs if the other has already arrived.
+    /// Stores one output of a repeated command, or compares the two outputs if the other has already arrived. Does
+    /// nothing for a command that is not repeated.
     fn compare(&mut self, position: CommandPosition, arrived: RepeatState) -> Result<(), Failure> {
         // Fast path: most commands are sent only once, so usually no repeat is in flight.
         if self.repeats.is_empty() {
@@ -228,9 +235,10 @@ impl Checker {
         .with("second", shown(second_index, second)))
     }
 
-    /// Checks a read of a session's command count. The count must be at least `completed`, the number of commands that
-    /// were answered before the read was issued. It must not exceed `position.sequence`, the number of commands issued
-    /// so far.
+    /// Checks the `count` that a read returned for a session. The count must lie between two inclusive bounds:
+    ///
+    /// * `completed`: the number of commands that were answered before the read was issued.
+    /// * `position.sequence`: the number of commands that have been issued by now.
     pub(crate) fn on_count_read(&mut self, position: CommandPosition, count: u64, completed: u64) {
         let issued = position.sequence.number();
         if self.first_violation.is_none() && !(completed..=issued).contains(&count) {
@@ -242,8 +250,8 @@ impl Checker {
         }
     }
 
-    /// Checks a linearizable read of a group's total. The result must not be older than `before`, the newest state that
-    /// a client of this thread had seen when the read was issued.
+    /// Checks a linearizable read of a group's total. `before` is the newest state that this thread's clients had seen
+    /// when the read was issued. The result `got` must not be older than `before`.
     pub(crate) fn on_total_read(
         &mut self,
         position: CommandPosition,
@@ -281,14 +289,14 @@ impl Checker {
             .get_or_insert(failure.with("index", position.index));
     }
 
-    /// Records the violation that a session ended although its client had not closed it.
+    /// Records a violation: a session has ended, although its client had not closed it.
     pub(crate) fn on_session_lost(&mut self, position: CommandPosition, why: &str) {
         let failure = violation_at("a session was lost", position).with("reason", why);
         self.first_violation.get_or_insert(failure);
     }
 
-    /// Checks that a group's total grew during the run by exactly `counted`, the sum of the command counts of its
-    /// sessions.
+    /// Checks that a group's total grew by exactly `counted`, the sum of the command counts of its sessions. `before`
+    /// and `after` are the totals at the start and at the end of the run.
     pub(crate) fn on_sum(&mut self, group: GroupId, (before, after): (u64, u64), counted: u64) {
         if before.checked_add(counted) == Some(after) {
             return;

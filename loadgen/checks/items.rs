@@ -1,11 +1,12 @@
 //! Checks that each item of one queue is taken once and acknowledged once.
 //!
-//! Each item begins with a unique number. The number is tracked only from the push until the acknowledgement, so memory
-//! use does not grow with the length of the run.
+//! A client *pushes* an item. A client later *takes* it, which leases the item to that client, and then *acknowledges*
+//! it, which removes it from the queue. If the lease expires first, the queue delivers the item again. The load
+//! generator asks for leases of 24 hours, and assumes that none expires. A second delivery therefore counts as an error
+//! of the cluster.
 //!
-//! A take leases an item to the client, and the queue delivers the item again if the lease expires. The generator asks
-//! for leases of 24 hours, and assumes that none expires. A second delivery therefore counts as an error of the
-//! cluster.
+//! Each item's payload begins with a unique number. The number is tracked only from the push until the acknowledgement,
+//! so memory use does not grow with the length of the run.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -33,6 +34,7 @@ enum Stage {
 /// Tracks the items of one queue that were pushed but not yet acknowledged.
 #[derive(Debug, Default)]
 pub(crate) struct ItemTracker {
+    /// The unacknowledged items, by number.
     open: BTreeMap<u64, Stage>,
     /// The number that the next pushed item gets.
     next: u64,
@@ -53,8 +55,8 @@ impl ItemTracker {
         self.next..self.next + count
     }
 
-    /// Starts to track the items of a push when it is issued, because another session may take them before the push is
-    /// answered.
+    /// Starts to track the items of a push. Called when the push is issued, because another session may take the items
+    /// before the push is answered.
     pub(crate) fn on_push(&mut self, numbers: Range<u64>) {
         self.next = numbers.end;
         self.open.extend(numbers.map(|it| (it, Stage::Pushed)));
@@ -67,6 +69,7 @@ impl ItemTracker {
         }
     }
 
+    /// Records that the queue has delivered an item. Fails unless the item was pushed and not yet taken.
     pub(crate) fn on_taken(&mut self, number: u64) -> Result<(), Violation> {
         let stage = self.open.get_mut(&number);
         let rule = match stage.map(|it| std::mem::replace(it, Stage::Taken)) {
@@ -77,7 +80,8 @@ impl ItemTracker {
         Err(Violation::new(rule, Some(number)))
     }
 
-    /// Checks the acknowledgement of an item. `was_leased` is the queue's answer: whether the item was still leased.
+    /// Checks the acknowledgement of an item. `was_leased` is true if the queue answered that the item was still
+    /// leased.
     pub(crate) fn on_acknowledged(
         &mut self,
         number: u64,
@@ -115,7 +119,7 @@ impl ItemTracker {
 mod tests {
     use super::*;
 
-    /// Item 0 is acknowledged, 1 is taken, and 2 waits.
+    /// Returns a tracker in which item 0 is acknowledged, item 1 is taken, and item 2 is only pushed.
     fn three() -> ItemTracker {
         let mut items = ItemTracker::default();
         items.on_push(items.next_numbers(3));

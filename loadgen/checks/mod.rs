@@ -1,10 +1,12 @@
-//! Checks that every command was applied exactly once and in order, and that all replicas agree.
+//! Checks that every command of a load run was applied exactly once and in order, and that all replicas agree.
+//!
+//! `bench`, `map` and `kv` are state machines that the load can be sent to.
 //!
 //! | Module | Purpose |
 //! | --- | --- |
-//! | `check` | checks each answer of the state machine `bench`, and keeps the first violation of any rule |
+//! | `check` | checks each answer of `bench`, and keeps the first violation of any rule |
 //! | `chain` | computes the command count and the hash that `bench` must report for a session |
-//! | `totals` | checks that the commands of all sessions of a Raft group were counted in log order |
+//! | `totals` | checks that a Raft group's running count of commands rises with the log index |
 //! | `repeat`, `repeat_link` | send some commands a second time, so that `check` can compare the outputs |
 //! | `items` | checks that each item pushed to a queue is taken once and acknowledged once |
 //! | `versions` | checks that each put to a `map` or `kv` is applied once, and that no read is stale |

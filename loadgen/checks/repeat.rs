@@ -1,7 +1,8 @@
 //! Sends some commands a second time, to check that the cluster applies a duplicate only once.
 //!
-//! The second copy of a command is called a *repeat*. It is sent by a separate thread on a separate connection, to
-//! which the command's session is attached first. The *worker* is the thread that sends the load.
+//! The *worker* thread sends the load. The *repeater* thread sends the second copy of a command, called a *repeat*, on
+//! a connection of its own. A session's commands can be sent only on a connection that the session is attached to, so
+//! the repeater attaches each session first.
 //!
 //! ```text
 //!   worker ── jobs ──> repeater thread ── attach session, send command again ──> leader
@@ -10,7 +11,7 @@
 //! ```
 //!
 //! The repeat races with the original, and either may arrive first. The server must apply one of them and treat the
-//! other as its duplicate. Only a few commands are repeated, so the thread is mostly idle.
+//! other as its duplicate. Only a few commands are repeated, so the repeater thread is mostly idle.
 
 use crate::checks::check::CommandPosition;
 use crate::checks::repeat_link::{Leadership, RepeatLink, RepeatResult};
@@ -30,7 +31,8 @@ const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The longest pause between two polls while no request is unanswered.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A connection with unanswered requests is closed after this many consecutive polls that yield no result of a repeat.
+/// The limit on consecutive polls that yield no `RepeatResult` while requests are unanswered. When a connection reaches
+/// the limit, it is closed.
 const SILENT_POLLS_MAX: u32 = 2_000;
 
 /// The pause after a failed attempt to connect.
@@ -41,13 +43,13 @@ const RETRY_NS: u64 = 200_000_000;
 enum Job {
     /// A session was opened, and must be attached to the repeater's connection before its commands can be repeated.
     Session(Attach),
-    /// A command to repeat. The payload includes the command's header, as in a log entry.
+    /// A command to repeat, with its payload. The payload includes the command's header, as in a log entry.
     Command(CommandPosition, Vec<u8>),
-    /// A new version of the cluster map, in which the groups may have different members.
+    /// A new version of the cluster map, which lists the members of each Raft group and their addresses.
     Map(Box<Map>),
 }
 
-/// The nodes of a Raft group, and the presumed leader, to which the repeater connects first.
+/// The nodes of a Raft group. The next connection goes to `leader` if it is set.
 #[derive(Clone, Debug)]
 pub(crate) struct Members {
     pub(crate) leader: Option<NodeId>,
@@ -55,8 +57,8 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// Replaces the members with those in the cluster map. A node that is already known keeps its address, because that
-    /// address may be a forwarded port that the map does not list.
+    /// Replaces the members with those in the cluster map. A node that is already known keeps its old address, which
+    /// may be a forwarded port that the map does not list.
     fn update_from_map(&mut self, map: &Map, group: GroupId) {
         let members = map.group(group).into_iter().flat_map(|it| &it.members);
         let with_address = |node: &NodeId| {
@@ -103,7 +105,7 @@ impl Repeater {
         })
     }
 
-    /// Attaches a new session, so that its commands can be repeated.
+    /// Tells the repeater thread to attach a new session, so that the session's commands can be repeated.
     pub(crate) fn on_session(&self, attach: Attach) {
         self.send(Job::Session(attach));
     }
@@ -139,7 +141,7 @@ impl Repeater {
 
     fn send(&self, job: Job) {
         if let Some(jobs) = &self.jobs {
-            // The thread ends only after this sender was dropped.
+            // Sending fails only if the thread has panicked, because the thread runs until this sender is dropped.
             let _ = jobs.send(job);
         }
     }
@@ -187,7 +189,8 @@ impl RepeaterThread {
         }
     }
 
-    /// Waits briefly for a job, and then handles all queued jobs. Returns `false` if the worker has closed the channel.
+    /// Waits briefly for a job, and then handles all queued jobs. Appends the repeats that are given up to `repeated`.
+    /// Returns `false` if the worker has closed the channel.
     fn take_jobs(&mut self, repeated: &mut Vec<RepeatResult>) -> bool {
         let is_waiting = self.groups.values().any(GroupRepeater::is_waiting);
         match self.jobs.recv_timeout(if is_waiting {
@@ -272,12 +275,13 @@ impl GroupRepeater {
         match sent {
             Some(Ok(true)) => {}
             Some(Ok(false)) | None => repeated.push(RepeatResult::GivenUp(position)),
-            // Closing the connection gives up all unanswered repeats on it, including this one.
+            // `disconnect` reports all unanswered repeats as given up, including this one.
             Some(Err(_)) => self.disconnect(None, repeated),
         }
     }
 
-    /// Connects to the leader if it is known, and otherwise to the next member. Attaches all sessions there.
+    /// Connects to the leader if it is known, and otherwise to the next member in turn. Attaches all sessions to the
+    /// new connection. Does nothing before `retry_at_ns`.
     fn connect(&mut self, repeated: &mut Vec<RepeatResult>) {
         if now_ns() < self.retry_at_ns {
             return;
@@ -308,6 +312,8 @@ impl GroupRepeater {
         }
     }
 
+    /// Reads answers, if any are expected. Disconnects after an error, after too many polls without a result, or if the
+    /// node is not the leader.
     fn poll(&mut self, repeated: &mut Vec<RepeatResult>) {
         let Some(link) = self.link.as_mut().filter(|link| link.is_waiting()) else {
             self.silent_polls = 0;

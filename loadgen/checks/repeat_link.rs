@@ -1,8 +1,8 @@
 //! A separate connection to the leader of one Raft group, on which *repeats* are sent. A repeat is a second copy of a
-//! command, which must receive the same output as the original.
+//! command, and must receive the same output as the original.
 //!
-//! The connection has no retries and no flow control. A repeat that is refused, or whose connection is lost, says
-//! nothing about the cluster's correctness, and is given up. Only a repeat that receives an output is checked.
+//! The connection has no retries and no flow control. If a repeat is refused or its connection is lost, the repeat is
+//! *given up*: it is not checked, and does not count as an error of the cluster.
 
 use crate::checks::check::CommandPosition;
 use margay_client::operator::{Deadline, Socket};
@@ -37,10 +37,10 @@ pub(crate) enum RepeatResult {
     GivenUp(CommandPosition),
 }
 
-/// Whether the connected node is the leader of the group.
+/// Whether the connected node is the leader of the group, as far as its answers show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Leadership {
-    /// No answer has indicated that another node is the leader.
+    /// The node is presumed to be the leader: no answer has said otherwise.
     Here,
     /// The node refused a request because it is not the leader. Holds the leader's id, if the node knows it.
     Elsewhere(Option<NodeId>),
@@ -53,6 +53,7 @@ pub(crate) struct RepeatLink {
     splitter: Splitter,
     attachments: BTreeMap<SessionId, Attachment>,
     in_flight: BTreeMap<u64, PendingRequest>,
+    /// The id of the request that was sent last.
     last_request: u64,
     out: Vec<u8>,
     received: Vec<u8>,
@@ -133,8 +134,8 @@ impl RepeatLink {
             })
     }
 
-    /// Writes the buffered bytes to the socket. A full socket counts as an error: so little is sent that a node which
-    /// does not accept it has probably failed.
+    /// Writes the buffered bytes to the socket. A full socket buffer counts as an error. This connection carries very
+    /// little traffic, so a full buffer probably means that the node has failed.
     fn send(&mut self) -> io::Result<()> {
         self.stream.write_all(&self.out)?;
         self.out.clear();

@@ -3,14 +3,12 @@
 //! The state machine `bench` answers each command with the *total*: the number of commands of all sessions so far. No
 //! two commands may have the same total, and totals must rise with the log index.
 //!
-//! The answers of different sessions arrive in any order. Recent totals are therefore kept in a ring buffer with their
-//! indexes, and each new total is compared with the next lower and the next higher total, if those have arrived. If
-//! every pair of neighbours is in order, all totals are.
+//! The answers of different sessions arrive in any order, so recent totals are kept in a ring buffer with their log
+//! indexes. A new total `t` is compared with its neighbours `t - 1` and `t + 1`, if they have arrived. If every pair of
+//! neighbours is in order, all totals are.
 //!
-//! ```text
-//!   total     ...  7    8    9   10  ...        9 arrives at index 31:
-//!   index         22   30    ·   34              30 < 31 < 34, and no other command had total 9
-//! ```
+//! For example, suppose that total 8 came with index 30, and total 10 with index 34. Total 9 must then have an index
+//! from 31 to 33.
 
 /// A total that contradicts an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +43,8 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
-    /// Creates a ring buffer that is large enough for `outstanding` commands in flight.
+    /// Creates a ring buffer for `outstanding` commands in flight. It has at least four slots for each, as a margin for
+    /// late answers.
     pub(crate) fn new(outstanding: usize) -> Self {
         let size = (outstanding * 4).next_power_of_two().max(4_096);
         Self {
@@ -80,6 +79,8 @@ impl Totals {
         Ok(())
     }
 
+    /// Returns the stored entry for `total`, unless it has not arrived or was overwritten. Index 0 marks an unused
+    /// slot.
     fn find(&self, total: u64) -> Option<AppliedTotal> {
         let applied = self.ring[self.slot(total)];
         (applied.total == total && applied.index > 0).then_some(applied)

@@ -1,15 +1,16 @@
-//! Checks the puts and reads of one key of the state machines `map` and `kv`. The memory needed is constant, however
+//! Checks the puts and reads of one key of the state machines `map` and `kv`. The check needs constant memory, however
 //! many clients write the key at once. The rules are:
 //!
 //! * A linearizable read never returns an older version than one that was acknowledged before the read began.
 //! * At the end, the key has the version and the value of its newest put.
 //! * Each put is applied exactly once.
 //!
-//! A `kv` counts the puts of each key, so the last rule is checked by comparing counts. A `map` has no such count, but
-//! answers each put with the new version and the replaced version. The check adds a hash of the new version to a
-//! *balance*, and subtracts a hash of the replaced version. Every version except the newest is replaced exactly once,
-//! so only the hash of the newest version remains. A put that was lost or applied twice leaves other terms in the
-//! balance.
+//! A `kv` counts the puts of each key, so the last rule is checked by comparing counts.
+//!
+//! A `map` has no such count, but answers each put with the new version and the replaced version. For each put, the
+//! check adds the hash of the new version to a sum, the *balance*, and subtracts the hash of the replaced version.
+//! Every version except the newest is replaced exactly once, so the final balance must equal the hash of the newest
+//! version. A put that was lost or applied twice leaves terms that do not cancel.
 
 /// Hashes a version, so that two errors are unlikely to cancel out in the balance.
 const fn mix(version: u64) -> u64 {
@@ -20,9 +21,9 @@ const fn mix(version: u64) -> u64 {
 /// The answer to a successful put.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PutResult {
-    /// The new version of a `map` key, and the version that the put replaced.
+    /// For a `map`: the key's new version, and then the version that the put replaced, if any.
     Map(u64, Option<u64>),
-    /// The revision of a `kv` put, which serves as the key's version.
+    /// For a `kv`: the revision of the put, which serves as the key's version.
     Kv(u64),
 }
 
@@ -41,9 +42,10 @@ pub(crate) struct ReadResult {
 pub(crate) struct KeyVersions {
     /// The newest version that was acknowledged.
     newest: u64,
-    /// The first eight bytes of the value of that version.
+    /// The first eight bytes of the value of version `newest`. They identify the put that wrote the value.
     stamp: u64,
-    /// For a `map`, the balance that the file's header describes. For a `kv`, the number of puts.
+    /// For a `map`, the sum of the hashes of the new versions minus those of the replaced versions. For a `kv`, the
+    /// number of puts.
     balance: u64,
 }
 
@@ -53,10 +55,11 @@ impl KeyVersions {
         self.newest
     }
 
+    /// Records an acknowledged put. `stamp` is the first eight bytes of its value.
     pub(crate) fn on_put(&mut self, stamp: u64, put: PutResult) {
         let (version, change) = match put {
-            // The first put may replace a version from an earlier run. That version was never added to the balance, so
-            // it is not subtracted.
+            // The first put may replace a version from an earlier run. That version's hash was never added to the
+            // balance, so it is not subtracted.
             PutResult::Map(version, _) if self.newest == 0 => (version, mix(version)),
             PutResult::Map(version, old) => {
                 (version, mix(version).wrapping_sub(mix(old.unwrap_or(0))))
@@ -107,7 +110,8 @@ mod tests {
         }
     }
 
-    /// After a first put with version 2, these are answered.
+    /// Records a first put with version 2, and then `puts` as pairs of the new and the replaced version. Returns the
+    /// verdict on a final read that finds the version `last`.
     fn end(puts: &[(u64, u64)], last: u64) -> Result<(), &'static str> {
         let mut key = KeyVersions::default();
         for (version, replaced) in [(2, 1)].iter().chain(puts) {

@@ -1,8 +1,9 @@
 //! Sends gRPC calls to one cluster that serves etcd's API, and collects their outcomes.
 //!
-//! An *operation* is the unit whose latency is measured. It is a single call, except that a lease operation consists of
-//! four calls in sequence. A `Job` describes one call. One thread drives all connections with `poll`, and each
-//! connection has at most `--in-flight` operations in flight.
+//! An *operation* is the unit whose latency is measured. It is usually a single call. A lease operation is four calls
+//! in sequence: grant, put, renew and revoke. A `Job` describes one call.
+//!
+//! One thread drives all connections with `poll`. Each connection has at most `--in-flight` operations in flight.
 
 use super::http2::CallEvent;
 use super::jobs::{AnswerChecker, Call, Job, Outcome};
@@ -20,12 +21,12 @@ use margay_client::clock::now_ns;
 use rustix::event::{Timespec, poll};
 use std::collections::VecDeque;
 
-/// The longest wait for operations that are still in flight when the driver is dropped. It applies only with
-/// `--remove-keys`, where a late write could otherwise recreate a key after its removal.
+/// How long `drop` waits at most for operations that are still in flight. It waits only with `--remove-keys`, so that a
+/// late write does not recreate a key after the generator has removed its keys.
 const SETTLE_NS: u64 = 3_000_000_000;
 const READ_BYTES: usize = 256 << 10;
-/// The TTL of the leases. It is long enough that a lease does not expire before it is revoked, and short enough that
-/// the lease of a failed operation soon disappears.
+/// The TTL of the leases. It is long enough for an operation to revoke its lease in time. It is also short enough that
+/// the lease of a failed operation soon expires.
 const LEASE_SECONDS: i64 = 60;
 
 /// Drives the connections to one cluster.
@@ -33,15 +34,15 @@ pub(super) struct CallDriver<'a> {
     pub(super) options: &'a Etcd,
     stop: &'a StopFlag,
     links: Vec<Link>,
-    /// The capacity for new operations. Each entry allows one more operation, and holds the index in `links` of the
-    /// connection to use.
+    /// The free slots for operations: one entry for each further operation that may begin. An entry is the index in
+    /// `links` of the connection to use.
     free: VecDeque<usize>,
     keys: Keys,
     quota_guard: &'a mut QuotaGuard,
     answers: AnswerChecker<'a>,
     buffer: Vec<u8>,
-    /// The time from which the cluster counts as silent. It is reset by each outcome, and when an operation begins
-    /// while none is in flight.
+    /// The time of the last outcome, or the time at which an operation began on an idle driver, whichever is later.
+    /// `is_silent` measures from here.
     last_progress_ns: u64,
 }
 
@@ -91,8 +92,8 @@ impl<'a> CallDriver<'a> {
         self.links.len() * usize::from(self.options.in_flight) - self.free.len()
     }
 
-    /// Begins an operation if a connection has capacity for it. Fails if the operation is a write that might bring the
-    /// store too close to its quota.
+    /// Begins an operation. The caller must check `has_capacity` first, or the job is dropped. Fails if the operation
+    /// is a write that might bring the store too close to its quota.
     pub(super) fn begin(&mut self, job: Job, began_ns: u64) -> Result<(), Failure> {
         if !matches!(job, Job::Get(_) | Job::ReadBack(_)) {
             self.quota_guard
@@ -108,6 +109,8 @@ impl<'a> CallDriver<'a> {
         Ok(())
     }
 
+    /// Queues the call for `job` on the connection with the index `link`. The call remembers the revisions known now,
+    /// as lower bounds for the revisions in its response.
     fn send(&mut self, link: usize, job: Job, began_ns: u64) {
         let (connection, keys, ledger) = (
             &mut self.links[link].connection,
@@ -174,7 +177,8 @@ impl<'a> CallDriver<'a> {
         }
     }
 
-    /// Creates the watchers that the options ask for, and waits until the server has answered each request.
+    /// Creates the watchers that the options ask for, and waits until the server has answered the request for each
+    /// watcher.
     pub(super) fn create_watchers(&mut self) -> Result<(), Failure> {
         for watcher in 0..self.options.watchers() {
             self.answers.watchers.push(None);
@@ -209,7 +213,7 @@ impl<'a> CallDriver<'a> {
         Ok(())
     }
 
-    /// Returns whether no operation has had an outcome for longer than `DRAIN_TIMEOUT`.
+    /// Returns whether the cluster has made no progress (see `last_progress_ns`) for longer than `DRAIN_TIMEOUT`.
     pub(super) fn is_silent(&self) -> bool {
         now_ns().saturating_sub(self.last_progress_ns) > nanoseconds(DRAIN_TIMEOUT)
     }
@@ -248,6 +252,7 @@ impl<'a> CallDriver<'a> {
         Ok(std::mem::take(&mut self.answers.outcomes))
     }
 
+    /// Builds the failure that reports a violation of `--check`. `found` describes the violation.
     pub(super) fn failed_check(&self, found: String) -> Failure {
         let failure = Failure::new(Exit::ConditionFalse, "the check failed");
         failure
@@ -255,6 +260,7 @@ impl<'a> CallDriver<'a> {
             .with("found", found)
     }
 
+    /// Flushes all connections, waits for a socket until `until_ns` at the latest, and reads from those that are ready.
     fn exchange(&mut self, until_ns: u64) -> Result<(), Failure> {
         self.links.iter_mut().try_for_each(Link::flush)?;
         let mut polled = Vec::from_iter(self.links.iter().map(Link::poll_fd));
@@ -273,6 +279,8 @@ impl<'a> CallDriver<'a> {
         ready.into_iter().try_for_each(|link| self.receive(link))
     }
 
+    /// Reads from the connection with the index `at`. Frees the slots of completed operations, and sends the next calls
+    /// of lease operations. A response without a `Call` answers the quota guard's status request.
     fn receive(&mut self, at: usize) -> Result<(), Failure> {
         let deliver = |call, event: CallEvent<'_>| match call {
             Some(call) => self

@@ -6,11 +6,12 @@ const POST_HTTP: [u8; 2] = [0x83, 0x86];
 /// The fields `:method: POST` and `:scheme: https`. etcd takes the user from the client certificate only if the scheme
 /// is `https`.
 const POST_HTTPS: [u8; 2] = [0x83, 0x87];
-/// The index of the newest field in the dynamic table.
+/// The HPACK index of the newest field in the dynamic table. The static table has the indexes 1 to 61.
 const NEWEST: usize = 62;
 
-/// The characters of HPACK's Huffman code, grouped by code length from 5 to 12 bits. The code is canonical, so this
-/// table determines the code of each character. The rare characters with longer codes are omitted.
+/// The characters of HPACK's Huffman code: one string for each code length from 5 to 12 bits. The code is canonical,
+/// which means that the characters have consecutive codes in this order. The rare characters with longer codes are
+/// omitted.
 const CHARACTERS: [&str; 8] = [
     "012aceiost",
     " %-./3456789=A_bdfghlmnpru",
@@ -26,6 +27,7 @@ const CHARACTERS: [&str; 8] = [
 /// index in the dynamic table. There are too few fields to fill the table, so eviction is not implemented.
 #[derive(Debug, Default)]
 pub(super) struct Encoder {
+    /// The values of the fields in the dynamic table, oldest first.
     values: Vec<String>,
     /// The authentication token, which is sent with every request.
     pub(super) token: Option<String>,
@@ -68,14 +70,16 @@ fn put_number(flag: u8, number: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// Returns the literal values of a header block, joined into one string. Leaves out numbers, the content type and the
-/// encoding `identity`.
+/// Returns the literal values of a header block, joined into one string, or `None` if there are none or the block is
+/// malformed. Skips values that explain no failure: numbers, the content type and the encoding `identity`.
 ///
-/// For the block that ends a failed call, the result includes the error message. However, a server may send a repeated
-/// message as an index. That message is then missing, because the decoder keeps no dynamic table.
+/// For the block that ends a failed call, the result normally includes the error message. The message is missing if the
+/// server sends it as an index into the dynamic table, because this decoder keeps no such table.
 pub(super) fn literal_values(mut block: &[u8]) -> Option<String> {
     let mut values = Vec::new();
     while let Some(first) = block.first() {
+        // The leading bits give the kind of entry: an indexed field (1), a literal that is added to the table (01),
+        // a change of the table size (001), or another literal (000).
         let (index_bits, has_value) = match first.leading_zeros() {
             0 => (7, false),
             1 => (6, true),
@@ -96,6 +100,7 @@ pub(super) fn literal_values(mut block: &[u8]) -> Option<String> {
     (!values.is_empty()).then(|| values.join("; ").replace("%20", " "))
 }
 
+/// Consumes an HPACK integer whose prefix has `bits` bits.
 fn take_number(bytes: &mut &[u8], bits: u32) -> Option<usize> {
     let mask = (1 << bits) - 1;
     let mut number = usize::from(*bytes.split_off_first()?) & mask;
@@ -112,6 +117,7 @@ fn take_number(bytes: &mut &[u8], bits: u32) -> Option<usize> {
     None
 }
 
+/// Consumes an HPACK string, which may be Huffman-coded.
 fn take_text(bytes: &mut &[u8]) -> Option<String> {
     let is_coded = bytes.first()? & 0x80 != 0;
     let len = take_number(bytes, 7)?;
@@ -129,7 +135,8 @@ fn decode_huffman(bytes: &[u8]) -> String {
         .iter()
         .flat_map(|byte| (0..8).rev().map(move |at| usize::from(byte >> at & 1)));
     let character = || {
-        // `offset` is the value of the bits read so far, minus the first code of that length.
+        // `offset` is the position of the bits read so far among the codes of that length. If it is beyond the last
+        // character of that length, the code is longer.
         let mut offset = (0..4).try_fold(0, |offset, _| Some(2 * offset + bits.next()?))?;
         for characters in CHARACTERS {
             offset = 2 * offset + bits.next()?;
@@ -147,7 +154,6 @@ fn decode_huffman(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    /// The first request of RFC 7541, C.4.
     #[test]
     fn the_length_of_a_long_token_is_read_back() {
         for number in [0, 126, 127, 128, 254, 255, 1_337, 20_000] {
@@ -157,6 +163,7 @@ mod tests {
         }
     }
 
+    /// The block is the first request of RFC 7541, C.4.
     #[test]
     fn a_coded_value_is_read_and_a_cut_one_is_not() {
         let block = b"\x82\x86\x84\x41\x8c\xf1\xe3\xc2\xe5\xf2\x3a\x6b\xa0\xab\x90\xf4\xff";

@@ -1,22 +1,27 @@
 //! Implements the client side of gRPC on one HTTP/2 connection (RFC 9113).
 //!
-//! A general-purpose library spends as much processor time on a call as Margay's etcd proxy does, and would make up
-//! half of the measurement. This implementation does no I/O itself: the caller passes in the received bytes, and sends
-//! the bytes in `Connection::out`.
+//! The load generator avoids a general-purpose gRPC library, which would distort the measurement: such a library spends
+//! as much processor time on a call as the server under test (Margay's etcd proxy).
+//!
+//! This implementation does no I/O itself. The caller passes in the received bytes, and sends the bytes in
+//! `Connection::out`.
 
 use super::hpack::{self, Encoder};
 use std::collections::{BTreeMap, VecDeque};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// The size of a frame header.
 const HEAD_BYTES: usize = 9;
 /// The default maximum size of a frame's payload, which both sides accept without negotiation.
 const FRAME_BYTES_MAX: usize = 1 << 14;
+/// The size that each flow-control window has when a connection starts.
 const FIRST_WINDOW_BYTES: u32 = 65_535;
 /// The receive window of the connection and of each stream. It is replenished whenever more than half has been used.
 const WINDOW_BYTES: u32 = 1 << 30;
 /// The size of the prefix of each gRPC message: a compression flag and a length.
 const PREFIX_BYTES: usize = 5;
 
+// Frame types.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RESET: u8 = 3;
@@ -25,10 +30,12 @@ const PING: u8 = 6;
 const GO_AWAY: u8 = 7;
 const WINDOW_UPDATE: u8 = 8;
 
+// Frame flags.
 const END_STREAM: u8 = 1;
 const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
 const PADDED: u8 = 8;
+/// The identifier of the setting `SETTINGS_INITIAL_WINDOW_SIZE`.
 const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
 
 /// The fields of a frame header: the type, the flags and the stream id.
@@ -53,6 +60,7 @@ impl CallEvent<'_> {
     }
 }
 
+/// The HTTP/2 stream of one call. `stays_open` is set for a streaming call.
 #[derive(Debug)]
 struct Stream<Tag> {
     tag: Tag,
@@ -103,6 +111,7 @@ fn consume_window(consumed_window_bytes: &mut u32, bytes: u32, id: u32, out: &mu
     }
 }
 
+/// Returns the first gRPC message in `bytes` without its prefix, or `None` if the message is incomplete.
 fn first_message(bytes: &[u8]) -> Option<&[u8]> {
     let ([_, len @ ..], rest) = bytes.split_first_chunk::<PREFIX_BYTES>()?;
     rest.get(..u32::from_be_bytes(*len) as usize)
@@ -149,8 +158,8 @@ impl<Tag: Copy> Connection<Tag> {
         self.has_server_preface
     }
 
-    /// Begins a call and queues its only request. If `stays_open` is set, the stream is not closed after the request,
-    /// and each response is delivered as it arrives.
+    /// Begins a call and queues its only request. `stays_open` makes it a streaming call: the stream is not closed
+    /// after the request, and each response is delivered as it arrives.
     pub(super) fn call(
         &mut self,
         path: &'static str,
@@ -188,6 +197,8 @@ impl<Tag: Copy> Connection<Tag> {
         self.scratch = bytes;
     }
 
+    /// Appends a frame to `out`. Appends it to `held` instead if it exceeds the send window, or if earlier frames are
+    /// held.
     fn send(&mut self, head: Head, payload: &[u8]) {
         let cost_bytes = if head.0 == DATA { payload.len() } else { 0 };
         if self.held.is_empty() && cost_bytes <= self.window_bytes {
@@ -202,6 +213,7 @@ impl<Tag: Copy> Connection<Tag> {
         );
     }
 
+    /// Enlarges the connection's send window by `bytes`, and releases the held frames that then fit.
     fn on_window(&mut self, bytes: u32) {
         self.window_bytes += bytes as usize;
         let cost_bytes = |frame: &[u8]| {
@@ -254,6 +266,7 @@ impl<Tag: Copy> Connection<Tag> {
         }
         all.drain(..all.len() - rest.len());
         self.partial = all;
+        // Stream ids must stay below 2^31, which equals `WINDOW_BYTES * 2`. Fail a little before they run out.
         match self.next_id < WINDOW_BYTES * 2 - (1 << 20) {
             true => Ok(()),
             false => {

@@ -1,7 +1,7 @@
-//! Defines the kinds of calls to etcd's API, and turns their responses into outcomes.
+//! Defines the kinds of calls to etcd's API (`Job`), and turns their responses into outcomes.
 //!
-//! An *operation* is the unit whose latency is measured. It is a single call, except that a lease operation consists of
-//! four calls in sequence. Responses are checked against the `Ledger`, which records the revisions that the store has
+//! An *operation* is the unit whose latency is measured. It is usually a single call, but a lease operation is four
+//! calls in sequence. Responses are checked against the `Ledger`, which records the revisions that the store has
 //! reported.
 
 use super::http2::CallEvent;
@@ -12,14 +12,14 @@ use super::messages::{
 };
 use prost::Message;
 
-/// The purpose of one call. Except in `Watch`, the first field is the number of a key.
+/// The kind of one call. Keys are identified by number, and the `u32` in each variant is such a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Job {
     Put(u32),
     Get(u32),
     Txn(u32),
-    /// The first call of a lease operation. `PutLeased`, `Renew` and `Revoke` follow in this order, and carry the lease
-    /// id.
+    /// The first call of a lease operation. `PutLeased`, `Renew` and `Revoke` follow in this order. Their `i64` is the
+    /// lease id.
     Grant(u32),
     PutLeased(u32, i64),
     Renew(u32, i64),
@@ -35,17 +35,18 @@ pub(super) enum Job {
 pub(super) struct Call {
     pub(super) job: Job,
     pub(super) began_ns: u64,
-    /// Two lower bounds for the revisions in the response, taken when the call was sent:
+    /// Two lower bounds for checking the response. Both are taken from the ledger when the call is sent:
     ///
-    /// * the newest acknowledged revision of the store;
-    /// * the newest known revision of the key, or 0 if the call does not read the key.
+    /// * The newest acknowledged revision of the store. A write must get a higher revision.
+    /// * The newest known revision of the key, or 0 if the call does not read the key. A read must not return a lower
+    ///   revision.
     pub(super) floors: (u64, u64),
 }
 
-/// The outcome of an operation, or the arrival of a watch event. `Done` holds the time at which the operation began, in
-/// nanoseconds.
+/// The outcome of an operation, or the arrival of a watch event.
 #[derive(Debug)]
 pub(super) enum Outcome {
+    /// The operation succeeded. Holds the time at which it began, in nanoseconds.
     Done(u64),
     /// The operation failed. Holds the reason, if it is known.
     Failed(Option<String>),
@@ -68,8 +69,8 @@ pub(super) struct AnswerChecker<'a> {
 }
 
 impl AnswerChecker<'_> {
-    /// Handles the response or the failure of a call. Returns whether this completes the call's operation, which is
-    /// never the case for a watcher.
+    /// Handles the response or the failure of a call. Returns whether the call's operation has ended. Returns `false`
+    /// for a watcher, which is not an operation.
     pub(super) fn on_event(&mut self, call: Call, event: CallEvent<'_>) -> bool {
         let before = self.follow_ups.len();
         let verdict = match event {
@@ -103,6 +104,8 @@ impl AnswerChecker<'_> {
         is_over
     }
 
+    /// Decodes a response, checks it, and queues the next call if the response belongs to a lease operation. The outer
+    /// error means that the response is malformed. The inner error is a broken rule.
     fn validate(&mut self, call: Call, bytes: &[u8]) -> Result<CheckResult, prost::DecodeError> {
         let (ledger, (of_store, of_key)) = (&mut *self.ledger, call.floors);
         let mut follow_up = |job| self.follow_ups.push(Call { job, ..call });
@@ -126,8 +129,8 @@ impl AnswerChecker<'_> {
                     let written = ledger.on_write((key, call.began_ns), of_store, revision(header));
                     written.and(ledger.on_replaced(of_key))
                 }
-                // The transaction's comparison failed, so the key must have a newer revision than the one it was
-                // compared with.
+                // The transaction expected the key at revision `of_key`. The comparison failed, so the key's revision
+                // must be higher.
                 TxnResponse { step, .. } => ledger.on_read(
                     key,
                     of_key + 1,
@@ -155,6 +158,7 @@ impl AnswerChecker<'_> {
         })
     }
 
+    /// Checks that the revisions of a watcher's events rise, and records an outcome for each event.
     fn on_watch_response(&mut self, watcher: u16, watched: &WatchResponse) -> CheckResult {
         if watched.canceled {
             self.ended = Some("it was cancelled".to_owned());

@@ -1,10 +1,10 @@
 //! Generates the keys and values for a load on etcd's API.
 //!
-//! Each value records its key and the time at which its put began. A read can therefore be checked, and the latency of
-//! a watch event can be computed from the event alone.
+//! Each value contains the number of its key, and the time at which its put began. The key number lets a read detect
+//! the value of another key. The time gives the latency of a watch event.
 //!
 //! ```text
-//!   value   key number u32 | start time of the put in ns u64 | filler
+//!   value:  key number (u32) | start time of the put in ns (u64) | filler
 //! ```
 
 use super::messages::{PutRequest, RangeRequest};
@@ -13,10 +13,11 @@ use crate::plan::keys::KeyNames;
 use crate::plan::workload::mix;
 
 const PREFIX: &str = "loadgen/";
+/// The exclusive end of the range of keys that begin with `PREFIX`. `0` is the character after `/`.
 const PREFIX_END: &str = "loadgen0";
 
-/// The resource types that `--kubernetes` imitates, each with the approximate size of an object in bytes. A type that
-/// is listed twice gets twice as many keys.
+/// The Kubernetes resource types that `--kubernetes` imitates, each with the approximate size of an object in bytes. A
+/// type that is listed twice gets twice as many keys.
 const KINDS: [(&str, usize); 8] = [
     ("leases", 512),
     ("events", 768),
@@ -27,6 +28,7 @@ const KINDS: [(&str, usize); 8] = [
     ("pods", 6 << 10),
     ("pods", 8 << 10),
 ];
+/// The number of Kubernetes namespaces over which the keys are spread.
 const NAMESPACES: u64 = 50;
 
 /// Builds requests for keys, which the caller identifies by number.
@@ -81,6 +83,7 @@ impl Keys {
         }
     }
 
+    /// Builds a put whose value records `began_ns`. `lease` is the id of the key's lease, or 0 for none.
     pub(super) fn put(&mut self, key: u32, began_ns: u64, lease: i64) -> PutRequest {
         let (name, bytes) = self.name_and_size(key);
         let filler = &self.filler[VALUE_BYTES_MIN as usize..bytes];

@@ -2,13 +2,15 @@
 //!
 //! The option `--check` enforces these rules:
 //!
-//! * A write gets a unique revision, higher than that of every write that was acknowledged before it was sent.
-//! * A read returns a value that was written to its key. The value is no older than the last write to the key that was
-//!   acknowledged before the read was sent.
+//! * Each write gets a unique revision. That revision is higher than all that were acknowledged before the write was
+//!   sent.
+//! * A read returns a value that was written to its key. If a write to the key was acknowledged before the read was
+//!   sent, the value is at least as new as that write.
 //! * At most one transaction replaces a given version of a key.
-//! * A watcher receives rising revisions (checked in `jobs`), and one event for each put (checked in `round`).
-//! * At the end, each key has the value of its last write, and a key that was written with a lease is gone. This rule
-//!   is relaxed for a key if a write to it has failed.
+//! * A watcher receives rising revisions (checked in the module `jobs`), and one event for each put (checked in the
+//!   module `round`).
+//! * At the end, each key has the value of its last write, or is gone if it was written with a lease. If a write to a
+//!   key has failed, the key may also have a newer value, and a leased key may still exist.
 
 use super::keys::decode_value_header;
 use super::messages::KeyValue;
@@ -22,14 +24,15 @@ pub(super) type CheckResult = Result<(), String>;
 #[derive(Clone, Copy, Debug, Default)]
 struct Version {
     revision: u64,
-    /// The time at which the put of this version began. The value contains it too.
+    /// The time at which the put of this version began. The put also stored this time in the value, so it identifies
+    /// the value.
     began_ns: u64,
     /// Whether a write to the key has failed. Such a write may still have been applied, so the final value is
     /// uncertain.
     is_unsure: bool,
 }
 
-/// A set of revisions. They are mostly consecutive, so they are stored as bitmaps of 64 revisions each.
+/// A set of revisions. They are mostly consecutive, so the set maps `revision / 64` to a bitmap of 64 revisions.
 #[derive(Debug, Default)]
 struct Revisions(BTreeMap<u64, u64>);
 
@@ -44,6 +47,7 @@ impl Revisions {
     }
 }
 
+/// What is known about the store: the newest version of each key, indexed by key number, and the revisions seen so far.
 #[derive(Debug)]
 pub(super) struct Ledger {
     keys: Vec<Version>,
@@ -91,6 +95,7 @@ impl Ledger {
             .collect()
     }
 
+    /// Stores a version of `key` if it is newer than the known one, and counts the response as checked.
     fn learn(&mut self, key: u32, revision: u64, began_ns: u64) {
         let known = &mut self.keys[key as usize];
         if revision > known.revision {
@@ -124,8 +129,8 @@ impl Ledger {
         self.keys[key as usize].is_unsure = true;
     }
 
-    /// Records that a transaction has replaced the version with this revision. Fails if another transaction already
-    /// did.
+    /// Records that a transaction has replaced the version with this revision. Fails if another transaction has
+    /// replaced the same version.
     pub(super) fn on_replaced(&mut self, revision: u64) -> CheckResult {
         self.replaced_revisions
             .insert(revision)

@@ -16,19 +16,21 @@ use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The maximum number of bytes read from `/metrics`. It is many times the size of etcd's page.
+/// The maximum number of bytes read from the HTTP page `/metrics`. etcd's page is many times smaller.
 const METRICS_BYTES_MAX: u64 = 16 << 20;
 
 pub(super) struct Link {
     address: String,
     socket: TcpStream,
     tls: Option<ClientConnection>,
-    /// The gRPC state. Calls that are not part of the load, such as the login or a status request, have the tag `None`.
+    /// The gRPC state. Each call of the load is tagged with its `Call`. Other calls, such as the login or a status
+    /// request, are tagged with `None`.
     pub(super) connection: Connection<Option<Call>>,
 }
 
 impl Link {
-    /// Connects, and logs in if the route has a user. `number` selects one of the route's addresses, round-robin.
+    /// Connects to the cluster, and logs in if `route` names a user. `number` is the number of this connection, and
+    /// selects one of the route's addresses, round-robin.
     ///
     /// If the server has authentication disabled, the connection continues without a token, as etcd's clients do.
     pub(super) fn connect(route: &Route, number: usize) -> Result<Self, Failure> {
@@ -64,6 +66,8 @@ impl Link {
         }
     }
 
+    /// Connects to `address`, and performs the TLS handshake if the route uses TLS. `protocol` is the name offered in
+    /// ALPN.
     fn open(route: &Route, address: &str, protocol: &str) -> io::Result<Self> {
         let mut socket = Err(ErrorKind::AddrNotAvailable.into());
         for resolved in address.to_socket_addrs()? {
@@ -201,6 +205,8 @@ impl Link {
         )
     }
 
+    /// Builds the failure of this connection. If the server has not yet spoken HTTP/2, the failure suggests a TLS
+    /// option as the remedy.
     fn failure(&self, reason: impl Display) -> Failure {
         let failure = endpoint_failure(&self.address, reason);
         match (self.connection.has_server_preface(), &self.tls) {

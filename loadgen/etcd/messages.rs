@@ -1,4 +1,4 @@
-//! Defines the protobuf messages of etcd's API, with only the fields that the generator uses.
+//! Defines the protobuf messages of etcd's API, with only the fields that the load generator uses.
 //!
 //! The definitions share no code with Margay's etcd proxy, because the generator may be used to check that proxy.
 
@@ -56,7 +56,6 @@ pub(super) struct AuthResponse {
     pub(super) token: String,
 }
 
-/// The response to a put.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct PutResponse {
     #[prost(message, optional, tag = "1")]
@@ -97,6 +96,7 @@ pub(super) struct RequestOp {
     pub(super) put: Option<PutRequest>,
 }
 
+/// A transaction with one comparison and one operation in each branch. etcd allows a list in each field.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct TxnRequest {
     #[prost(message, optional, tag = "1")]
@@ -119,13 +119,15 @@ pub(super) struct TxnResponse {
     pub(super) header: Option<Header>,
     #[prost(bool, tag = "2")]
     pub(super) succeeded: bool,
+    /// The response of the one operation that the transaction executed.
     #[prost(message, optional, tag = "3")]
     pub(super) step: Option<ResponseOp>,
 }
 
-/// A request about a lease. `number` is the TTL in seconds for a grant, and the lease id for a renewal or a revocation.
+/// A request to grant, renew or revoke a lease. etcd's three messages have the same encoding.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct LeaseRequest {
+    /// The TTL in seconds for a grant. The lease id for a renewal or a revocation.
     #[prost(int64, tag = "1")]
     pub(super) number: i64,
 }
@@ -170,8 +172,10 @@ pub(super) struct DeleteResponse {
 pub(super) struct StatusResponse {
     #[prost(string, tag = "2")]
     pub(super) version: String,
+    /// The size of the database file, including its free pages.
     #[prost(uint64, tag = "3")]
     pub(super) size_bytes: u64,
+    /// The part of the database file that is in use, if the server reports it.
     #[prost(uint64, optional, tag = "9")]
     pub(super) used_bytes: Option<u64>,
     #[prost(uint64, tag = "12")]

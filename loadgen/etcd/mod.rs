@@ -1,17 +1,19 @@
 //! Implements the subcommand `loadgen etcd`, which puts load on a server of etcd's API: Margay's etcd proxy, or etcd
-//! itself.
+//! itself. The load touches only keys with the prefix `loadgen/`.
 //!
 //! A *side* is one cluster under test, and a *round* is one measurement of it. With `--against` there are two sides.
-//! Their rounds alternate, so that noise on the host affects both alike. Only keys with the prefix `loadgen/` are
-//! touched.
+//! Their rounds alternate, so that noise on the host affects both alike.
 //!
-//! ```text
-//!   side ── fills the keys ── round ── round ── reads them back ──> one report per round, as in `loadgen run`
-//!                               │
-//!                             calls ── link ── http2 (hpack)        one thread, about a microsecond per call
-//!                               ├───── jobs ── ledger               check the responses for `--check`
-//!                               └───── quota_guard                  stops the load before the store is full
-//! ```
+//! | Module | Purpose |
+//! | --- | --- |
+//! | `side` | fills the keys, runs the rounds, and reads the keys back for `--check` |
+//! | `round` | measures one round, which yields a report like that of `loadgen run` |
+//! | `calls` | drives all connections on one thread, at a cost of about a microsecond per call |
+//! | `route`, `link`, `http2`, `hpack` | connect to a cluster, and speak gRPC |
+//! | `keys`, `messages` | build the requests |
+//! | `jobs`, `ledger` | check the responses for `--check` |
+//! | `quota_guard` | stops the load before the store is full |
+//! | `report` | builds the JSON output |
 
 mod calls;
 mod hpack;
@@ -72,6 +74,7 @@ pub(crate) fn execute(verb: &EtcdRun) -> Result<(), Failure> {
         .fold(ended, Failure::first_of)
 }
 
+/// Measures one side at a series of request rates (`--sweep`).
 fn sweep(verb: &EtcdRun, side: &mut Side<'_>, out: &ReportDirectory) -> Result<(), Failure> {
     let mut options = verb.load.clone();
     options.patience.get_or_insert(verb.steps.queue_timeout());
@@ -103,8 +106,8 @@ fn run_rounds(
     let (started_us, count) = (wall_time().as_micros(), sides.len());
     for round in 1..=options.rounds() {
         for at in side_order(round).into_iter().filter(|at| *at < count) {
-            // The second side is the cluster of `--against`. It is the baseline of the comparison, so it gets the first
-            // folder.
+            // `SIDES` names the report folders, with the baseline of the comparison first. The baseline is `sides[1]`,
+            // the cluster of `--against`, so the index is reversed.
             let folder = if count > 1 { SIDES[1 - at] } else { "" };
             let path = out.map(|it| it.path().join(folder).join(format!("{round:03}")));
             let directory = path.map(ReportDirectory::create_at).transpose()?;
@@ -123,8 +126,8 @@ fn run_rounds(
     sides.iter_mut().try_for_each(|it| it.check(options))
 }
 
-/// Prints the results that were measured, even if the run has failed. Fails if the run did, or if a measurement is
-/// invalid.
+/// Prints the results that were measured, even if the run has failed. `ended` is the run's result. Fails if the run
+/// did, or if a measurement is invalid.
 fn print_results(
     verb: &EtcdRun,
     sides: &[Side<'_>],

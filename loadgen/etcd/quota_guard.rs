@@ -2,8 +2,8 @@
 //! until an operator repairs it.
 //!
 //! The guard polls the size of the store, but the reported size lags behind the writes. The guard therefore adds an
-//! estimate for each write that the reported size may not include yet. If the store does not report its size, all
-//! writes are estimated.
+//! estimated size for each write that the reported size may not include yet. If the store does not report its size, the
+//! guard relies on these estimates alone.
 
 use super::messages::StatusResponse;
 use crate::failure::{Exit, Failure};
@@ -11,15 +11,14 @@ use crate::failure::{Exit, Failure};
 /// etcd's default quota. It is assumed if neither the store nor `--quota` gives one.
 const QUOTA_DEFAULT_BYTES: u64 = 2 << 30;
 
-/// The percentage of the quota at which the load stops. The remainder is left for the store's other users, and for the
-/// removal of the generator's keys.
+/// The percentage of the quota at which the load stops. The remainder is left for the store's other users, and for
+/// deleting the load's keys.
 const FULL_PERCENT: u64 = 80;
 
-/// The estimated bytes that a store needs for each write, in addition to the key and the value. The estimate for a
-/// write is twice the sum of key, value and overhead, because the store's pages may be half empty.
+/// The estimated number of bytes that a store needs for each write, in addition to the key and the value.
 const OVERHEAD_BYTES: u64 = 64;
 
-/// The pause between two polls of the store's size. etcd commits to its database file at this interval.
+/// The pause between two polls of the store's size. It equals the interval at which etcd commits to its database file.
 const POLL_INTERVAL_NS: u64 = 100_000_000;
 
 #[derive(Debug, Default)]
@@ -27,12 +26,13 @@ pub(super) struct QuotaGuard {
     quota_bytes: u64,
     /// The size of the store, as last reported.
     size_bytes: u64,
-    /// The estimated growth of the store for each write.
+    /// The estimated growth of the store for each write. It is twice the sum of key, value and `OVERHEAD_BYTES`,
+    /// because the store's pages may be half empty.
     write_bytes: u64,
     /// The number of writes that have begun.
     begun_count: u64,
-    /// The number of writes that had been answered when each of the last three polls began, oldest first. A reported
-    /// size is assumed to include only as many writes as the oldest of these counts.
+    /// The number of answered writes at the start of each of the last three polls, oldest first. To allow for the lag,
+    /// a reported size is assumed to include only the writes that were answered two polls earlier.
     answered_counts: [u64; 3],
     /// The number of writes that `size_bytes` is assumed to include.
     included_count: u64,
@@ -40,8 +40,8 @@ pub(super) struct QuotaGuard {
 }
 
 impl QuotaGuard {
-    /// Creates a guard for puts with a mean size of `put_bytes`. If both the store and the user (`quota_bytes`) give a
-    /// quota, the lower one applies.
+    /// Creates a guard for puts with a mean size of `put_bytes`. `quota_bytes` is the value of `--quota`. If `status`
+    /// reports a quota too, the lower one applies.
     pub(super) fn new(status: &StatusResponse, quota_bytes: Option<u64>, put_bytes: u64) -> Self {
         let reported = Some(status.quota_bytes).filter(|it| *it > 0);
         let mut space = Self {
@@ -73,8 +73,9 @@ impl QuotaGuard {
         Ok(())
     }
 
-    /// Returns whether the caller should request the store's status now. After returning `true`, it returns `false`
-    /// until `on_status` is called, so that at most one request is in flight.
+    /// Returns whether the caller must request the store's status now. `in_flight` is the number of unanswered
+    /// operations. At most one request is in flight: after one `true`, the result is `false` until `on_status` is
+    /// called.
     pub(super) fn try_begin_poll(&mut self, now_ns: u64, in_flight: u64) -> bool {
         let is_due = now_ns >= self.next_poll_ns && self.included_count < self.begun_count;
         if is_due {
@@ -85,8 +86,9 @@ impl QuotaGuard {
         is_due
     }
 
-    /// Records the result of a status request, and schedules the next one. `status` is `None` if the request failed, or
-    /// if new connections replace the one that it may have been sent on.
+    /// Records the result of a status request, and schedules the next one. `status` is `None` if the request failed.
+    /// The caller also passes `None` when it opens new connections, because a request on an old one will not be
+    /// answered.
     pub(super) fn on_status(&mut self, status: Option<&StatusResponse>, now_ns: u64) {
         self.next_poll_ns = now_ns + POLL_INTERVAL_NS;
         if let Some(status) = status {
@@ -96,6 +98,7 @@ impl QuotaGuard {
         }
     }
 
+    /// Describes the store's size, its quota and the limit of the load, for the user.
     pub(super) fn text(&self) -> String {
         let [size, quota] = [self.size_bytes, self.quota_bytes].map(mebibytes);
         format!("{size} of {quota}; the load stops before {FULL_PERCENT} %")

@@ -1,5 +1,7 @@
-//! Builds the JSON output of `loadgen etcd -o json`, which summarises the reports of all rounds of each cluster
-//! ("side"). Later versions may add keys, but must not rename any.
+//! Builds the JSON output of `loadgen etcd -o json`. A *side* is one cluster under test, and a *round* is one
+//! measurement of it. The output summarises each round of each side.
+//!
+//! Later versions may add JSON keys, but must not rename any.
 
 use super::side::Side;
 use crate::load::results::command_line;
@@ -11,6 +13,8 @@ use crate::reports::saved_run::SavedRun;
 use crate::studies::compare::Comparison;
 use serde_json::{Value, json};
 
+/// Returns the whole JSON output. Each entry of `ratios` divides a metric of the first side by that of the second,
+/// round by round. `incomplete` is the title of the failure that ended the run, if any.
 pub(super) fn json(
     options: &Etcd,
     sides: &[Side<'_>],
@@ -22,7 +26,8 @@ pub(super) fn json(
         without_nulls(json!({"endpoints": it.endpoints(), "rounds": rounds, "checked": it.checked}))
     };
     let ratio = |metric: Metric| {
-        // If the report has figures for reads, use those. With watchers, the watch events are recorded as reads.
+        // If the report has read statistics, take the metric from them. A load with watchers has them too, because
+        // watch events are recorded as reads.
         let of = |it: &Report| {
             SavedRun::of(it).figure(Figure::Of(metric), it.operations.read.map(|_| "read"))
         };
@@ -45,6 +50,7 @@ pub(super) fn json(
     })
 }
 
+/// Summarises one round. A report has a second kind of operation only with watchers, where it holds the watch events.
 fn round(report: &Report) -> Value {
     let mut kinds = report.operations.kinds();
     let (operations, events) = (kinds.next(), kinds.next());

@@ -1,5 +1,5 @@
-//! Runs one measurement of one cluster through etcd's API: a warm-up, the measured time, and a wait for the last
-//! answers.
+//! Runs one *round*: a measurement of one cluster through etcd's API. It consists of a warm-up, the measured time, and
+//! a wait for the last answers.
 //!
 //! Without `--rate`, the load is a *closed loop*: a new operation begins whenever another ends. With `--rate`, it is an
 //! *open loop*: a `Pacer` begins operations on a schedule, and their latency counts from the scheduled time.
@@ -23,25 +23,28 @@ use margay_client::clock::now_ns;
 use rustix::thread::set_current_timer_slack;
 use std::num::NonZeroU64;
 
-/// The kind under which watch events are recorded. They count as reads, and the puts that cause them as writes.
+/// Watch events are recorded as reads. The puts that cause them are recorded as writes.
 const EVENTS: Kind = Kind::Read;
 
-/// The only client number that the pacer is given. It stands for all connections together.
+/// The pacer distributes operations over numbered clients. Here, all connections together act as this one client.
 const CLIENT: usize = 0;
 
 pub(super) struct Round<'a> {
     calls: CallDriver<'a>,
     console: Console,
     sampler: KeySampler,
-    /// The source from which the pacer draws the kind of each operation. Here it always yields `kind`.
+    /// The pacer needs a `Workload` to choose between a read and a write. This one always yields `kind`.
     workload: Workload,
     kind: Kind,
     /// The schedule of an open loop. `None` in a closed loop.
     pacer: Option<Pacer>,
     recorder: Recorder,
+    /// The start of the measured time, which is the end of the warm-up.
     start_ns: u64,
     end_ns: u64,
+    /// The current time, as read after the last wait for input.
     time_ns: u64,
+    /// The time that the generator has lost in overlong iterations of its event loop, since the warm-up.
     stalled_ns: u64,
     /// The number of operations that have succeeded, including the warm-up.
     done_count: u64,
@@ -53,13 +56,18 @@ pub(super) struct Round<'a> {
     failure: Option<String>,
 }
 
-/// The measurements of a round, the first reason given for a failed call, and the failure that ended the round, if any.
+/// The result of a round, in this order:
+///
+/// * the measurements;
+/// * the first reason that the cluster gave for a failed call;
+/// * the failure that ended the round, if any.
 pub(super) type RoundResult = (LoadResult, Option<String>, Result<(), Failure>);
 
 impl<'a> Round<'a> {
     pub(super) fn begin(mut calls: CallDriver<'a>, console: Console) -> Result<Self, Failure> {
         calls.create_watchers()?;
-        // Reduce the kernel's timer slack. If this fails, operations are sent up to 50 microseconds later.
+        // Reduce the kernel's timer slack, so that operations are sent on time. A failure is ignored: the default slack
+        // delays them by at most 50 microseconds.
         let _ = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
         let options = calls.options;
         let mut workload = Workload::new(options.size, options.reads(), 0);
@@ -140,6 +148,8 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
+    /// Waits for the outstanding answers and watch events. With `--check`, also verifies the number of events: each
+    /// watcher must get one for each successful put, and may get one for each failed put.
     fn await_answers(&mut self) -> Result<(), Failure> {
         self.issue()?;
         while !self.calls.is_idle() || (self.missing_events() > 0 && !self.calls.is_silent()) {
@@ -164,6 +174,7 @@ impl<'a> Round<'a> {
         (self.done_count * u64::from(self.calls.options.watchers())).saturating_sub(self.seen_count)
     }
 
+    /// Begins as many operations as the schedule, if any, and the capacity of the connections allow.
     fn issue(&mut self) -> Result<(), Failure> {
         let job = match self.calls.options.op {
             Op::Put | Op::Watch => Job::Put,
@@ -191,13 +202,15 @@ impl<'a> Round<'a> {
                 .begin(job(self.sampler.draw()), intent.intended_ns)?;
             pacer.on_issued();
         }
-        // The send time is taken before the socket is written. On a shared core, the write may switch to the server
-        // before it returns.
+        // The caller writes to the sockets later, but the send time is taken here. On a core shared with the server,
+        // the kernel may run the server before the write returns, which would make the send look late.
         pacer.on_flushed(now_ns());
         self.count_unsent();
         Ok(())
     }
 
+    /// Records the operations that the pacer gave up before they were sent, with the time that they had waited. Ignores
+    /// those of the warm-up.
     fn count_unsent(&mut self) {
         while let Some(intent) = self.pacer.as_mut().and_then(Pacer::take_given_up) {
             if intent.intended_ns >= self.start_ns {
@@ -207,6 +220,8 @@ impl<'a> Round<'a> {
         }
     }
 
+    /// Runs one iteration of the event loop, and records the outcomes. Waits for input at most until `until_ns`, or
+    /// until the next operation is due.
     fn turn(&mut self, until_ns: u64) -> Result<(), Failure> {
         let due_ns = self.pacer.as_ref().map_or(u64::MAX, Pacer::due_ns);
         let outcomes = self.calls.turn(due_ns.min(until_ns))?;
@@ -219,6 +234,8 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
+    /// Counts an outcome, and records its latency unless it belongs to the warm-up. An open loop decides that by the
+    /// time at which the operation was scheduled, and a closed loop by the time of the answer.
     fn record(&mut self, outcome: Outcome) {
         let (kind, began_ns, count) = match outcome {
             Outcome::Done(began_ns) => (self.kind, began_ns, &mut self.done_count),

@@ -1,8 +1,9 @@
 //! Holds the settings for connecting to one cluster through etcd's API: the addresses, the TLS configuration and the
 //! user.
 //!
-//! The TLS configuration of Margay's own clients is not reused, because a client of etcd may have no certificate. The
-//! caller adds the ALPN protocol when it connects.
+//! This file builds its own TLS configuration, instead of the one that Margay's native clients use, because a client of
+//! etcd need not have a certificate. The configuration names no ALPN protocol: the caller supplies one when it
+//! connects.
 
 use crate::failure::Failure;
 use crate::plan::etcd::{Endpoint, TlsFiles};
@@ -22,8 +23,9 @@ pub(super) struct Route {
 }
 
 impl Route {
-    /// Creates the route to a cluster. If no endpoint has a scheme (`http://` or `https://`), TLS is used exactly when
-    /// `files` is given.
+    /// Creates the route to a cluster. TLS is used if `files` is given and no endpoint begins with `http://`.
+    ///
+    /// Fails if an endpoint begins with `https://` but TLS would not be used, or if the files cannot be loaded.
     pub(super) fn new(
         endpoints: &[Endpoint],
         files: Option<TlsFiles>,

@@ -1,5 +1,6 @@
-//! Manages one cluster under test (a *side* of a comparison) through etcd's API. It fills the keys, measures rounds of
-//! load, reads the keys back, and finally removes them if asked to.
+//! Manages a *side*: one cluster that is tested through etcd's API, alone or in comparison with another. A side writes
+//! the initial keys, runs the *rounds* (measurements under load), reads the keys back, and finally removes them if
+//! asked to.
 
 use super::calls::CallDriver;
 use super::jobs::Job;
@@ -101,8 +102,9 @@ impl<'a> Side<'a> {
             .run_all((0..options.keys).map(Job::Put))
     }
 
-    /// Runs one round of load, and adds its report to `reports`. The report is added even if the round fails, unless it
-    /// fails before the end of the warm-up.
+    /// Runs one round of load, and adds its report to `reports`. `round` is a label that is stored in the report.
+    ///
+    /// A failure before the end of the warm-up leaves no report. After a later failure, the report is still added.
     pub(super) fn measure(
         &mut self,
         options: &Etcd,
@@ -150,8 +152,9 @@ impl<'a> Side<'a> {
         Ok(())
     }
 
-    /// Deletes the generator's keys if `--remove-keys` is given, and otherwise prints that they remain. The store is
-    /// not compacted, because that would also discard the history of other users' keys.
+    /// Deletes the load's keys if `--remove-keys` is given. Otherwise prints a note that they remain.
+    ///
+    /// The store is not compacted afterwards, because compaction would also discard the history of other users' keys.
     pub(super) fn clean_up(&self, options: &Etcd) -> Result<(), Failure> {
         let name = self.name();
         if !options.remove_keys {
@@ -186,6 +189,7 @@ impl<'a> Side<'a> {
     }
 }
 
+/// Describes the load for the report.
 fn workload_shape(options: &Etcd) -> WorkloadShape {
     WorkloadShape {
         op: Some(options.op),

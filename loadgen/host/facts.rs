@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A description of the host on which the generator runs.
+/// A description of the host on which `loadgen` runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Host {
     /// The release of the kernel.
@@ -13,7 +13,8 @@ pub(crate) struct Host {
     pub(crate) cores: usize,
     /// The model of the processor.
     pub(crate) cpu: String,
-    /// The disk that holds the data of the nodes that loadgen started, or the directory that `loadgen floor` measured.
+    /// The disk under test. In a run, it holds the data of the server nodes that `loadgen` started. In the hardware
+    /// benchmark `loadgen floor`, it holds the measured directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) disk: Option<Disk>,
     /// Whether the host is a virtual machine.
@@ -90,8 +91,8 @@ impl Disk {
     }
 }
 
-/// Returns the mount that contains `path`, which is the one with the longest matching mount point. If several mounts
-/// have that mount point, the last one is returned.
+/// Returns the mount that contains `path`. `mounts` is the text of `/proc/self/mountinfo`. The longest matching mount
+/// point wins, and among equal ones the last.
 fn mount_of(mounts: &str, path: &Path) -> Option<Mount> {
     let above = mounts
         .lines()
@@ -100,7 +101,8 @@ fn mount_of(mounts: &str, path: &Path) -> Option<Mount> {
     above.max_by_key(|mount| mount.point.components().count())
 }
 
-/// Parses `36 35 98:0 /root /point options - type source options`, with optional fields before the dash.
+/// Parses a line of `mountinfo`, such as `36 35 98:0 /root /point options - type source options`. Optional fields may
+/// precede the dash.
 fn parse_mount(line: &str) -> Option<Mount> {
     let (before, behind) = line.split_once(" - ")?;
     let fields: Vec<&str> = before.split(' ').collect();
@@ -111,8 +113,8 @@ fn parse_mount(line: &str) -> Option<Mount> {
     })
 }
 
-/// Returns the sysfs directory with the queue settings of a block device. For a partition, returns the directory of the
-/// whole disk.
+/// Returns the sysfs directory with the queue settings of the block device `major:minor`. For a partition, returns that
+/// of the whole disk.
 fn queue_of(device: &str) -> Option<PathBuf> {
     let own = fs::canonicalize(format!("/sys/dev/block/{device}")).ok()?;
     own.ancestors()

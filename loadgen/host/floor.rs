@@ -1,12 +1,13 @@
-//! Measures the latency of the disk and the network without Margay. The result is the *floor*: an estimate of the least
-//! time that a durable, replicated write needs on this host.
+//! Measures the raw latency of the disk and the network, with no Margay server involved. The result is the *floor*: an
+//! estimate of the least time that a durable, replicated write needs on this host.
 //!
-//! * The disk is measured with synchronous writes to a temporary file, by 1 and by 16 threads. They use direct I/O if
-//!   the file system supports it. The whole file is written once beforehand, because the first write to an extent also
-//!   changes metadata, even if the extent is already allocated.
+//! * The disk is measured with synchronous writes to a temporary file, by 1 and by 16 threads. The writes use direct
+//!   I/O if the file system supports it.
 //! * The network is measured with round trips of a small message over loopback.
 //!
-//! The file is removed afterwards, even after an error.
+//! The whole file is written once before the measurement. Otherwise the measured writes would also update metadata, as
+//! the first write to an extent does even if the extent is preallocated. The file is removed afterwards, even after an
+//! error.
 
 use crate::console::Console;
 use crate::failure::Failure;
@@ -39,13 +40,14 @@ const QUEUE_DEPTHS: [usize; 2] = [1, 16];
 /// The size of the message in a round trip. It matches a small command with its frame header.
 const MESSAGE_BYTES: usize = 64;
 
-/// How long each row of `loadgen floor` is measured.
+/// How long `loadgen floor` measures each combination of write size and queue depth, and the round trips.
 const ROW_TIME: Duration = Duration::from_secs(1);
 
-/// How long each of the two measurements in `measure_summary` takes. Together they stay well below a second.
+/// How long `measure_summary` measures the disk, and then again the network.
 const SHORT_TIME: Duration = Duration::from_millis(300);
 
-/// The results for writes of one size at one queue depth.
+/// The results for writes of one size at one queue depth: the writes per second, and percentiles of their latency in
+/// microseconds.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct WriteRow {
     size_bytes: usize,
@@ -68,7 +70,7 @@ pub(crate) struct FloorSummary {
 struct FloorReport {
     schema: u32,
     host: Host,
-    /// How the writes were issued, in words.
+    /// A description of the I/O method: direct or buffered.
     driver: &'static str,
     sync_writes: Vec<WriteRow>,
     round_trip_us_p50: f64,
@@ -83,8 +85,8 @@ impl FloorSummary {
     }
 }
 
-/// Briefly measures the floor for the report of a run. The disk is measured only with the smallest write size and one
-/// thread.
+/// Briefly measures the floor, for the report of a load run. The disk is measured only with the smallest write size and
+/// one thread.
 pub(crate) fn measure_summary(directory: &Path) -> Result<FloorSummary, Failure> {
     let file = ProbeFile::new(directory)?;
     let row = file.measure(WRITE_SIZES[0], 1, SHORT_TIME)?;
@@ -126,6 +128,7 @@ pub(crate) fn execute(options: &options::Floor) -> Result<(), Failure> {
     })
 }
 
+/// Formats the report as a table.
 fn text(report: &FloorReport) -> String {
     let host = &report.host;
     let unknown = Disk::default();
@@ -305,7 +308,7 @@ mod tests {
     #[test]
     fn a_small_message_goes_round_many_times() {
         let trips = || round_trips(Duration::from_millis(20)).expect("loopback works");
-        // A busy machine can take the processor away for a whole try.
+        // Retry, because a busy machine can deschedule this thread for a whole attempt.
         assert!((0..200).any(|_| trips().len() > 10));
     }
 

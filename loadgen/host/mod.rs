@@ -1,4 +1,4 @@
-//! Describes the host that the generator runs on, and measures the latency of its disk and network without Margay.
+//! Describes the host that the load generator runs on, and measures the raw latency of its disk and network.
 
 pub(crate) mod facts;
 pub(crate) mod floor;

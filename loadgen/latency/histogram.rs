@@ -2,18 +2,19 @@
 //! after the warm-up).
 //!
 //! A latency is recorded only in the histogram of the current second, which keeps the hot path cheap. At the end of
-//! each second, that histogram is summarised, appended to the interval log, and added to the histogram of the whole
-//! run.
+//! each second, that histogram is summarised, added to the histogram of the whole run, and appended to the
+//! `IntervalLog`. An *interval* is one entry of that log: a full second, or the partial second at the end.
 //!
-//! An operation that was never answered is recorded with the time that it had waited, but does not count as done. If it
-//! were left out, a cluster that has stopped answering would look like a fast cluster under a light load.
+//! An operation that was never answered is recorded with the time that it had waited, but does not count towards the
+//! throughput. If its latency were left out, a cluster that has stopped answering would look like a fast cluster under
+//! a light load.
 
 use crate::latency::interval_log::IntervalLog;
 use crate::plan::workload::Kind;
 use hdrhistogram::Histogram;
 
-/// The longest latency that the histograms can hold: one hour. Longer latencies are clamped. The limit is high because,
-/// at a fixed request rate, the latencies of an overloaded cluster grow with the length of the run.
+/// The longest latency that the histograms can hold: one hour. Longer latencies are clamped. The limit is high because
+/// an overloaded cluster builds up a backlog, so its latencies keep growing during a run.
 const LATENCY_NS_MAX: u64 = 3_600_000_000_000;
 
 /// How many significant digits of a latency are kept.
@@ -28,7 +29,7 @@ pub(crate) struct SecondSummary {
     pub(crate) second: u64,
     /// The rate of answered operations, per second.
     pub(crate) per_s: f64,
-    /// The tail latencies of the second. `None` if no measured operation was answered in it.
+    /// The tail latencies of the second. `None` if the second had no answers, or no recorded latencies.
     pub(crate) tail_latency: Option<TailLatency>,
 }
 
@@ -44,9 +45,11 @@ pub(crate) struct TailLatency {
 /// The latencies of one kind of operation, over the whole run.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Latencies {
-    /// The number of answered operations, without those that were scheduled during the warm-up.
+    /// The number of answered operations whose latency was recorded. This includes answers after the measured time, and
+    /// excludes operations that were scheduled during the warm-up.
     pub(crate) count: u64,
-    /// The number of answers that arrived in the measured time, including answers to operations of the warm-up.
+    /// The number of answers that arrived during the measured time, for computing the throughput. This includes answers
+    /// to operations that were scheduled during the warm-up.
     pub(crate) in_time_count: u64,
     /// The number of operations that were never answered, or never sent.
     pub(crate) unanswered_count: u64,
@@ -115,9 +118,8 @@ impl KindRecorder {
         self.done_count - self.done_before
     }
 
-    /// Adds interval `number` of `other` to the current second, and returns the interval's length in nanoseconds. An
-    /// *interval* is one entry of the log: a second, or the partial second at the end. Returns `None` if there is no
-    /// such interval.
+    /// Adds the latencies and the answer count of interval `number` of `other` to the current second. Returns the
+    /// interval's length in nanoseconds, or `None` if `other` has no such interval.
     fn add_interval(&mut self, other: &Self, number: usize) -> Option<u64> {
         let (counts, length_ns) = other.log.interval(number)?;
         self.second.add(counts).expect("both have the same bounds");
@@ -150,8 +152,8 @@ impl Recorder {
         }
     }
 
-    /// Returns a recorder that holds the operations of both recorders, second by second. Both must have the same start
-    /// time, and must be finished.
+    /// Merges the recorders of two threads, second by second. Both must have the same start time, and `finish` must
+    /// have been called on both.
     pub(crate) fn merged(&self, other: &Self) -> Self {
         assert_eq!(self.started_ns, other.started_ns, "threads start together");
         let mut both = Self::new(self.started_ns);
@@ -182,15 +184,15 @@ impl Recorder {
         recorded.second.saturating_record(latency_ns.max(1));
     }
 
-    /// Counts the answer to an operation that was scheduled during the warm-up, without recording its latency. A
-    /// cluster with a backlog may answer only such operations for a while, and would otherwise show no throughput.
+    /// Counts the answer to an operation that was scheduled during the warm-up, without recording its latency. Without
+    /// this count, a cluster that is still working off a backlog from the warm-up would show no throughput.
     pub(crate) const fn count_warmup_answer(&mut self, kind: Kind) {
         let recorded = self.recorded_mut(kind);
         recorded.done_count += 1;
         recorded.warmup_count += 1;
     }
 
-    /// Records an operation that was given up, with the time that it had waited.
+    /// Records an operation that will never be answered. `age_ns`, the time that it has waited, serves as its latency.
     pub(crate) fn record_unanswered(&mut self, kind: Kind, age_ns: u64) {
         let recorded = self.recorded_mut(kind);
         recorded.second.saturating_record(age_ns.max(1));
@@ -210,8 +212,8 @@ impl Recorder {
         }
     }
 
-    /// Ends every second that is over at `now_ns`, and returns the summary of the last of them, if any. If several
-    /// seconds end in one call, the operations recorded so far count towards the first, and the others show none.
+    /// Ends every second that is over at `now_ns`. Returns the summary of the last second that this call ended, if any.
+    /// If the call ends several seconds, the first gets the pending latencies and the others are empty.
     pub(crate) fn on_time(&mut self, now_ns: u64) -> Option<SecondSummary> {
         let known = self.seconds.len();
         while now_ns >= self.second_ends_ns {
@@ -222,17 +224,18 @@ impl Recorder {
         last.filter(|_| self.seconds.len() > known)
     }
 
-    /// Ends the recording, including the last, partial second.
+    /// Ends the recording at `now_ns`, including the last, partial second. `merged` also calls this once for each
+    /// interval.
     pub(crate) fn finish(&mut self, now_ns: u64) {
         self.on_time(now_ns);
         let rest_ns = now_ns.saturating_sub(self.second_ends_ns - SECOND_NS);
-        // The recording always ends slightly late. A remainder of up to 100 ms is not shown as a second of its own.
+        // A run ends slightly after a full second. A remainder of up to 100 ms gets no summary of its own.
         if rest_ns > SECOND_NS / 10 {
             self.end_second(rest_ns);
         } else if self.done() > 0 || !self.writes.second.is_empty() || !self.reads.second.is_empty()
         {
-            // If an outage lasts until the end of the run, the delayed answers arrive in this remainder. Show their
-            // latency in the last second.
+            // If an outage lasts until the end of the run, the delayed answers arrive in this remainder. Fold their
+            // maximum latency into the summary of the last full second, so that it is still shown.
             if let (Some(rest), Some(last)) = (self.tail_latency(), self.seconds.last_mut()) {
                 let tail_latency = last.tail_latency.get_or_insert(rest);
                 tail_latency.max_us = tail_latency.max_us.max(rest.max_us);
@@ -371,7 +374,7 @@ mod tests {
         assert_eq!(recorder.latencies(Kind::Write), Latencies::default());
     }
 
-    /// The cluster has stopped. No operation is done, and the latencies show how long the operations have waited.
+    /// The cluster has stopped. Unanswered operations add no throughput, but their waits show in the latencies.
     #[test]
     fn what_was_never_answered_counts_with_its_age_and_as_nothing_done() {
         let mut recorder = Recorder::new(START_NS);
@@ -396,7 +399,7 @@ mod tests {
         assert_eq!(done, [90.0, 1.0, 0.0]);
     }
 
-    /// The rest after the second is too short to be shown, but must be in the log.
+    /// The remainder after the full second is too short for a summary of its own, but must be in the log.
     #[test]
     fn the_log_of_a_kind_holds_everything_that_was_recorded() {
         let mut recorder = Recorder::new(START_NS);

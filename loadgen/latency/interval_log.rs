@@ -1,8 +1,8 @@
-//! Writes the latencies of each second in HdrHistogram's standard log format (V2), so that existing viewers can read
-//! them.
+//! Writes latencies in HdrHistogram's standard log format (V2), so that existing viewers can read them. The log holds
+//! one histogram for each *interval*, which is normally a second.
 //!
-//! To keep the cost low while the load runs, each second's histogram is only serialised in the library's compact form.
-//! It is compressed when the log is written, after the run.
+//! To keep the cost low while the load runs, each histogram is serialised without compression. It is compressed after
+//! the run, when the log is written.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -14,8 +14,8 @@ use hdrhistogram::serialization::{Deserializer, Serializer, V2DeflateSerializer,
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// The divisor for the maximum that each line of the log shows in plain text. Latencies are recorded in nanoseconds,
-/// but viewers expect that maximum in milliseconds.
+/// Nanoseconds per millisecond. Each line of the log shows its interval's maximum latency in plain text, and viewers
+/// expect that number in milliseconds.
 const NS_PER_SHOWN_UNIT: f64 = 1e6;
 
 /// The first line of the file, by which readers recognize the format.
@@ -31,7 +31,7 @@ struct Interval {
     counts: Vec<u8>,
 }
 
-/// The intervals of one kind of operation, in order.
+/// The intervals of one kind of operation (reads or writes), in order.
 #[derive(Debug, Default)]
 pub(crate) struct IntervalLog {
     intervals: Vec<Interval>,

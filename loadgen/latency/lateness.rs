@@ -1,7 +1,11 @@
-//! Measures how late the generator itself sends its operations.
+//! Measures how late the load generator itself sends its operations (*sends*).
 //!
-//! In an *open loop*, operations (called *sends* here) follow a fixed schedule, and their latency counts from the
-//! scheduled time. A slow generator therefore inflates the latencies. Its lateness shows whether they can be trusted.
+//! In an *open loop*, sends follow a fixed schedule, and their latency counts from the scheduled time. A slow generator
+//! therefore inflates the latencies.
+//!
+//! Each client has a limit of operations in flight. A send is *ready* once it is due and some client is below that
+//! limit. Any wait before that point is the cluster's fault. The time from ready to sent is the generator's fault, and
+//! is called the *lateness*. A run is valid only if the lateness is small compared with the latencies.
 //!
 //! ```text
 //!   scheduled ──────────── ready ───────────────── sent ──────────── answered
@@ -9,23 +13,19 @@
 //!             free client         of the generator
 //!   └──────────────────────────── latency ───────────────────────────┘
 //! ```
-//!
-//! Each client has a limit of operations in flight. A send is *ready* when it is due and some client is below that
-//! limit. The wait until then is caused by the cluster. The time from ready to sent is caused by the generator, and is
-//! the *lateness*. A run is valid only if the lateness is small compared with the latencies.
 
 use crate::latency::histogram::{histogram, quantile_us};
 use hdrhistogram::Histogram;
 
-/// A send counts as late if it leaves more than this long after its scheduled time, whatever the reason.
+/// The threshold for `late_count`. Unlike the lateness, it counts from the scheduled time, so the wait for a client is
+/// included.
 const LATE_NS: u64 = 1_000_000;
 
-/// The highest ratio of lateness to latency in a valid run. The lateness and the latency are each taken at their 99th
-/// percentile.
+/// The highest ratio of lateness to latency in a valid run. Both are taken at their 99th percentile.
 pub(crate) const LATENESS_RATIO_MAX: f64 = 0.1;
 
-/// The highest share of sends that may remain unsent in a valid run. With a higher share, the 99th percentile would
-/// describe only the sends that did leave.
+/// The highest share of sends that may remain unsent in a valid run. With more than 1%, the 99th percentile of the
+/// sends that did leave would be misleading.
 const UNSENT_SHARE_MAX: f64 = 0.01;
 
 /// The lateness of all sends that were scheduled in the measured time, which follows the warm-up.
@@ -42,11 +42,12 @@ pub(crate) struct Lateness {
 /// How well the generator kept its schedule.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Punctuality {
-    /// The 99th percentile of the lateness that the generator itself caused, in microseconds.
+    /// The 99th percentile of the lateness (from ready to sent), in microseconds.
     pub(crate) late_us_p99: f64,
-    /// The maximum lateness that the generator itself caused, in microseconds.
+    /// The maximum lateness (from ready to sent), in microseconds.
     pub(crate) late_us_max: f64,
-    /// The number of sends that left more than a millisecond after their scheduled time, whatever the reason.
+    /// The number of sends that left more than `LATE_NS` after their scheduled time, because of the cluster or the
+    /// generator.
     pub(crate) late_count: u64,
     /// The number of sends that had to wait because all clients were at their limit of operations in flight.
     pub(crate) waited_count: u64,
@@ -59,7 +60,7 @@ pub(crate) struct Punctuality {
 pub(crate) struct Departure {
     /// The scheduled time.
     pub(crate) intended_ns: u64,
-    /// The time from which a client could accept the send. It equals `intended_ns` if a client was free by then.
+    /// The time at which the send became ready. It equals `intended_ns` if a client was free at the scheduled time.
     pub(crate) ready_ns: u64,
 }
 
@@ -129,14 +130,15 @@ impl Lateness {
 
 impl Punctuality {
     /// Returns whether the lateness is small enough that the latencies describe the cluster rather than the generator.
-    /// `latencies_us_p99` has the 99th percentile of each kind of operation. Returns `false` if it is empty.
+    /// `latencies_us_p99` holds one 99th percentile for each kind of operation, and the lowest is used. Returns `false`
+    /// if there is none.
     pub(crate) fn is_valid_for(&self, latencies_us_p99: impl IntoIterator<Item = f64>) -> bool {
         let least = latencies_us_p99.into_iter().min_by(f64::total_cmp);
         least.is_some_and(|latency| self.late_us_p99 <= latency * LATENESS_RATIO_MAX)
     }
 
-    /// Returns whether few enough operations remained unsent: `unsent / (unsent + answered)` is at most
-    /// `UNSENT_SHARE_MAX`.
+    /// Returns whether at most `UNSENT_SHARE_MAX` of the sends remained unsent. The share is
+    /// `unsent / (unsent + answered)`.
     pub(crate) fn is_complete_for(&self, answered_count: u64) -> bool {
         let due_count = (self.unsent_count + answered_count) as f64;
         self.unsent_count as f64 <= due_count * UNSENT_SHARE_MAX

@@ -1,9 +1,8 @@
-//! Measures how long operations took, and how late the generator itself sent them.
+//! Measures how long operations took, and how late the load generator itself sent them.
 //!
-//! ```text
-//!   answers ──> histogram ──each second──> interval_log
-//!   sends ────> lateness                   shows whether the latencies can be trusted
-//! ```
+//! * `histogram` records the latencies of the answers.
+//! * `interval_log` keeps the histogram of each second, and writes them all to a log file.
+//! * `lateness` records the generator's own delays, which show whether the latencies can be trusted.
 
 pub(crate) mod histogram;
 pub(crate) mod interval_log;

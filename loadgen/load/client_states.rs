@@ -1,16 +1,18 @@
 //! Tracks the operations that each simulated client has in flight, and checks and records their answers.
 //!
-//! Each client has one session with a Raft group. The commands of a session complete in the order in which they were
-//! issued, so a queue of start times per client is enough to compute their latencies.
+//! Each client has one session with a Raft group. Its operations are writes (*commands*) and reads (*queries*). The
+//! commands of a session complete in the order in which they were issued, so a queue of start times per client is
+//! enough to compute their latencies.
 //!
-//! The default state machine, `bench`, answers a command with three numbers:
+//! The load goes to one of the state machines `bench` (the default), `queue`, `map` and `kv`. `bench` answers a command
+//! with three numbers:
 //!
 //! * the count of the session's commands;
 //! * a running hash of the session's commands;
 //! * the *total*, which counts the commands of all sessions in the group.
 //!
-//! In a closed loop, where an answer triggers the next operation, latency counts from the time at which the operation
-//! was issued. In an open loop, where operations follow a schedule, it counts from the scheduled time.
+//! In a *closed loop*, an answer triggers the next operation, and latency counts from the time of issue. In an *open
+//! loop*, operations follow a schedule, and latency counts from the scheduled time.
 
 use crate::checks::chain::Chain;
 use crate::checks::check::{Checker, CommandPosition, ObservedTotal};
@@ -34,7 +36,7 @@ pub(crate) struct ClientState {
     pub(crate) group: GroupId,
     /// The id of the session; `None` until it is open.
     pub(crate) session: Option<SessionId>,
-    /// For each command in flight, oldest first, the time from which its latency counts.
+    /// The start time of each command in flight, oldest first. Latencies count from these times.
     writes_ns: VecDeque<u64>,
     /// The number of reads in flight.
     reads: usize,
@@ -53,14 +55,14 @@ struct PendingRead {
     issued_ns: u64,
     /// The number of the session's commands that were complete when the read was issued.
     completed: u64,
-    /// The group's newest total, with its log index, that any client of this thread had seen when the read was issued.
+    /// The group's newest total when the read was issued, as far as this thread's clients had seen.
     seen: ObservedTotal,
     /// The key that is read. Used only on `map` and `kv`.
     key_read: KeyRead,
 }
 
-/// The numbers of operations that failed. `ClientStates` counts only measured operations, but `loadgen etcd` also
-/// counts the failures of the warm-up.
+/// The numbers of failed writes and reads. `ClientStates` leaves out failures during the warm-up. The subcommand
+/// `loadgen etcd`, which also uses this type, includes them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Errors {
     pub(crate) writes: u64,
@@ -86,7 +88,7 @@ pub(crate) struct ClientStates {
     pub(crate) keys: Option<KeyLoad>,
     /// The recorder of latencies. `None` before the measured time, and after its results have been collected.
     pub(crate) recorder: Option<Recorder>,
-    /// Operations whose latency counts from before this time are not measured. An open loop sets it to the end of the
+    /// The latency of an operation with an earlier start time is not recorded. An open loop sets this to the end of the
     /// warm-up. In a closed loop it is 0.
     pub(crate) measured_from_ns: u64,
     pub(crate) errors: Errors,
@@ -95,22 +97,22 @@ pub(crate) struct ClientStates {
     pub(crate) free: Vec<usize>,
     /// The clients whose session was lost, and that need a new one.
     pub(crate) lost: Vec<usize>,
-    /// The clients whose session has opened since the worker last emptied this list.
+    /// The clients whose session has just opened. The worker thread drains this list.
     pub(crate) opened: Vec<usize>,
     /// The number of sessions that are open.
     pub(crate) open_count: usize,
-    /// The index in `clients` for each slot of a `SessionKey`.
+    /// Maps `SessionKey::slot` to the client's index in `clients`.
     by_slot: Vec<usize>,
-    /// The reads in flight, indexed by the slot of their `QueryKey`.
+    /// The reads in flight, indexed by `QueryKey::slot`.
     reads: Vec<Option<PendingRead>>,
     /// Whether a read on `bench` asks for its session's count, and not for the group's total.
     reads_session: bool,
-    /// Whether a read of a group's total must be at least as new as `PendingRead::seen`.
+    /// Whether reads of a group's total are linearizable, and must therefore be at least as new as `PendingRead::seen`.
     requires_newest: bool,
     /// The newest total of each group, with its log index, that any client of this thread has seen. It is maintained
     /// only if clients read totals.
     group_seen: BTreeMap<GroupId, ObservedTotal>,
-    /// The failure of the first session that could not be opened.
+    /// The failure that reports the first session that could not be opened.
     refused: Option<Failure>,
     scratch: Vec<u8>,
 }
@@ -145,7 +147,7 @@ impl ClientState {
         self.issued - self.writes_ns.len() as u64
     }
 
-    /// Returns the identity of this client's command with the given sequence number and log index, for the checker.
+    /// Returns the description of one of this client's commands that the checker uses in its reports.
     pub(crate) fn position(&self, sequence: SequenceNumber, index: Index) -> CommandPosition {
         CommandPosition {
             group: self.group,
@@ -155,6 +157,7 @@ impl ClientState {
         }
     }
 
+    /// Records an issued command. Its latency counts from `now_ns`, which is the scheduled time in an open loop.
     pub(crate) fn on_write_issued(&mut self, now_ns: u64) {
         self.issued += 1;
         self.writes_ns.push_back(now_ns);
@@ -218,6 +221,7 @@ impl ClientStates {
         self.by_slot[slot] = client;
     }
 
+    /// Returns the index in `clients` of the client whose current session has this key.
     fn client(&self, key: SessionKey) -> Option<usize> {
         let client = self.by_slot.get(key.slot()).copied()?;
         (self.clients.get(client)?.key == key).then_some(client)
@@ -256,7 +260,7 @@ impl ClientStates {
         self.clients.iter().map(ClientState::outstanding).sum()
     }
 
-    /// Returns, for each group, the number of commands that the clients have counted as applied.
+    /// Returns, for each group, the sum of the command counts of its clients' current sessions.
     pub(crate) fn counted(&self) -> BTreeMap<GroupId, u64> {
         let mut counted = BTreeMap::new();
         for state in &self.clients {
@@ -275,8 +279,7 @@ impl ClientStates {
         seen
     }
 
-    /// Fails if a session could not be opened. If `is_checked` is set, also fails if an answer broke a rule of the
-    /// check.
+    /// Fails if a session could not be opened. If `is_checked` is set, also fails if the checker has found a violation.
     pub(crate) fn require_no_failure(&self, is_checked: bool) -> Result<(), Failure> {
         if let Some(refused) = &self.refused {
             return Err(refused.clone());
@@ -331,8 +334,8 @@ impl ClientStates {
                     self.open_count -= 1;
                 }
             }
-            // These do not occur: the generator's operations have no deadline, and the state machine publishes no
-            // events to its sessions.
+            // These need no handling. The generator's operations have no deadline, and the generator does not use
+            // events.
             Completion::Pending { .. }
             | Completion::QueryTimedOut { .. }
             | Completion::Event { .. } => {}
@@ -361,7 +364,7 @@ impl ClientStates {
             return self.on_key_result(Kind::Write, position, result, (issued_ns, now_ns));
         }
         if let Some(queues) = &mut self.queues {
-            // With queues, the chain only counts the commands. Its hash is not used.
+            // With queues, `chain` only counts the commands. Its hash is not used.
             state.chain.advance(&[]);
             match queues.on_outcome(client, outcome) {
                 Ok(true) => return self.record(Kind::Write, (issued_ns, now_ns)),
@@ -425,8 +428,9 @@ impl ClientStates {
         self.record(Kind::Read, (read.issued_ns, now_ns));
     }
 
-    /// Handles the `result` of a put or read on `map` or `kv`: records the latency of a success, and otherwise counts
-    /// an error. `times_ns` has the start and the end of the operation.
+    /// Handles the `result` of a put or read on `map` or `kv`. `Ok(true)` is a success, whose latency is recorded.
+    /// `Ok(false)` counts as an error, and a violation is also passed to the checker. `times_ns` holds the start and
+    /// the end of the operation.
     fn on_key_result(
         &mut self,
         kind: Kind,
@@ -446,7 +450,8 @@ impl ClientStates {
         }
     }
 
-    /// Records the scheduled operations that the pacer gave up before sending them, with the time that they had waited.
+    /// Records the operations that the pacer (the scheduler of an open loop) gave up before sending them, with the time
+    /// that they had waited.
     pub(crate) fn count_unsent(&mut self, pacer: &mut Pacer, now_ns: u64) {
         while let Some(intent) = pacer.take_given_up() {
             if intent.intended_ns >= self.measured_from_ns

@@ -1,7 +1,7 @@
 //! Runs the load on one or more worker threads, and merges their measurements.
 //!
-//! The calling thread is the *coordinator*, and sends no load. It samples the resource usage of the processes and
-//! injects faults, because either task would delay the operations of a worker.
+//! The calling thread is the *coordinator*, and sends no load. It samples the resource usage of the processes, and
+//! injects faults such as killing a node. On a worker thread, either task would delay the load.
 
 use crate::checks::repeat::Members;
 use crate::console::Console;
@@ -20,20 +20,21 @@ use std::panic::resume_unwind;
 use std::thread;
 use std::time::Duration;
 
-/// The shortest pause of the coordinator while it waits for the workers. A fault that is due retries at this interval,
-/// until a node has the role (leader or follower) that the fault targets.
+/// The shortest pause of the coordinator while it waits for the workers. If a fault targets a leader or a follower and
+/// no node has that role yet, the coordinator retries at this interval.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
 /// The longest pause of the coordinator. The `RunBarrier` wakes it earlier when the state of the run changes.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The measurements of a run, and the counts for its final check (`RunTally`). The outer error means that the run
-/// failed before anything was measured. A later failure replaces only the tally, so that the measurements can still be
-/// reported.
+/// A pair of the measurements and the `RunTally`, which holds the counts for the final correctness check.
+///
+/// The outer error means that the run failed before anything was measured. The inner error is a later failure, after
+/// which the measurements can still be reported.
 type DriveResult<Results> = Result<(Results, Result<RunTally, Failure>), Failure>;
 
-/// Fails the run if the thread that holds this guard panics. Otherwise the other threads would wait for that thread
-/// forever.
+/// Fails the run if the thread that holds this guard panics. Without the guard, the other threads would wait forever
+/// for the thread that panicked.
 struct PanicGuard<'a>(&'a RunBarrier);
 
 /// Runs the whole load: opens the sessions, warms up, measures, and closes the sessions.
@@ -82,11 +83,11 @@ pub(crate) fn drive(
     Ok((load, barrier.check().and(tally)))
 }
 
-/// Divides the load among the threads. Clients are assigned to groups round-robin across all threads, so each group
-/// gets as many clients as it would with one thread.
+/// Divides the load among the threads. Clients are assigned to Raft groups in one round-robin sequence that continues
+/// from thread to thread. A group's number of clients therefore does not depend on the number of threads.
 fn assignments(cluster: &Cluster, options: &Run) -> Vec<Assignment> {
-    // Some commands are sent a second time in a checked run, and only that needs the leaders. A run that is not checked
-    // skips the lookup, because asking a node that is down takes seconds.
+    // The leaders are needed only for the correctness check, which sends duplicates of some commands to them. Skip the
+    // lookup otherwise, because asking a node that is down takes seconds.
     let leaders = options.is_checked().then(|| cluster.leaders());
     let members = |group| Members {
         leader: leaders.as_ref().and_then(|it| it.get(&group).copied()),

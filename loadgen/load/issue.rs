@@ -3,11 +3,11 @@
 //! Each client may have up to `--in-flight` operations in flight. There are two modes:
 //!
 //! * In a *closed loop*, a client that received an answer issues new operations until it reaches that limit again.
-//! * In an *open loop*, operations follow a schedule. Those that are due go round-robin to the clients that are below
-//!   the limit. They are flushed immediately, so that the time at which they left is known.
+//! * In an *open loop*, a `Pacer` schedules the operations. Those that are due go round-robin to the clients that are
+//!   below the limit. They are flushed immediately, so that their send time is known.
 //!
-//! In a checked run on the state machine `bench`, a few commands are also sent a second time, on another connection.
-//! Such a *repeat* must receive the same output as the original.
+//! If a run on the state machine `bench` checks its answers, a few commands are sent a second time, on another
+//! connection. Such a *repeat* must receive the same output as the original.
 
 use crate::checks::repeat_link::RepeatResult;
 use crate::failure::Failure;
@@ -20,19 +20,22 @@ use margay_machine::{Command, CommandHeader, Encode, Query};
 use margay_resources::bench::{Append, Bench, Mine, Total};
 use margay_types::{Index, OperationId, SequenceNumber};
 
-/// In a checked run on `bench`, one in every `REPEAT_EVERY` commands of a thread is sent twice.
+/// A thread that sends repeats does so for one in this many commands.
 const REPEAT_EVERY: u64 = 1_000;
 
-/// The position of the repeated command within each `REPEAT_EVERY` commands. It is not the first, because the session
-/// may not be attached to the other connection yet.
+/// Which command of every `REPEAT_EVERY` is repeated. It is not the first: at the start of a run, the other connection
+/// may not have attached the session yet.
 const REPEAT_AT: u64 = REPEAT_EVERY / 2;
 
 /// The maximum number of operations that an open loop encodes before it flushes them. The limit bounds how long the
 /// first operation waits for the others.
 const SENDS_PER_FLUSH: usize = 256;
 
+/// The command of `bench`.
 const APPEND: OperationId = <Append<'_> as Command<Bench>>::OPERATION;
+/// The query of `bench` for the command count and hash of the caller's own session.
 const MINE: OperationId = <Mine as Query<Bench>>::OPERATION;
+/// The query of `bench` for the command count of the whole group.
 const TOTAL: OperationId = <Total as Query<Bench>>::OPERATION;
 
 impl Worker<'_> {
@@ -54,6 +57,7 @@ impl Worker<'_> {
         Ok(())
     }
 
+    /// Issues operations for a client of a closed loop, until the client reaches its limit.
     fn refill_client(&mut self, client: usize, now_ns: u64) {
         while self.has_capacity(client) {
             let kind = self.states.workload.draw();
@@ -152,9 +156,9 @@ impl Worker<'_> {
         if state.session.is_none() {
             return false;
         }
-        // On `bench`, a read from the leader asks for the session's own command count and hash. With other values of
-        // `--read-from`, it asks for the group's total command count, outside the session. On `map` and `kv`,
-        // `KeyLoad::read` replaces the operation with the read of a key.
+        // The session's own count is read with `--read-from leader`. Otherwise the read asks for the group's total,
+        // outside the session. On the state machines `map` and `kv`, `KeyLoad::read` replaces `operation` with the read
+        // of a key.
         let is_of_session = self.options.readers() == Readers::Leader;
         let question = Question {
             session: is_of_session.then_some(state.key),
@@ -181,7 +185,8 @@ impl Worker<'_> {
         true
     }
 
-    /// Sends a command that was just issued a second time, on another connection.
+    /// Sends the repeat of a command that was just issued. Does nothing if the run sends no repeats, or if the session
+    /// is not open.
     fn repeat(&mut self, client: usize, sequence: SequenceNumber) {
         let state = &self.states.clients[client];
         let (Some(repeater), Some(session)) = (&mut self.repeater, state.session) else {

@@ -4,14 +4,19 @@
 //! all of the thread's clients in the group. No other thread writes these keys, so the thread knows every change to
 //! them.
 //!
+//! A thread numbers its keys from 0. The name of a key is derived from `number * thread count + thread number`, so the
+//! names of different threads never collide.
+//!
 //! Each value begins with a 64-bit *stamp* that identifies its put. The lower half is the number of the key, and the
 //! upper half counts the thread's puts.
 //!
+//! A thread goes through these phases, of which `Count` and `Verify` serve only the correctness check:
+//!
 //! ```text
 //!   Fill    puts each key once
-//!   Count   reads how many puts each key has received so far (only in a checked run on `kv`)
+//!   Count   reads how many puts each key has received so far (only on `kv`)
 //!   Load    puts and reads keys at random
-//!   Verify  reads each key back (only in a checked run)
+//!   Verify  reads each key back
 //! ```
 
 use crate::checks::versions::{KeyVersions, PutResult, ReadResult};
@@ -39,8 +44,8 @@ pub(crate) enum Phase {
     Verify,
 }
 
-/// A read that is in flight: the number of its key, and the oldest version of the key that the read may return. The
-/// state machine gives a key a higher version with each put.
+/// A read that is in flight: the number of its key, and the oldest version that the read may return. Each put gives a
+/// key a higher version.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct KeyRead {
     key: u32,
@@ -73,7 +78,7 @@ pub(crate) struct KeyLoad {
     /// What the answers have shown about each key, indexed by the key's number.
     versions: Vec<KeyVersions>,
     group_keys: Vec<GroupKeys>,
-    /// For each client, the index of its share, and the stamps of its puts in flight, oldest first.
+    /// For each client: the index of its share in `group_keys`, and the stamps of its puts in flight, oldest first.
     clients: Vec<(usize, VecDeque<u64>)>,
     put_count: u32,
     /// The numbers of successful and of failed operations in the current phase.
@@ -82,7 +87,7 @@ pub(crate) struct KeyLoad {
 }
 
 impl KeyLoad {
-    /// Creates the state for one thread. `groups` has the group of each of the thread's clients.
+    /// Creates the state for one thread. `groups[i]` is the group of the thread's client `i`.
     pub(crate) fn new(options: &Run, thread: u16, groups: &[GroupId], seed: u64) -> Self {
         let (target, threads) = (&options.target, (thread.into(), options.threads.into()));
         let distinct = Vec::from_iter(BTreeSet::from_iter(groups));
@@ -123,6 +128,7 @@ impl KeyLoad {
             .for_each(|share| share.visited_count = 0);
     }
 
+    /// Returns the numbers of successful and of failed operations in the current phase.
     pub(crate) const fn counts(&self) -> (u64, u64) {
         self.counts
     }
@@ -136,6 +142,8 @@ impl KeyLoad {
         }
     }
 
+    /// Returns the key for a client's next operation. That is a random key of its share in `Phase::Load`, and otherwise
+    /// the first unvisited one, if any is left.
     fn next_key(&mut self, client: usize) -> Option<u32> {
         let share = &mut self.group_keys[self.clients[client].0];
         match self.phase == Phase::Load {
@@ -266,8 +274,8 @@ impl KeyLoad {
         .unwrap_or_default();
         let stamp = value.first_chunk().map_or(0, |it| u64::from_le_bytes(*it));
         let versions = &mut self.versions[read.key as usize];
-        // Check the value only if it is not older than the newest acknowledged put. At a weak consistency level, a
-        // replica may still return a value from an earlier run.
+        // Check the value only if it is at least as new as the newest acknowledged put. An older value may date from an
+        // earlier run, because a read at a weak consistency level can be stale.
         if version >= versions.newest() {
             self.scratch.clear();
             self.values.write_payload(0, stamp, &mut self.scratch);

@@ -5,15 +5,15 @@
 //!   ── warm-up ────┼───────── measured time ───────────┼──── tail: wait for answers ────> time
 //! ```
 //!
-//! * In a closed loop, where an answer triggers the next operation, every answer that arrives after the start is
-//!   recorded.
-//! * In an open loop, where operations follow a schedule, every operation that is scheduled in the measured time is
-//!   recorded, even if it is answered in the tail.
-//! * The throughput (`done/s`) counts only the answers that arrive in the measured time. Answers in the tail count only
-//!   towards the latencies.
+//! * In a closed loop, an answer triggers the next operation. A latency is recorded for each answer that arrives after
+//!   the start.
+//! * In an open loop, operations follow a schedule. A latency is recorded for each operation that is scheduled in the
+//!   measured time, even if the answer arrives in the tail.
+//! * An operation that fails is counted as an error instead.
+//! * An operation that is never answered is recorded with the time that it has waited.
+//! * The throughput (`done/s`) counts only the answers that arrive in the measured time, not those in the tail.
 //!
-//! An operation that is never answered is recorded with the time that it has waited. If the measured time ends early,
-//! the results so far are kept, and the report is marked as incomplete.
+//! If the measured time ends early, the results so far are kept, and the report is marked as incomplete.
 
 use crate::failure::{Exit, Failure};
 use crate::latency::histogram::Recorder;
@@ -27,11 +27,12 @@ use std::time::Duration;
 /// The results of the measured time, of one thread or of several.
 #[derive(Debug)]
 pub(crate) struct Measurement {
+    /// The recorded latencies and counts of operations.
     pub(crate) recorder: Recorder,
     /// The length of the measured time in seconds, without the tail.
     pub(crate) elapsed_s: f64,
     pub(crate) errors: Errors,
-    /// How well the generator kept its schedule; `None` in a closed loop.
+    /// How late the generator sent its operations, compared with their schedule. `None` in a closed loop.
     pub(crate) lateness: Option<Lateness>,
     /// The number of responses that refused a command. The client library retries a command after a temporary refusal.
     pub(crate) refused_count: u64,
@@ -39,8 +40,8 @@ pub(crate) struct Measurement {
     pub(crate) busy: Vec<f64>,
     /// For each thread, the fraction of the measured time that it spent waiting for a core.
     pub(crate) waiting: Vec<f64>,
-    /// The time for which a thread was stalled, in seconds, for example because the process was suspended. With several
-    /// threads, this is the maximum.
+    /// The total time for which a thread was stalled, in seconds. A thread stalls, for example, while the process is
+    /// suspended. With several threads, this is the maximum.
     pub(crate) stalled_s: f64,
 }
 
@@ -67,8 +68,8 @@ impl Measurement {
 }
 
 impl Worker<'_> {
-    /// Runs the load for the measured time, and then waits until its operations are answered. Always returns the
-    /// measurements. They come with a failure if the measured time ended early, or if answers are missing.
+    /// Runs the load for the measured time, and then waits until its operations are answered. Returns the measurement,
+    /// and whether the run succeeded. The run fails if the measured time ends early or if answers are missing.
     pub(crate) fn measure(&mut self, start_ns: u64) -> (Measurement, Result<(), Failure>) {
         let until_ns = start_ns + nanoseconds(self.options.duration);
         self.states.recorder = Some(Recorder::new(start_ns));
@@ -106,8 +107,8 @@ impl Worker<'_> {
         (measured, ended)
     }
 
-    /// Waits until no operation is queued or in flight. Fails if their number does not fall for `DRAIN_TIMEOUT`. There
-    /// is no overall timeout: a cluster with a large backlog may take long, and the reported latencies show how long.
+    /// Waits until no operation is queued or in flight. Fails if the number of these operations does not fall within
+    /// `DRAIN_TIMEOUT`. There is no overall timeout, because a cluster may need a long time for a large backlog.
     pub(crate) fn await_answers(&mut self) -> Result<(), Failure> {
         loop {
             let (queued, outstanding) = self.unanswered();
@@ -153,9 +154,9 @@ impl ThreadTimes {
         ])
     }
 
-    /// Returns the running time and the waiting time since this sample, as fractions of `elapsed_s`. Each fraction is
-    /// in a vector of one element, to match the fields of [`Measurement`]. The vector is empty if the fraction is
-    /// unknown.
+    /// Returns `[running, waiting]`: the two times since this sample, as fractions of `elapsed_s`. Each vector has one
+    /// element, or none if the fraction is unknown. They are vectors because [`Measurement`] keeps one element per
+    /// thread.
     pub(crate) fn shares_of(&self, elapsed_s: f64) -> [Vec<f64>; 2] {
         let now = Self::now();
         let times =

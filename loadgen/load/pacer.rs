@@ -1,22 +1,21 @@
-//! Paces an *open loop*, in which operations (called *sends* here) follow a schedule that does not depend on the
-//! cluster's answers.
+//! Paces an *open loop*, in which operations follow a schedule that does not depend on the cluster's answers. A
+//! scheduled operation is called a *send* here.
 //!
-//! Each client has a limit of operations in flight, and is *ready* while it is below that limit. The pacer matches the
-//! sends that are due with ready clients, and records how late each send left.
+//! Each client has a limit of operations in flight, and is *ready* while it is below that limit. A send goes through
+//! these steps:
 //!
-//! ```text
-//!   schedule ──due──> queue of sends (FIFO) ──────┐
-//!                                                 ├──> issued ──> flushed: the lateness is recorded
-//!   answers ────────> ready clients (round-robin) ┘
-//! ```
+//! 1. When it is due, it joins a FIFO queue.
+//! 2. It is *issued* to a ready client. The ready clients are used in round-robin order.
+//! 3. It is *flushed* to the kernel. The pacer then records how late it left.
 //!
-//! If no client is ready, a send waits in the queue and keeps its scheduled time. With `--patience`, a send waits at
-//! most that long. After that it is *given up*: it is counted, but not sent. The pacer reads no clock. The caller
-//! passes in the time.
+//! If no client is ready, the send stays in the queue and keeps its scheduled time. The option `--patience` sets a
+//! timeout for this wait. After the timeout the send is *given up*: it is counted, but not sent.
+//!
+//! The pacer reads no clock. The caller passes in the time.
 //!
 //! Invariants:
 //!
-//! * Every send up to the end of the schedule is either issued once or counted as given up. Otherwise the run fails.
+//! * Unless the run fails, every scheduled send is either issued once or counted as given up.
 //! * A client is in the list of ready clients at most once.
 
 use crate::failure::{Exit, Failure};
@@ -61,13 +60,12 @@ pub(crate) struct Pacer {
     timeout_ns: u64,
     queue: VecDeque<ScheduledSend>,
     ready: ReadyClients,
-    /// Whether a send is due while no client is ready.
+    /// Set when `next` finds a queued send but no ready client. Cleared when a client becomes ready.
     is_waiting: bool,
-    /// The time at which a client last became ready while `is_waiting` was set.
+    /// The time at which a client last became ready while a send was waiting for one.
     ready_since_ns: u64,
-    /// The time of the last call to `on_time` that found the queue empty. A send that was due earlier could not leave
-    /// before this time, because the generator had not noticed it yet. That delay is the generator's fault, not the
-    /// cluster's.
+    /// The time of the last call to `on_time` that found the queue empty. If a send was due before this time, the
+    /// generator noticed it late. That delay is blamed on the generator, not on the cluster.
     woke_ns: u64,
     /// The sends that were given up, and that the caller has not taken yet.
     given_up: Vec<ScheduledSend>,
@@ -133,7 +131,7 @@ impl Pacer {
         self.end_ns = end_ns;
     }
 
-    /// Records that a client may be able to accept another send.
+    /// Adds `client` to the ready clients. The client may still turn out to be unable to accept a send (see `next`).
     pub(crate) fn on_client_ready(&mut self, client: usize, now_ns: u64) {
         self.ready.add(client);
         if self.is_waiting {
@@ -172,11 +170,11 @@ impl Pacer {
         Ok(())
     }
 
-    /// Returns the oldest queued send, and removes the next ready client from the list to issue it. Returns `None` if
-    /// no send is due or no client is ready.
+    /// Returns the oldest queued send, together with the client that should issue it. The client is removed from the
+    /// ready clients, but the send stays in the queue. Returns `None` if no send is queued or no client is ready.
     ///
-    /// If the client accepts the send, the caller must call [`Self::on_issued`]. Otherwise the send stays in the queue,
-    /// and the client is not offered another until it is reported as ready again.
+    /// If the client accepts the send, the caller must call [`Self::on_issued`]. If it does not, the next call offers
+    /// the same send to another client.
     pub(crate) fn next(&mut self) -> Option<(ScheduledSend, usize)> {
         let send = *self.queue.front()?;
         let client = self.ready.take();
@@ -188,9 +186,9 @@ impl Pacer {
     pub(crate) fn on_issued(&mut self) {
         let send = self.queue.pop_front();
         let intended_ns = send.expect("what is issued was due").intended_ns;
-        // After the generator has stalled, more sends may be due than the clients can accept. Had the generator woken
-        // on time, the clients would have become ready `overslept_ns` earlier. Move the ready time back by that much,
-        // so that the delay counts as the generator's lateness.
+        // `ready_ns` is the earliest time at which a punctual generator could have sent this. Any later delay counts as
+        // the generator's lateness. A generator that woke `overslept_ns` late has also delayed the answers that make
+        // clients ready, so that time is subtracted.
         let overslept_ns = self.woke_ns.saturating_sub(intended_ns);
         self.unflushed.push(Departure {
             intended_ns,
@@ -198,7 +196,7 @@ impl Pacer {
         });
     }
 
-    /// Puts a client back on the list of ready clients, because it can accept another send.
+    /// Puts a client that has just issued a send back on the list of ready clients, because it can accept another.
     pub(crate) fn requeue_client(&mut self, client: usize) {
         self.ready.add(client);
     }
@@ -215,8 +213,9 @@ impl Pacer {
         }
     }
 
-    /// Returns the time at which the next send is due. Returns `u64::MAX` after the end of the schedule, and while
-    /// sends are queued. Queued sends need no timer, because only an answer makes a client ready.
+    /// Returns the time at which the next send is due, for the caller's timer. Returns `u64::MAX` after the end of the
+    /// schedule. Also returns `u64::MAX` while sends are queued, because nothing can be sent until a client becomes
+    /// ready.
     pub(crate) fn due_ns(&self) -> u64 {
         let next_ns = self.schedule.next_ns();
         if self.queue.is_empty() && next_ns < self.end_ns {

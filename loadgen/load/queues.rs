@@ -1,14 +1,17 @@
 //! Issues the commands of a load on the state machine `queue`, and checks their outputs.
 //!
+//! An item is *pushed* to a queue, later *taken* under a lease, and finally *acknowledged*, which removes it. The
+//! generator numbers the items, and writes the number at the start of each item.
+//!
 //! Each thread has one queue, with a random name, in each Raft group that it uses. The thread's clients in that group
 //! share the queue. A client that can issue a command chooses the first of these that applies:
 //!
 //! 1. It acknowledges items that were taken.
-//! 2. It takes items, if enough are *outstanding* (pushed but not yet acknowledged).
+//! 2. It takes items, if the queue's *backlog* (items pushed but not yet acknowledged) is large enough.
 //! 3. It pushes new items.
 //!
-//! A take asks only for items whose push has been answered. A take that returns nothing therefore shows that items were
-//! lost.
+//! A take never asks for more items than the queue is known to hold from answered pushes. A take that returns nothing
+//! therefore shows that items were lost.
 
 use crate::checks::items::{ItemTracker, Violation};
 use crate::options::Run;
@@ -48,12 +51,14 @@ pub(crate) enum Phase {
     Delete,
 }
 
+/// The generator's view of its queue in one group.
 #[derive(Debug, Default)]
 struct Queue {
     items: ItemTracker,
-    /// The number of items whose push has been answered, and that no take has asked for yet.
+    /// The number of items that further takes may ask for: those of successful pushes, minus those already asked for.
     ready_count: u32,
-    /// For each answered take whose acknowledgement has not been issued yet, the numbers and receipts of its items.
+    /// The items that were taken and still have to be acknowledged, with one entry per take. An item is given by its
+    /// number and by the receipt that acknowledges it.
     taken: VecDeque<Vec<(u64, Receipt)>>,
     is_deleted: bool,
 }
@@ -66,7 +71,7 @@ pub(crate) struct QueueLoad {
     name: String,
     /// The number of items per push, and the most that a take asks for.
     batch: u32,
-    /// Clients take instead of push once a queue has this many outstanding items.
+    /// The backlog of one queue at which clients start to take items instead of pushing more.
     outstanding: usize,
     workload: Workload,
     queues: BTreeMap<GroupId, Queue>,
@@ -97,8 +102,8 @@ impl QueueLoad {
         counts.sum()
     }
 
-    /// Issues the next command of a client. Returns `false` if there is nothing to do, or if the session does not
-    /// accept the command.
+    /// Issues the next command of a client on its session `to`. Returns `false` if there is nothing to do, or if the
+    /// session does not accept the command.
     pub(crate) fn issue(&mut self, client: usize, to: (&mut Protocol, SessionKey)) -> bool {
         let step = self.try_step(self.clients[client].0, to);
         let is_issued = step.is_some();
@@ -170,6 +175,8 @@ impl QueueLoad {
 }
 
 impl Queue {
+    /// Checks the output of a command, and updates the state of the items. Returns `false` if the queue refused the
+    /// command. `payloads` is the generator of the items' bytes, with a scratch buffer.
     fn on_output(
         &mut self,
         step: &Step,
@@ -190,7 +197,7 @@ impl Queue {
                 let answers = decode::<Result<Vec<bool>, Refused>>(output)?.ok();
                 let answers = answers.filter(|it| it.len() == numbers.len());
                 let answers = numbers.iter().zip(answers.ok_or(BAD_OUTPUT)?);
-                // Process every item, even after a violation, because a run that is not checked continues.
+                // Process every item, even after a violation, because a run without `--check` may continue.
                 let results = answers.map(|(number, it)| self.items.on_acknowledged(*number, it));
                 results.fold(Ok(()), Result::and).map(|()| true)
             }
@@ -201,6 +208,7 @@ impl Queue {
         }
     }
 
+    /// Checks the items that a take returned, and remembers them for acknowledgement.
     fn on_taken(
         &mut self,
         asked_count: u32,
@@ -230,6 +238,7 @@ impl Queue {
     }
 }
 
+/// Submits `command` on a session, without a deadline. Returns `None` if the session does not accept it.
 pub(super) fn submit<M: Machine, C: Command<M>>(
     (protocol, session): (&mut Protocol, SessionKey),
     command: &C,

@@ -25,7 +25,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct LoadResult {
     measured: Measurement,
-    /// The start of the measured time, since the Unix epoch.
+    /// The start of the measured time, as a duration since the Unix epoch.
     started: Duration,
     server_cpu: Option<Duration>,
     /// The processor time of the generator.
@@ -33,12 +33,11 @@ pub(crate) struct LoadResult {
     pub(crate) server_resident_bytes_max: Option<u64>,
     /// How many bytes all nodes wrote to their disks.
     server_written_bytes: Option<u64>,
-    /// The utilisation of the cores that the generator may run on, and the fraction of their time that the hypervisor
-    /// stole.
+    /// Two fractions of the time of the cores that the generator may run on: `(busy, stolen by the hypervisor)`.
     cores: Option<(f64, f64)>,
     pub(crate) faults: Vec<InjectedFault>,
-    /// The time that sampled commands spent in each stage of a write, summed over the nodes. A node counts only if it
-    /// reported these times at the start and also at the end of the measured time.
+    /// The time that sampled commands spent in each stage of a write, summed over the nodes. A node is included only if
+    /// it reported its times in both usage samples.
     pub(crate) times: CommandTimes,
 }
 
@@ -53,6 +52,7 @@ pub(crate) struct UsageSample {
 }
 
 impl LoadResult {
+    /// Combines `measured` with the resources that were used between the samples `before` and `after`.
     pub(crate) fn between(
         before: &UsageSample,
         after: &UsageSample,
@@ -121,6 +121,7 @@ impl LoadResult {
             host_busy: self.cores.map(|(busy, _)| busy),
             host_stolen: self.cores.map(|(_, stolen)| stolen),
             faults: self.faults.clone(),
+            // The server's version is not known here, so only the generator's own build is examined.
             unoptimised: build::unoptimised(""),
             command: command_line(),
             per_second: Vec::from_iter(measured.recorder.seconds().iter().map(|it| (*it).into())),
@@ -129,8 +130,9 @@ impl LoadResult {
     }
 
     /// Adds the verdict to the report, and saves the report in `out`, even if the run has failed. The verdict says
-    /// whether the measurement is valid, and whether the generator or its host limited it. Returns the run's failure,
-    /// if any, and otherwise the result of saving.
+    /// whether the measurement is valid, and whether the generator or its host was the bottleneck.
+    ///
+    /// Returns the error in `ended` if there is one, and otherwise the result of saving.
     pub(crate) fn conclude(
         &self,
         report: &mut Report,
@@ -158,9 +160,10 @@ impl UsageSample {
         }
     }
 
+    /// Samples the generator, its host and the nodes of `cluster`.
     pub(crate) fn now(cluster: &Cluster, options: &Run) -> Self {
-        // With faults, skip the nodes' counters. A killed node loses its counters, and the sum of the others would be
-        // mistaken for that of the whole cluster.
+        // Skip the nodes' counters if the run injects faults. A killed node loses its counters, and the sum over the
+        // other nodes would be mistaken for the total of the cluster.
         let processes = cluster.processes().filter(|_| options.fault.is_empty());
         let host = Self::of_host();
         Self {

@@ -1,5 +1,5 @@
-//! Synchronises the threads of one run. They share the start time of the load, the number of worker threads that are
-//! still measuring, and the first failure.
+//! Synchronises the threads of one run. They share the time at which the warm-up begins, the number of worker threads
+//! that are still measuring, and the first failure.
 
 use crate::failure::Failure;
 use crate::stop::StopFlag;
@@ -8,8 +8,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread::{self, Thread};
 
-/// The delay between the moment when the last worker is ready and the start of the load. It gives all workers time to
-/// learn the start time.
+/// The delay between the moment when the last worker is ready and the beginning of the warm-up. It lets the other
+/// workers see `begin_ns` before that time arrives.
 const START_DELAY_NS: u64 = 5_000_000;
 
 /// The state that the threads of a run share. It is written only a few times per run, so the workers can cheaply read
@@ -39,7 +39,7 @@ impl RunBarrier {
         }
     }
 
-    /// Records that a worker is ready to begin the load. The call of the last worker sets the start time.
+    /// Records that a worker is ready for the warm-up. The last worker's call sets `begin_ns`.
     pub(crate) fn on_ready(&self) {
         if self.unready_count.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.begin_ns.get_or_init(|| now_ns() + START_DELAY_NS);
@@ -52,7 +52,7 @@ impl RunBarrier {
         self.begin_ns.get().copied()
     }
 
-    /// Records that a worker has finished measuring, and waits for no more answers to measured operations.
+    /// Records that a worker has finished measuring, including its wait for the last answers.
     pub(crate) fn on_measured(&self) {
         self.measuring_count.fetch_sub(1, Ordering::AcqRel);
         self.coordinator.unpark();

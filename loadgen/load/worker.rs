@@ -5,14 +5,14 @@
 //! ```
 //!
 //! Every phase runs the same event loop, one iteration of which is called a *turn*. A turn flushes the sockets, waits
-//! for input, and receives. It then checks and records each answer, and issues new operations (see `issue`).
+//! for input, and reads it. It then checks and records each answer, and issues new operations (see the module `issue`).
 //!
-//! In a *closed loop*, a client issues nothing while it is at its limit of operations in flight, so the latencies are
-//! service times. An *open loop* sends on a schedule (see `pacer`), and measures latency from the scheduled time. The
-//! worker also waits for the answers to the last operations, because their latencies count like all others.
+//! In a *closed loop*, a client issues an operation whenever it is below its limit of operations in flight. Latency
+//! counts from the time of issue. In an *open loop*, operations follow a schedule (see the module `pacer`). Latency
+//! counts from the scheduled time.
 //!
-//! In a checked run on the state machine `bench`, a `Repeater` thread sends a few commands a second time. These
-//! *repeats* must receive the same outputs as the originals.
+//! A *checked* run fails if an answer is wrong. In a checked run on the state machine `bench`, a `Repeater` thread
+//! sends a few commands a second time. These *repeats* must receive the same outputs as the originals.
 
 use crate::checks::check::Checker;
 use crate::checks::repeat::{Members, Repeater};
@@ -42,17 +42,17 @@ use std::time::Duration;
 /// The session timeout. It is long, so that sessions survive short pauses of the cluster and of this process.
 const SESSION_TIMEOUT_MS: u32 = 30_000;
 
-/// The longest wait in one turn. A signal to stop is checked after each turn.
+/// The longest wait in one turn. It bounds how late the worker notices a request to stop.
 pub(crate) const TURN_NS_MAX: u64 = 100_000_000;
 
-/// A turn that takes longer than this counts as a stall. Waiting for answers cannot explain it, so the process must
-/// have been suspended, or have had no processor.
+/// A turn that takes longer than this counts as a *stall*. A turn never chooses to wait this long, so the thread was
+/// probably suspended or had no processor.
 const STALL_NS_MIN: u64 = 2 * TURN_NS_MAX;
 
-/// The pause between two checks for the results of repeats.
+/// The interval at which the worker polls for the results of repeats.
 const REPEATS_POLL_NS: u64 = 1_000_000;
 
-/// The pause between two checks of whether the other threads are ready.
+/// The interval at which the worker polls whether the other threads are ready.
 const BARRIER_POLL_NS: u64 = 1_000_000;
 
 /// The timeout for opening all sessions.
@@ -84,7 +84,8 @@ pub(crate) struct Worker<'a> {
     pub(crate) issued_count: u64,
     /// Whether a closed loop issues new operations when answers arrive.
     pub(crate) is_issuing: bool,
-    /// The time at which the last turn finished waiting for input. It is used to detect stalls.
+    /// The time at which the last turn finished waiting for input, for detecting stalls. `u64::MAX` before the first
+    /// turn.
     turned_ns: u64,
     /// The total length of the stalls since the start of the measured time.
     pub(crate) stalled_ns: u64,
@@ -100,11 +101,12 @@ pub(crate) struct Assignment {
     pub(crate) endpoints: Vec<String>,
     /// The Raft group of each of the thread's clients.
     pub(crate) groups: Vec<GroupId>,
-    /// The members of each group of the keyspace (the set of groups that the load runs on).
+    /// The members of each Raft group that the load runs on.
     pub(crate) members: BTreeMap<GroupId, Members>,
 }
 
-/// The counts that the final check needs. They cover all commands of the run, including the warm-up.
+/// What the clients observed during the whole run, including the warm-up. After the run, it is compared with the state
+/// of the cluster.
 #[derive(Debug)]
 pub(crate) struct RunTally {
     /// For each group, the number of commands that the clients have counted as applied.
@@ -252,7 +254,7 @@ impl<'a> Worker<'a> {
         if now_ns < start_ns {
             self.run_until(start_ns)?;
         }
-        // Discard the stalls of the warm-up, except for the part of a stall that extends into the measured time.
+        // Discard the stalls of the warm-up. If the last stall extends into the measured time, keep that part of it.
         let late_ns = self.driver.now_ns() - start_ns;
         self.stalled_ns = if late_ns > STALL_NS_MIN { late_ns } else { 0 };
         Ok(start_ns)
@@ -267,8 +269,8 @@ impl<'a> Worker<'a> {
             queues.phase = phase;
             loop {
                 self.states.free = (0..self.states.clients.len()).collect();
-                // Issue one batch of commands, and then wait for all answers. That wait has a timeout, which detects a
-                // cluster that has stopped.
+                // Issue one batch of commands, and then wait for all answers. The wait times out if the cluster stops
+                // answering.
                 self.is_issuing = true;
                 self.issue_due(self.driver.now_ns())?;
                 self.is_issuing = false;
@@ -281,13 +283,13 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Ends the run of this thread: drains the queues, reads back the keys, waits for the last repeats, and closes all
-    /// sessions. `measure` has already waited for the operations of the load.
+    /// Ends the run of this thread, after `measure` has waited for the operations of the load. Drains the queues or
+    /// reads back the keys, if the load has any. Then waits for the last repeats, and closes all sessions.
     pub(crate) fn finish(mut self) -> Result<RunTally, Failure> {
         self.end_queues()?;
         self.verify_keys()?;
-        // A timeout is not a failure here, because an unanswered repeat shows no error. The outputs of the originals
-        // were checked in any case.
+        // A timeout is not a failure here. An unanswered repeat is no evidence of a bug, and the output of the original
+        // command has been checked.
         self.turn_until(REPEATS_TIMEOUT, |worker| worker.repeats_pending() == 0)?;
         let keys: Vec<_> = self
             .states
@@ -313,6 +315,7 @@ impl<'a> Worker<'a> {
         })
     }
 
+    /// Runs turns until `until_ns`, and returns the time of the last turn.
     pub(crate) fn run_until(&mut self, until_ns: u64) -> Result<u64, Failure> {
         loop {
             let now_ns = self.turn(until_ns)?;
@@ -327,7 +330,7 @@ impl<'a> Worker<'a> {
         self.repeater.as_ref().map_or(0, Repeater::pending)
     }
 
-    /// Runs turns until a condition is true, for at most `time`. Returns whether it became true.
+    /// Runs turns until a condition is true or the timeout `time` has passed. Returns `false` on timeout.
     pub(crate) fn turn_until(
         &mut self,
         time: Duration,
@@ -350,6 +353,7 @@ impl<'a> Worker<'a> {
         }
     }
 
+    /// Runs one turn, which waits for input until `until_ns` at the latest. Returns the time at which the wait ended.
     fn turn(&mut self, until_ns: u64) -> Result<u64, Failure> {
         let due_ns = self.pacer.as_ref().map_or(u64::MAX, Pacer::due_ns);
         let until_ns = until_ns.min(due_ns).min(self.driver.now_ns() + TURN_NS_MAX);
@@ -371,6 +375,8 @@ impl<'a> Worker<'a> {
         Ok(now_ns)
     }
 
+    /// Passes the time to the recorder, which keeps statistics per second. If a second has ended, the first thread
+    /// prints a line of progress.
     fn end_seconds(&mut self, now_ns: u64) {
         let recorder = self.states.recorder.as_mut();
         if let Some(second) = recorder.and_then(|recorder| recorder.on_time(now_ns)) {
@@ -402,8 +408,8 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Returns the most likely reason why operations are not answered. A refusal that blocks a session, for example
-    /// because of full disks, takes precedence over the last connection failure.
+    /// Returns the most likely reason why operations are not answered. Prefers the reason for which the cluster refuses
+    /// a session's commands, such as full disks. Otherwise returns the last connection failure.
     pub(crate) fn last_failure(&self) -> String {
         let protocol = &self.driver.protocol;
         let failure = protocol.last_failure();
@@ -414,8 +420,8 @@ impl<'a> Worker<'a> {
     }
 }
 
-/// Starts the repeater if the run is checked and the state machine is `bench`. The check of repeats can decode only the
-/// outputs of `bench`.
+/// Starts the repeater if the run is checked and the state machine is `bench`. Repeats are limited to `bench`, because
+/// the checker cannot decode other outputs.
 fn repeater(assignment: &Assignment) -> Result<Option<Repeater>, Failure> {
     if !assignment.options.is_checked() || !assignment.options.target.is_bench() {
         return Ok(None);
@@ -437,7 +443,8 @@ fn random_id_and_seed() -> Result<(ClientId, u64), Failure> {
     Ok((ClientId::new(*client), u64::from_le_bytes(*seed)))
 }
 
-/// Returns how much of a turn that took `took_ns` counts as a stall of the generator.
+/// Returns the length of the stall in a turn that took `took_ns`, or 0 if there was none. The first `TURN_NS_MAX` do
+/// not count, because they may have been an ordinary wait.
 pub(crate) const fn stall_ns(took_ns: u64) -> u64 {
     if took_ns > STALL_NS_MIN {
         took_ns - TURN_NS_MAX
@@ -446,6 +453,8 @@ pub(crate) const fn stall_ns(took_ns: u64) -> u64 {
     }
 }
 
+/// Converts a duration to nanoseconds. If they overflow a `u64`, returns a huge value that can still be added to a
+/// time.
 pub(crate) fn nanoseconds(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX / 4)
 }

@@ -4,7 +4,8 @@
 use margay_client::input::{rate, time};
 use std::str::FromStr;
 
-/// A comparison of a metric with a limit, such as `p99>5ms`. The condition is true if the result is unacceptable.
+/// A comparison of a metric with a limit, such as `p99>5ms`. A condition describes a failure: it is true if the result
+/// is unacceptable.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Condition {
     pub(crate) metric: Metric,
@@ -62,6 +63,7 @@ impl Condition {
         }
     }
 
+    /// Returns whether the condition is true when its metric has this value.
     pub(crate) fn is_true_of(&self, value: f64) -> bool {
         match self.relation {
             Relation::Above => value > self.limit,
@@ -165,8 +167,8 @@ impl Figure {
         }
     }
 
-    /// Converts the ratio `new / base` of this figure into a gain, which is above 1 if the new value is better. The
-    /// ratio is inverted for all figures except the throughput.
+    /// Converts the ratio `new / base` of this figure into a gain, which is above 1 if the new value is better. Lower
+    /// is better for all figures except the throughput, so their ratio is inverted.
     pub(crate) fn gain(self, ratio: f64) -> f64 {
         if self == Self::Of(Metric::Done) {
             ratio

@@ -16,6 +16,7 @@ pub(crate) const VALUE_BYTES_MIN: u32 = 12;
 /// The largest size of a value. A request must fit into the initial flow-control window of an HTTP/2 stream.
 const VALUE_BYTES_MAX: u32 = 60 << 10;
 
+/// The text that follows the options in `--help`.
 pub(crate) const HELP: &str = "\
 Only keys below loadgen/ are written. They stay without --remove-keys, and nothing is compacted.
 The load stops, with exit code 5, before a store reaches 80 % of its quota.
@@ -49,6 +50,7 @@ pub(crate) struct Endpoint {
     pub(crate) has_tls: Option<bool>,
 }
 
+/// The paths of the TLS files for connecting to one cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TlsFiles {
     /// The certificates of the trusted certificate authorities.
@@ -172,8 +174,8 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    /// Returns the endpoints and TLS files of the cluster under test, and then those of the `--against` cluster, if
-    /// there is one.
+    /// Returns the endpoints and TLS files of each cluster. The cluster under test comes first, followed by the cluster
+    /// of `--against` if there is one.
     pub(crate) fn clusters(&self) -> impl Iterator<Item = (&[Endpoint], Option<TlsFiles>)> {
         let client_identity = self.tls_cert.clone().zip(self.tls_key.clone());
         let files = self.tls_ca.clone().map(|authorities| TlsFiles {
@@ -199,6 +201,7 @@ impl Etcd {
         self.arrival.unwrap_or(Arrival::Constant)
     }
 
+    /// Returns the number of measurements of each cluster.
     pub(crate) fn rounds(&self) -> u16 {
         self.rounds
             .unwrap_or(if self.against.is_empty() { 1 } else { 5 })
@@ -225,7 +228,7 @@ impl Etcd {
     }
 }
 
-/// Parses `HOST:PORT`, which may also be written as an `http://` or `https://` URL, as for etcd's own tools.
+/// Parses `HOST:PORT`. Like etcd's own tools, it also accepts an `http://` or `https://` URL.
 fn address(text: &str) -> Result<Endpoint, &'static str> {
     let text = text.trim().trim_end_matches('/');
     let (has_tls, address) = match text.split_once("://") {
@@ -243,6 +246,7 @@ fn address(text: &str) -> Result<Endpoint, &'static str> {
     }
 }
 
+/// Parses the value of `--against-tls`: `CA` or `CA,CERT,KEY`.
 fn tls_files(text: &str) -> Result<TlsFiles, &'static str> {
     let (authorities, client_identity) = match Vec::from_iter(text.split(','))[..] {
         [ca] => (ca.into(), None),

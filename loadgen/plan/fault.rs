@@ -14,7 +14,8 @@ pub(crate) struct Fault {
     pub(crate) name: &'static str,
     pub(crate) kind: FaultKind,
     pub(crate) victim: Victim,
-    /// How long the node stays killed or paused. `None` means until the end of the measurement.
+    /// How long the node stays killed or paused. The fault ends with the measurement at the latest, which is also the
+    /// default.
     pub(crate) length: Option<Duration>,
 }
 
@@ -27,12 +28,12 @@ pub(crate) enum FaultKind {
     Pause,
 }
 
-/// The node that a fault targets.
+/// The node that a fault targets. Nodes that are already killed or paused are not considered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Victim {
-    /// The node that leads the most groups of the keyspace.
+    /// The node that leads the most of the Raft groups under load.
     Leader,
-    /// The node that leads the fewest groups of the keyspace.
+    /// The node that leads the fewest of the Raft groups under load.
     Follower,
 }
 

@@ -71,8 +71,8 @@ impl KeyNames {
     }
 
     /// Returns the key with this number. The number is scrambled, so that consecutive numbers are far apart in key
-    /// order. Otherwise a tree in the server would benefit from keys that are inserted in order, and from adjacent hot
-    /// keys.
+    /// order. Otherwise the server's tree would have an unrealistically easy job: keys would be inserted in order, and
+    /// the hot keys would be adjacent. The multiplier is odd, so different numbers give different keys.
     pub(crate) fn of(&mut self, number: u32) -> &[u8] {
         let scrambled = number.wrapping_mul(0x9e37_79b1);
         for (position, digit) in self.0.iter_mut().rev().take(DIGITS).enumerate() {

@@ -1,5 +1,5 @@
-//! Describes a run before it starts: its options, its operations and, for an open loop (a run that sends on a
-//! schedule), the send times. The plan depends only on the options and a seed, never on what happens during the run.
+//! Describes a run before it starts: its options, its operations and, if it sends at a given rate, the send times.
+//! These depend only on the options and a seed, not on what happens during the run.
 
 pub(crate) mod condition;
 pub(crate) mod etcd;

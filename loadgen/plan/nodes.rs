@@ -1,4 +1,4 @@
-//! The options that configure the nodes which the generator starts for a run.
+//! The options for the server nodes that the load generator starts for a run.
 
 use clap::Args;
 use std::path::PathBuf;
@@ -41,8 +41,8 @@ impl Nodes {
     }
 }
 
-/// Parses `KEY=VALUE`. Rejects `listen` and `data`, which the generator sets itself. All other validation is left to
-/// the server, because only the server knows its keys and their values.
+/// Parses `KEY=VALUE`. Rejects the keys `listen` and `data`, which the generator sets itself. All other validation is
+/// left to the server, which knows the valid keys and values.
 pub(crate) fn setting(text: &str) -> Result<Setting, &'static str> {
     match text
         .split_once('=')

@@ -1,4 +1,4 @@
-//! The values of `--rate` and `--arrival`.
+//! Defines the values of `--rate` and `--arrival`: how many operations are sent per second, and how they are spaced.
 
 use clap::ValueEnum;
 use margay_client::input::rate;

@@ -25,7 +25,8 @@ pub(crate) struct Schedule {
 enum ArrivalState {
     /// Equal intervals. `count` is the number of sends taken so far.
     Constant { count: u64 },
-    /// Random intervals. `offset_ns` is the time from the start to the next send, including fractions of a nanosecond.
+    /// Random intervals. `offset_ns` is the time from the start to the next send. It is a float, so that fractions of a
+    /// nanosecond are not lost.
     Poisson { random: Random, offset_ns: f64 },
 }
 
@@ -59,7 +60,7 @@ impl Schedule {
         let offset_ns = match &mut self.state {
             ArrivalState::Constant { count } => {
                 *count += 1;
-                // Whole seconds are computed separately. Otherwise the product would overflow in a long run.
+                // Split off the whole seconds, because `count * SECOND_NS` could overflow in a long run.
                 let (seconds, rest) = (*count / per_s, *count % per_s);
                 seconds * SECOND_NS + rest * SECOND_NS / per_s
             }

@@ -1,5 +1,5 @@
-//! The options of a sweep, which measures at rising rates. The options say which rates are tried, and which latencies
-//! are acceptable.
+//! The options of a sweep, which measures at rising rates. Each rate is one *step*. The options say which rates are
+//! tried, and which latencies are acceptable.
 //!
 //! A rate *holds* if the cluster keeps up with it and meets those latencies. The *knee* is the highest rate that holds.
 
@@ -25,16 +25,16 @@ pub(crate) struct Steps {
 }
 
 impl Steps {
-    /// Returns the default of `--patience` for a sweep: how long an operation may wait in the generator before it is
-    /// dropped. This is one second more than the highest limit of `--slo`.
+    /// Returns how long an operation may wait in the generator's queue before it is dropped, unless the user sets that
+    /// timeout with `--patience`. It is one second more than the highest limit of `--slo`.
     ///
-    /// A sweep overloads the cluster on purpose. Without a timeout, the generator's queue would overflow and end the
-    /// sweep.
+    /// A sweep overloads the cluster on purpose. Without a timeout, the queue could overflow and end the sweep.
     pub(crate) fn queue_timeout(&self) -> Duration {
         let slo_us = self.slo.iter().map(|it| it.limit).fold(0.0, f64::max);
         Duration::from_secs_f64(1.0 + slo_us / 1e6)
     }
 
+    /// Fails if `rate`, the first rate of the sweep, is above `--to`.
     pub(crate) fn check_first_rate(&self, rate: Option<Rate>) -> Result<(), &'static str> {
         match rate.is_some_and(|it| it.per_s() > self.to.per_s()) {
             true => Err("--to must not be less than --rate, the first rate of the sweep"),

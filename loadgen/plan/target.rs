@@ -1,5 +1,8 @@
-//! The options that select the target of the load: the state machine and its keyspace (a named set of Raft groups that
-//! run this machine). Also defines the options that apply only to queues or only to key-value machines.
+//! The options that select the target of the load: a state machine and a *keyspace*, which is a named set of Raft
+//! groups that run this machine.
+//!
+//! Some options apply only to the machine `queue`, and some only to the key-value machines `map` and `kv`. `kv` is the
+//! store behind Margay's proxy for etcd's API (the *etcd door*).
 
 use crate::plan::keys::{DIGITS, Skew};
 use clap::{Args, ValueEnum, value_parser};
@@ -10,7 +13,7 @@ const KEYS_MAX: u32 = 100_000_000;
 const KEY_BYTES_DEFAULT: u32 = 16;
 const KEY_BYTES_MAX: u32 = 1_024;
 
-/// The largest value size. A single read of a `kv` can return a value of this size in full.
+/// The largest value size. A value of this size still fits into the response to one read of a `kv`.
 const VALUE_BYTES_MAX: u32 = 128 << 10;
 
 const BATCH_DEFAULT: u16 = 16;
@@ -132,8 +135,8 @@ impl Target {
         if self.is_kv() { 1 } else { 4 }
     }
 
-    /// Checks that the keys can be divided among the groups and clients. Fails if a `kv` is to have more than one
-    /// group, or if a `map` or `kv` has fewer keys than there are clients.
+    /// Checks that the keys can be divided among the groups and clients. A `kv` allows only one group. A `map` or `kv`
+    /// needs at least one key per client.
     pub(crate) fn check_divisible(&self, groups: u32, clients: u32) -> Result<(), &'static str> {
         if self.is_kv() && groups > 1 {
             return Err("--machine kv has one group: leave --groups out");
@@ -172,6 +175,7 @@ impl Target {
     }
 }
 
+/// Parses `--keys`. A count is written like a rate, with an optional suffix such as `k` or `M`.
 pub(crate) fn key_count(text: &str) -> Result<u32, &'static str> {
     let count = rate(text).ok().and_then(|it| u32::try_from(it).ok());
     let count = count.filter(|it| (1..=KEYS_MAX).contains(it));

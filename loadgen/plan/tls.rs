@@ -1,4 +1,7 @@
-//! The TLS options of a run: the mode, the trusted certificate authorities, and the generator's own certificate.
+//! The TLS options of a run: the mode, the trusted certificate authorities, and the load generator's own certificate.
+//!
+//! The three files apply only to an existing cluster (`--endpoints`). If the generator starts the nodes itself and
+//! `--tls` enables TLS, it also creates their certificates.
 
 use clap::Args;
 use margay_client::tls::Mode;

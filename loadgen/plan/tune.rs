@@ -1,4 +1,5 @@
-//! The options that are specific to `loadgen tune`. The load itself is described by the options of `run`.
+//! The options that are specific to `loadgen tune`, which tries server settings to find those that suit a disk and a
+//! load. The load itself is described by the options of `loadgen run`.
 
 use crate::plan::condition::{Condition, Figure, Metric};
 use crate::plan::nodes::{Setting, setting};
@@ -52,8 +53,8 @@ pub(crate) struct Tuning {
 impl Goal {
     /// Returns the quantity by which settings are compared for this goal.
     ///
-    /// The throughput goal normally compares `Metric::Done`, the completed operations per second. At a fixed rate, that
-    /// number is the same for all settings that keep up, so the processor time per operation is compared instead.
+    /// Without a `rate`, the throughput goal compares the completed operations per second. With a fixed `rate`, every
+    /// setting that keeps up has the same throughput, so the goal compares the processor time per operation instead.
     pub(crate) const fn figure(self, rate: Option<Rate>) -> Figure {
         match (self, rate) {
             (Self::Latency, _) => Figure::Of(Metric::P99),

@@ -1,12 +1,10 @@
 //! Generates the payloads of commands, and the mix of reads and writes, from a seed.
 //!
-//! A payload consists of the command's sequence number, followed by filler from a pool of random bytes. The offset into
-//! the pool is a hash of the client and the sequence number. The generator therefore need not store a payload, because
-//! it can regenerate the payload when the response arrives:
+//! A payload is the command's sequence number (8 bytes), followed by *filler*. The filler is a slice of a pool of
+//! random bytes. Its offset in the pool is a hash of the client and the sequence number.
 //!
-//! ```text
-//!   payload   sequence u64 | pool[offset .. offset + size - 8]        offset = mix(client, sequence)
-//! ```
+//! The load generator therefore need not store a payload to check the response. It regenerates the payload when the
+//! response arrives.
 
 use margay_client::input::size;
 use margay_resources::bench::SEQUENCE_BYTES;
@@ -69,10 +67,10 @@ impl Workload {
         }
     }
 
-    /// Appends the payload of a client's command to `out`.
+    /// Appends to `out` the payload that is identified by `client` and `sequence`.
     ///
-    /// `sequence` need not be a command's sequence number. The queue benchmark passes the number of an item, and the
-    /// key-value benchmark passes the id of a write.
+    /// `sequence` is usually the command's sequence number. A load on queues passes the number of an item instead, and
+    /// a load on keys passes the id of a write.
     pub(crate) fn write_payload(&self, client: usize, sequence: u64, out: &mut Vec<u8>) {
         let offset = mix(((client as u64) << 40) ^ sequence) & (POOL_OFFSETS - 1);
         let offset = usize::try_from(offset).expect("the pool is small");

@@ -21,11 +21,11 @@ const OUT_DEFAULT: &str = "loadgen-out";
 pub(crate) struct ReportDirectory(PathBuf);
 
 impl ReportDirectory {
-    /// Creates the directory for the report of a single run. Returns `None` for JSON output without `--out`, which
-    /// saves no report.
+    /// Creates the directory for the report of a single run. Returns `None` if the output is JSON and `--out` is not
+    /// given, because no report is saved in that case.
     ///
-    /// Called before the run, so that no time is spent on a result that cannot be saved. An older report in the
-    /// directory is removed, because it could be mistaken for the new result if the run fails.
+    /// Call this before the run, so that an unusable directory is noticed early. An older report in the directory is
+    /// removed, because it could be mistaken for the new result if the run fails.
     pub(crate) fn for_one_run(out: Option<&Path>, output: Output) -> Result<Option<Self>, Failure> {
         let directory = match (out, output) {
             (Some(directory), _) => directory.to_owned(),
@@ -46,8 +46,8 @@ impl ReportDirectory {
         Ok(Some(directory))
     }
 
-    /// Creates the directory for a series of runs. Fails if `out` is not empty, because older runs would be mistaken
-    /// for a part of the series.
+    /// Creates the directory for a series of runs. Fails if the directory `out` already contains files, because older
+    /// runs would be mistaken for a part of the series.
     pub(crate) fn for_several(out: Option<&Path>) -> Result<Self, Failure> {
         let Some(path) = out else {
             return Self::new_in(
@@ -123,8 +123,8 @@ impl ReportDirectory {
         self.write_with(name, |out| writeln!(out, "{text}"))
     }
 
-    /// Removes the named subdirectories, and then this directory if it is empty. `OUT_DEFAULT` is removed too if that
-    /// leaves it empty. Errors are ignored.
+    /// Removes the named subdirectories, and then this directory if it is empty. If this directory was the last entry
+    /// in `OUT_DEFAULT`, removes `OUT_DEFAULT` too. Errors are ignored.
     pub(crate) fn discard(&self, folders: &[&str]) {
         for folder in folders {
             let _ = fs::remove_dir_all(self.0.join(folder));
@@ -168,11 +168,11 @@ pub(crate) fn wall_time() -> Duration {
     Duration::new(seconds, u32::try_from(now.tv_nsec).unwrap_or_default())
 }
 
-/// Formats seconds since the Unix epoch as `20251125-0012`, in UTC. Such names sort chronologically.
+/// Formats seconds since the Unix epoch as `YYYYMMDD-HHMM`, in UTC. Such names sort chronologically.
 fn date_and_time(seconds: u64) -> String {
     let (days, rest) = (seconds / 86_400, seconds % 86_400);
-    // This is Howard Hinnant's algorithm for converting days to a civil date. Its years begin in March, so that the
-    // leap day is the last day of a year.
+    // This is Howard Hinnant's algorithm `civil_from_days`. It counts days from 0000-03-01, in eras of 400 years. Its
+    // years begin in March, so that the leap day is the last day of a year.
     let shifted = days + 719_468;
     let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
     let year_of_era =
@@ -200,7 +200,7 @@ mod tests {
         }
     }
 
-    /// The second run only writes, so the log of reads from the first run must go.
+    /// The second run has no reads, so the first run's `read.hlog` must be removed.
     #[test]
     fn an_older_log_does_not_stay_beside_a_new_report() {
         let parent = tempfile::tempdir().expect("a directory can be made");

@@ -3,8 +3,11 @@
 //! Scripts rely on the keys, so keys may be added, but are never renamed or removed. A key without a value is omitted,
 //! except for a few keys of `WorkloadShape`, which are null.
 //!
-//! The *measured time* is the part of a run after the warm-up. In an *open loop*, the generator sends operations on a
-//! schedule (`--rate`). In a *closed loop*, a client sends its next operation when an earlier one is answered.
+//! * The *generator* is this program. Keys that begin with `client_` describe it.
+//! * The *measured time* is the part of a run after the warm-up.
+//! * In an *open loop*, the generator sends operations on a schedule (`--rate`).
+//! * In a *closed loop*, a client sends its next operation when an earlier one is answered.
+//! * A *shard* is one of the threads of a server node.
 
 use crate::host::facts::Host;
 use crate::latency::histogram::{Latencies, SecondSummary};
@@ -19,12 +22,11 @@ use std::collections::BTreeMap;
 /// The version of the JSON format. The results of `compare`, `sweep` and `tune` carry the same number.
 pub(crate) const SCHEMA: u32 = 1;
 
-/// In a run against etcd's API, this is the name of the state machine, and the prefix of the server's version. Such a
-/// run cannot know the numbers of nodes, shards and groups, and reports them as 0.
+/// Marks a run against etcd's API. Such a run reports this text as its state machine, and as the prefix of the server's
+/// version. It cannot know the numbers of nodes, shards and groups, and reports them as 0.
 pub(crate) const ETCD: &str = "etcd";
 
-/// A stall of the generator is blamed for the longest latency only if the stall lasted at least this fraction of that
-/// latency.
+/// The generator's stalls are blamed for the longest latency only if they add up to at least this fraction of it.
 const STALL_SHARE_MIN: f64 = 0.25;
 
 /// The report of one run.
@@ -50,25 +52,29 @@ pub(crate) struct Report {
     /// The fraction of the measured time in which the busiest thread of the generator was running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_busy: Option<f64>,
-    /// The number of seconds of the measured time in which the generator did not run at all, because it was stopped or
-    /// got no processor. Absent if it never stalled.
+    /// For how many seconds of the measured time the generator was *stalled*: suspended, or without a processor. With
+    /// several threads, this is the maximum. Absent if there was no stall.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_stalled_s: Option<f64>,
-    /// The peak resident memory of any node, in bytes.
+    /// The peak resident memory of any node, in bytes. Present only if the nodes were started for the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) server_rss_bytes_max: Option<u64>,
-    /// The bytes that all nodes wrote to their disks, per operation of the measured time. This includes the log on
-    /// every member, checkpoints, and the zero-filling of preallocated log segments. Present only if the nodes were
-    /// started for the run, and there is no `--fault`.
+    /// The bytes that all nodes wrote to their disks, per operation of the measured time. Despite the name, this is
+    /// more than the log: it includes checkpoints, and the zero-filling of preallocated log segments. Present only if
+    /// the nodes were started for the run, and there is no `--fault`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) log_bytes_per_operation: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) floor: Option<FloorUs>,
-    /// The weakest durability that a shard reports: `proven`, `told`, `unproven` or `no`. `told` means that the device
-    /// claims a write-through cache.
+    /// The weakest durability that any shard reports. From strongest to weakest:
+    ///
+    /// * `proven`: writes are known to be durable.
+    /// * `told`: the device claims to have a write-through cache.
+    /// * `unproven`: the node could not confirm that writes are durable.
+    /// * `no`: the data is only in memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) durable: Option<&'static str>,
-    /// The I/O drivers of the nodes. A driver other than io_uring comes with the reason why it is used.
+    /// The I/O drivers of the nodes. For a driver other than io_uring, the text also says why it is used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) driver: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -93,8 +99,8 @@ pub(crate) struct Report {
     pub(crate) faults: Vec<InjectedFault>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) verdict: Option<Verdict>,
-    /// The id of the round, if the run is part of a series of rounds, as with `--pair`. In an A/B comparison, the two
-    /// runs of one round share the id.
+    /// Set if the run is part of a series of repeated runs (*rounds*), as with `--pair`. In an A/B comparison, each
+    /// round has one run of A and one of B, which share this id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) round: Option<String>,
     /// The generator's command line, one argument per element.
@@ -119,7 +125,7 @@ pub(crate) struct Report {
     pub(crate) failure: Option<String>,
 }
 
-/// The assessment of whether a run measured the cluster, or the limits of the generator or its host.
+/// Says whether a run is valid, and whether the generator or its host was the bottleneck instead of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Verdict {
     /// False if the run is incomplete, or if it fails the validity rules of `verdict::require_valid`.
@@ -174,7 +180,7 @@ pub(crate) struct WorkloadShape {
     pub(crate) duration_s: f64,
     pub(crate) connections: u16,
     pub(crate) threads: u16,
-    /// How long a scheduled operation may wait in the generator before it is given up.
+    /// The value of `--patience`: how long a scheduled operation may wait in the generator before it is dropped.
     pub(crate) patience_s: Option<f64>,
     /// The values of `--fault`.
     pub(crate) fault: Vec<String>,
@@ -217,10 +223,10 @@ pub(crate) struct Operation {
     /// How many measured operations succeeded, including those that were answered after the measured time.
     pub(crate) count: u64,
     pub(crate) errors: u64,
-    /// How many operations were due in the measured time but never answered or never sent. The time that they waited is
-    /// recorded as their latency.
+    /// How many measured operations were never answered or never sent. The time that they waited is recorded as their
+    /// latency.
     pub(crate) unanswered: u64,
-    /// How many operations were answered per second, in the measured time.
+    /// How many operations succeeded per second, in the measured time.
     pub(crate) per_s: f64,
     /// The latencies; absent if `count` and `unanswered` are both 0.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -240,7 +246,7 @@ pub(crate) struct LatencyUs {
     pub(crate) max: f64,
 }
 
-/// The latency of the disk and the network without Margay, in microseconds.
+/// The latency of the disk and the network without Margay, in microseconds. It is the floor for Margay's latencies.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct FloorUs {
     pub(crate) sync_write_us_p50: f64,
@@ -260,14 +266,14 @@ pub(crate) struct CheckReport {
     pub(crate) replicas_agree: bool,
     /// Each group's replicas are compared at one log index. This is the highest of those indexes.
     pub(crate) index: u64,
-    /// The smallest number of replicas that were compared in any group.
+    /// The number of replicas that were compared, in the group where that number is smallest.
     pub(crate) replicas: usize,
-    /// The number of members of the group that `replicas` refers to. Members that were not compared did not answer, or
-    /// had no complete replica.
+    /// The number of members of that same group (see `replicas`). A member is not compared if it does not answer or has
+    /// no complete replica.
     pub(crate) members: usize,
     /// The replicas' effect chain at `index`. The effect chain is a running hash of the results of applying the log.
     pub(crate) effect_chain: String,
-    /// How many commands were deliberately sent twice and had the outputs of both copies compared.
+    /// How many commands were deliberately sent twice, to check that both copies receive the same output.
     pub(crate) repeated: u64,
 }
 
@@ -344,14 +350,16 @@ impl Operation {
     }
 }
 
-/// The highest acceptable utilisation of a generator thread, or of the host's cores. Above it, the run may be measuring
-/// their limit instead of the cluster's.
+/// The highest acceptable utilisation of a generator thread, or of the host's cores. Above it, the generator or the
+/// host may be the bottleneck instead of the cluster.
 pub(crate) const BUSY_MAX: f64 = 0.9;
 
 impl GeneratorReport {
-    /// Creates the report and decides whether the schedule was valid. That requires that the generator's lateness is
-    /// small compared with the latencies, that almost all operations were sent, and that `busy` (the utilisation of the
-    /// busiest thread) is at most `BUSY_MAX`.
+    /// Creates the report. `busy` is the utilisation of the busiest generator thread. The report is `valid` if:
+    ///
+    /// * the generator's lateness is small compared with the latencies,
+    /// * almost all operations were sent, and
+    /// * `busy` is at most `BUSY_MAX`.
     pub(crate) fn new(
         punctuality: Punctuality,
         (refused_count, busy): (u64, Option<f64>),
@@ -384,7 +392,8 @@ impl Operations {
         [self.write, self.read].into_iter().flatten()
     }
 
-    /// Returns the name of each kind of operation that the run had, with an `Operations` that contains only that kind.
+    /// Splits the results by kind. Yields "write" and "read", if the run had them, each with an `Operations` that
+    /// contains only that kind.
     pub(crate) fn by_kind(&self) -> impl Iterator<Item = (&'static str, Self)> + use<> {
         let Self { write, read } = *self;
         let kinds = [
@@ -419,7 +428,7 @@ impl Operations {
         }
     }
 
-    /// Returns how many reads and writes were answered.
+    /// Returns how many measured reads and writes succeeded.
     pub(crate) fn count(&self) -> u64 {
         let count = |operation: Option<Operation>| operation.map_or(0, |operation| operation.count);
         count(self.write) + count(self.read)
@@ -444,9 +453,9 @@ impl Report {
         self.client_busy.is_some_and(|busy| busy > BUSY_MAX)
     }
 
-    /// Returns how many seconds the generator was suspended, if that is at least `STALL_SHARE_MIN` of the longest
-    /// latency. A shorter stall is ignored, because it cannot explain a much longer latency, such as that of a cluster
-    /// outage.
+    /// Returns the generator's stall time in seconds, if it is long enough to distort the results: at least
+    /// `STALL_SHARE_MIN` of the longest latency. A short stall cannot explain a much longer latency, such as that of a
+    /// cluster outage.
     pub(crate) fn distorting_stall_s(&self) -> Option<f64> {
         let latencies = self.operations.kinds().filter_map(|it| it.latency_us);
         let longest_s = latencies.map(|it| it.max / 1e6).fold(0.0, f64::max);

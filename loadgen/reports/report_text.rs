@@ -1,4 +1,5 @@
 //! Formats the report of a run for people: a table of the results, and the lines that are printed before and after it.
+//! Most functions return one line. *The generator* is this program, the load generator.
 //!
 //! Numbers are rounded. `run.json` has the full precision.
 
@@ -12,10 +13,11 @@ use crate::reports::report::{
 use crate::reports::write_time::WriteTime;
 use std::path::Path;
 
-/// The column at which a trailing remark begins.
+/// The column at which the second part of a two-part line begins.
 const REMARK_COLUMN: usize = 92;
 
-/// The number of hexadecimal digits shown of an effect chain, the hash by which replicas are compared.
+/// How many hexadecimal digits of the *effect chain* are shown. The effect chain is the hash by which replicas are
+/// compared.
 const CHAIN_DIGITS: usize = 6;
 
 /// Formats the first line of the output: the server's version, and the host's kernel, cores and disk.
@@ -31,8 +33,8 @@ pub(crate) fn header_line(margay: &ServerVersion, host: &Host) -> String {
         "{name}{}{}  {}kernel {}  {}",
         margay.version,
         commit.unwrap_or_default(),
-        // `disk` is set only if the nodes were started on this host. Otherwise the kernel and the cores are only those
-        // of the generator, and the line says so.
+        // `disk` is set only if the nodes were started on this host. Otherwise the kernel and the cores describe the
+        // generator's host, not the servers'.
         if host.disk.is_none() {
             "generator's "
         } else {
@@ -104,8 +106,9 @@ pub(crate) fn table(report: &Report) -> String {
     lines.join("\n")
 }
 
-/// Formats the scheduled rate per second of one kind of operation, which is `share` times the total rate. Returns
-/// "closed" for a closed loop, which has no schedule.
+/// Formats the scheduled rate per second of one row of the table, which is `share` times the total rate. For watch
+/// events, `share` is the number of watchers. Returns "closed" for a closed loop (a run without `--rate`), which has no
+/// schedule.
 fn offered(shape: &WorkloadShape, share: f64) -> String {
     match shape.rate_per_s {
         Some(rate) => count(rounded(rate as f64 * share)),
@@ -113,6 +116,7 @@ fn offered(shape: &WorkloadShape, share: f64) -> String {
     }
 }
 
+/// Returns the cells of one row of the table, without the name of the operation.
 fn cells(operation: Operation, offered: String) -> [String; 8] {
     let latency = operation.latency_us;
     let shown =
@@ -132,6 +136,7 @@ fn cells(operation: Operation, offered: String) -> [String; 8] {
 /// The text of a cell that has no value.
 const NOTHING: &str = "-";
 
+/// Formats one row of the table, with each cell padded to the width of its column.
 fn row(name: &str, cells: [String; 8]) -> String {
     let mut line = format!("{name:<6}");
     for (cell, width) in cells.iter().zip([9, 9, 7, 7, 7, 7, 8, 0]) {
@@ -330,6 +335,7 @@ pub(crate) fn durable(report: &Report, directory: Option<&Path>) -> String {
     }
 }
 
+/// Lists the files of the saved report.
 fn files(report: &Report) -> String {
     let mut files = vec!["run.json"];
     files.extend(report.operations.write.map(|_| "write.hlog"));
@@ -337,7 +343,7 @@ fn files(report: &Report) -> String {
     files.join(" ")
 }
 
-/// Formats a time given in microseconds as microseconds, milliseconds or seconds, depending on its size.
+/// Formats a time, choosing the unit (us, ms or s) by its size.
 pub(crate) fn time(us: f64) -> String {
     if us < 1_000.0 {
         format!("{us:.0} us")
@@ -442,7 +448,7 @@ mod tests {
         );
     }
 
-    /// A time of 0 would look like a very short one.
+    /// Printing 0 instead would look like a very short latency.
     #[test]
     fn what_was_never_measured_has_no_time() {
         let mut report = report();

@@ -1,5 +1,5 @@
-//! Reads the saved reports (`run.json`) of earlier runs, for comparisons and report pages. Keys that older versions of
-//! the generator did not write may be missing.
+//! Reads the saved reports (`run.json`) of earlier runs, for comparisons and for Markdown pages. A report from an older
+//! version of the load generator may lack some keys.
 
 use crate::failure::{Exit, Failure};
 use crate::host::facts::Host;
@@ -18,8 +18,8 @@ use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// How many levels of subdirectories are searched for runs. An A/B comparison needs two: a directory for each side,
-/// which contains a directory for each round.
+/// How many levels of subdirectories are searched for runs. An A/B comparison needs two, because it saves its runs as
+/// `SIDE/ROUND/run.json`.
 const DEPTH_MAX: usize = 2;
 
 /// The parts of a `run.json` that comparisons and report pages need.
@@ -60,7 +60,7 @@ pub(crate) struct SavedRun {
 }
 
 impl SavedRun {
-    /// Converts a report as if it had been saved and read back. `directory` is left empty.
+    /// Converts a report into a `SavedRun`, as if it had been saved and read back. `directory` is left empty.
     pub(crate) fn of(report: &Report) -> Self {
         serde_json::from_str(&report.json()).expect("a report can be read back")
     }
@@ -78,8 +78,9 @@ impl SavedRun {
     /// Looks for the directory of a failed run. A run creates its directory first and writes its report last, so a
     /// failed run can leave a directory without a report.
     ///
-    /// `runs` are the runs that were found in `top`. The search covers the subdirectories of `top`, and the siblings of
-    /// each run below `top`. It returns the first that is not hidden and contains none of `runs`.
+    /// `runs` are the runs that were found in or below `top`. The search covers the subdirectories of `top`, and the
+    /// sibling directories of each run below `top`. Returns the first directory, by name, that is not hidden and
+    /// contains none of `runs`.
     pub(crate) fn find_failed_run(runs: &[Self], top: &Path) -> Option<PathBuf> {
         let parents = runs.iter().filter(|run| run.directory != top);
         let parents = parents
@@ -102,11 +103,11 @@ impl SavedRun {
         cluster_and_load
     }
 
-    /// Returns the keys that must be equal in runs that are compared: `cluster_and_load`, and whether the log was
-    /// durable.
+    /// Returns the keys and values that must be equal in runs that are compared. These are `cluster_and_load`, and
+    /// whether the log was durable.
     ///
-    /// `durable` is reduced to "yes" or "no". The server's probe for disk flushes relies on timing, so a noisy disk can
-    /// be `proven` in one run and `unproven` in the next.
+    /// `durable` is reduced to "yes" or "no". The server tests its disk by timing flushes, so the same noisy disk can
+    /// be reported as `proven` in one run and as `unproven` in the next.
     pub(crate) fn conditions(&self) -> Map<String, Value> {
         let mut conditions = self.cluster_and_load();
         let durable = self.durable.as_deref();
@@ -115,8 +116,8 @@ impl SavedRun {
         conditions
     }
 
-    /// Returns the recorded setup of the run as names and values: the server, its settings, the host, and the
-    /// `conditions`.
+    /// Returns the recorded setup of the run as names and values. It covers the server, its settings, the host, and
+    /// everything in `conditions`.
     pub(crate) fn facts(&self) -> BTreeMap<String, String> {
         let (host, mut facts) = (&self.host, self.node_settings.clone());
         let known = [
@@ -125,6 +126,7 @@ impl SavedRun {
             ("commit", self.margay.commit.clone()),
             ("profile", self.profile.clone().or(Some("none".to_owned()))),
             ("driver", self.driver.clone()),
+            // A default. A report has the key `tls` only if it is true, and then overrides this below.
             ("tls", Some(false.to_string())),
             ("kernel", Some(host.kernel.clone())),
             ("cores", Some(format!("{} x {}", host.cores, host.cpu))),
@@ -143,9 +145,11 @@ impl SavedRun {
         facts
     }
 
-    /// Returns the value of `figure`. A `kind` ("write" or "read") restricts a metric to those operations, but has no
-    /// effect on the servers' costs per operation. Returns `None` if the value is missing or 0, because no ratio can be
-    /// formed with it.
+    /// Returns the value of `figure`. Returns `None` if the value is missing or 0, because callers form ratios of these
+    /// values.
+    ///
+    /// If `kind` is "write" or "read", a metric covers only those operations. `kind` does not affect the servers' costs
+    /// per operation.
     pub(crate) fn figure(&self, figure: Figure, kind: Option<&str>) -> Option<f64> {
         let alone = self
             .operations
@@ -171,7 +175,8 @@ impl SavedRun {
             && self.verdict.as_ref().is_none_or(|it| it.valid)
     }
 
-    /// Returns the text of the run's verdict. For an older report without a verdict, returns "-" or "INVALID".
+    /// Returns the text of the run's verdict. For an older report without a verdict, returns "-" if the run is valid,
+    /// and otherwise "INVALID".
     pub(crate) fn verdict_text(&self) -> &str {
         let older = if self.is_valid() { "-" } else { "INVALID" };
         self.verdict.as_ref().map_or(older, |it| &it.text)
@@ -195,6 +200,7 @@ impl SavedRun {
         kinds.into_iter().flatten().map(read).collect()
     }
 
+    /// Reads the run in `directory`. If there is none, searches up to `depth` levels of subdirectories.
     fn find(directory: &Path, depth: usize) -> Result<Vec<Self>, Failure> {
         let path = directory.join("run.json");
         if path.exists() {
@@ -220,11 +226,12 @@ impl SavedRun {
     }
 }
 
-/// Returns a sort key that compares runs of digits as numbers, so that `c16` comes before `c128`.
+/// Returns a sort key that compares sequences of digits as numbers, so that `c16` comes before `c128`.
 fn natural_sort_key(name: &str) -> Vec<(usize, Vec<u8>)> {
     let parts = name
         .as_bytes()
         .chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit());
+    // A number with more digits sorts later. Any other byte sorts after all numbers.
     let width = |part: &[u8]| {
         if part[0].is_ascii_digit() {
             part.len()

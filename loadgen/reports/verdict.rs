@@ -1,8 +1,8 @@
-//! Evaluates a finished run: whether the measurement is valid, whether the generator or its host limited it, and which
-//! of the user's limits it missed.
+//! Evaluates a finished run: whether the measurement is valid, whether the load generator or its host was the
+//! bottleneck, and which of the user's limits the run missed.
 //!
 //! An overloaded generator produces numbers that look like those of a slow cluster. The verdict therefore considers the
-//! generator's own processor usage, stalls and lateness.
+//! generator's own processor usage, its stalls, and how late it sent its operations.
 
 use crate::failure::{Exit, Failure};
 use crate::latency::lateness::LATENESS_RATIO_MAX;
@@ -11,8 +11,8 @@ use crate::reports::report::{BUSY_MAX, ETCD, Operations, Report, Verdict};
 use crate::reports::report_text::{count, percent, time, value};
 use crate::servers::build;
 
-/// The highest acceptable fraction of time stolen by the hypervisor. More than this can determine the 99th percentile
-/// of the latencies.
+/// The highest acceptable fraction of time stolen by the hypervisor. Above 1 %, the stolen time alone can determine the
+/// 99th percentile of the latencies.
 const STOLEN_MAX: f64 = 0.01;
 
 /// The highest acceptable fraction of time that a generator thread waits for a core. A thread that waits longer does
@@ -64,8 +64,8 @@ pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
     }
 }
 
-/// Fails if the measurement is invalid, so that scripts do not mistake it for the speed of the cluster. The report is
-/// printed regardless.
+/// Fails if the measurement is invalid, so that scripts do not mistake it for the speed of the cluster. `loadgen run`
+/// still prints the report.
 pub(crate) fn require_valid(report: &Report) -> Result<(), Failure> {
     let mut kinds = report.operations.kinds();
     // Failed calls to etcd's API are not retried, so a server that rejects calls quickly would appear to be fast.
@@ -114,9 +114,9 @@ pub(crate) fn require_valid(report: &Report) -> Result<(), Failure> {
             .with("suspended for", format!("{stalled_s:.1} s"))
             .remedy("give it a core of its own, and a --warmup for its first burst"));
     }
-    // This rule and the previous rule do not apply if the cluster was started for the run. Such a cluster shares the
-    // generator's host, so the run only shows that Margay works, not how fast it is. In an open loop, a busy generator
-    // still fails `generator.valid` above.
+    // A suspended or busy generator is tolerated by these last two rules if the cluster was started for the run. Such a
+    // cluster shares the generator's host, so the run only shows that Margay works, not how fast it is. With `--rate`,
+    // a busy generator has already failed the test of `generator.valid` above.
     if report.is_limited_by_generator() && !report.cluster.spawned {
         let title =
             "the run is invalid: the generator was busy all the time, so it measured its own limit";
@@ -132,8 +132,9 @@ fn busy_text(report: &Report) -> String {
     format!("{:.0} % of the time", busy * 100.0)
 }
 
-/// Describes each condition that is true, with the measured value. A true condition means that a limit was missed. A
-/// condition on a latency that was never measured also counts as missed.
+/// Returns a description, with the measured value, of each limit that was missed. A condition such as `p99>5ms`
+/// describes a failure, so its limit is missed if the condition is true. The limit also counts as missed if its latency
+/// was never measured.
 pub(crate) fn missed(conditions: &[Condition], operations: &Operations) -> Vec<String> {
     let describe = |condition: &Condition| {
         let found = operations.value(condition.metric);
@@ -145,6 +146,7 @@ pub(crate) fn missed(conditions: &[Condition], operations: &Operations) -> Vec<S
     conditions.iter().filter_map(describe).collect()
 }
 
+/// Describes each sign that the generator was the bottleneck.
 fn generator_limits(report: &Report) -> Vec<String> {
     let mut limits = Vec::new();
     if let Some(busy) = above(report.client_busy, BUSY_MAX) {
@@ -165,6 +167,7 @@ fn generator_limits(report: &Report) -> Vec<String> {
     limits
 }
 
+/// Describes each sign that the generator's host was the bottleneck.
 fn host_limits(report: &Report) -> Vec<String> {
     let runnable = report.client_busy.zip(report.client_waiting);
     let runnable = runnable.map(|(busy, waiting)| (busy + waiting).min(1.0));
@@ -182,6 +185,7 @@ fn host_limits(report: &Report) -> Vec<String> {
     limits.into_iter().filter_map(describe).collect()
 }
 
+/// Formats `share` as a percentage if it is known and exceeds `max`.
 fn above(share: Option<f64>, max: f64) -> Option<String> {
     share.filter(|share| *share > max).map(percent)
 }

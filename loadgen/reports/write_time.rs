@@ -8,12 +8,18 @@ use std::collections::BTreeMap;
 /// The server settings that delay disk writes on purpose.
 const PACING: [&str; 3] = ["disk.iops", "disk.bandwidth", "log.write_interval_us"];
 
-/// The mean time of each stage, over a sample of the commands in the measurement. [`CommandTimes`] defines the stages.
+/// The mean time of each stage, over a sample of the commands in the measurement. The stages follow each other:
+///
+/// 1. `batch`: from the append to the log until the disk write begins.
+/// 2. `disk`: until the write is durable, or until the followers have committed the command without the leader.
+/// 3. `quorum`: until the command is committed.
+/// 4. `apply`: until the command is applied.
+///
+/// The times come from [`CommandTimes`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct WriteTime {
     /// The number of commands in the sample.
     commands: u64,
-    /// The time from the append to the log until the disk write began.
     batch_us: f64,
     /// The part of `batch_us` that the settings in `PACING` caused.
     paced_us: f64,
@@ -50,6 +56,7 @@ impl WriteTime {
     }
 }
 
+/// Returns the advice for the longest stage. `settings` are the server's settings.
 fn advice(times: CommandTimes, settings: &BTreeMap<String, String>) -> String {
     let is_set = |key: &&str| {
         settings

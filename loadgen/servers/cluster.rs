@@ -1,7 +1,9 @@
 //! Starts a cluster for the run, or connects to an existing cluster, and waits until it is ready for load.
 //!
-//! A cluster is ready when every Raft group of the target keyspace has a leader, according to the leader's own node.
-//! Nodes that were started for the run must also have filled their *spare segments*, which are preallocated log files
+//! The load runs on a *keyspace*, which is a named set of Raft groups. The cluster is ready when, for each of these
+//! groups, some node reports that it is the leader.
+//!
+//! Nodes that were started for the run must also have filled their *spare segments*. These are preallocated log files
 //! that a node fills with zeros in the background. Those writes would disturb the measurement, so the generator waits
 //! until the nodes have stopped writing.
 
@@ -30,24 +32,23 @@ const PAGE_GROUPS: u32 = 1_024;
 /// The timeout for one request to the cluster.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A shorter timeout, so that a node that is down causes little delay. It applies to `command_times`, which is called
-/// while the load runs, and to the poll for the map in `restart`.
+/// A shorter timeout, so that a node that is down causes little delay. `command_times` uses it because it is called
+/// while the load runs. `restart` uses it to poll for the cluster map.
 const QUICK_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause between two polls for readiness.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The number of polls after which the groups must have leaders: about half a minute.
+/// The most polls while waiting for leaders: about half a minute.
 const POLLS_MAX: usize = 600;
-/// The number of polls after which the spare segments must be filled. With some profiles, three nodes fill gigabytes,
-/// which takes minutes on a shared disk.
+/// The most polls while waiting for the spare segments to be filled. With some server settings, three nodes fill
+/// gigabytes, which takes minutes on a shared disk.
 const FILLING_POLLS_MAX: usize = 8 * POLLS_MAX;
 
-/// If the nodes together wrote fewer bytes than this since the previous poll, that poll counts as quiet: the nodes are
-/// assumed not to be filling spare segments.
+/// A poll counts as *quiet* if the nodes together wrote fewer bytes than this since the previous poll.
 const QUIET_BYTES: u64 = 64 << 10;
 
-/// The number of consecutive polls that must stay below `QUIET_BYTES`: half a second.
+/// After this many consecutive quiet polls (half a second), the spare segments are assumed to be filled.
 const QUIET_POLLS: usize = 10;
 
 /// The cluster that the run drives.
@@ -68,13 +69,13 @@ pub(crate) struct Cluster {
 pub(crate) struct NodeFacts {
     /// The version of the server binary, with the commit if it is known.
     pub(crate) version: String,
-    /// The highest number of shards on one node.
+    /// The highest number of shards (server threads) on one node.
     pub(crate) shards: usize,
-    /// The weakest durability that any shard reports: `proven`, `told`, `unproven` or `no`. `told` means that the
-    /// device claims a write-through cache. `None` if no node answered.
+    /// The weakest durability that any shard reports. From strongest to weakest, the values are `proven`, `told` (the
+    /// device claims a write-through cache), `unproven` and `no`. `None` if no node answered.
     pub(crate) durable: Option<&'static str>,
-    /// The distinct I/O drivers of the nodes. A driver other than io_uring comes with the reason why it is used. `None`
-    /// if no node reports its driver.
+    /// The distinct I/O drivers of the nodes. For a driver other than io_uring, the text also says why it is used.
+    /// `None` if no node reports its driver.
     pub(crate) driver: Option<String>,
     /// The nodes' settings that affect performance. If the nodes differ in a setting, its distinct values are joined
     /// with "and".
@@ -99,14 +100,14 @@ impl Cluster {
         Self::with_keyspace(endpoints, Some(processes), options, stop)
     }
 
-    /// Restarts the nodes that were started for the run with the settings of `options`, and waits until they are ready
-    /// again.
+    /// Restarts the nodes with the settings of `options`, and waits until they are ready again. Only nodes that were
+    /// started for the run are restarted.
     pub(crate) fn restart(&mut self, options: &Run, stop: &StopFlag) -> Result<(), Failure> {
         self.processes
             .iter_mut()
             .try_for_each(|it| it.restart(&options.nodes))?;
-        // The nodes' recovery may last beyond the deadline of `stop`. So poll with a short timeout, and check `stop`
-        // between the polls.
+        // Recovery can take long, and `stop` may ask to end the run meanwhile. So poll with a short timeout, and check
+        // `stop` between the polls.
         let is_led =
             |leaders: BTreeMap<_, _>| self.groups.iter().all(|it| leaders.contains_key(it));
         while operator::map(&self.endpoints, QUICK_REQUEST_TIMEOUT).is_err()
@@ -132,6 +133,7 @@ impl Cluster {
                 .with("reason", error)
                 .remedy("correct --endpoints, or name the cluster with --cluster")
         })?;
+        // Also keep the endpoints whose cluster is unknown, unless the user named a cluster.
         let unchecked = chosen.unknown.into_iter().filter(|_| expected.is_none());
         let endpoints = chosen.members.into_iter().chain(unchecked).collect();
         Self::with_keyspace(endpoints, None, options, stop)
@@ -164,6 +166,7 @@ impl Cluster {
         self.map = map;
     }
 
+    /// Finds or creates the keyspace in the cluster at `endpoints`, and waits until the cluster is ready for load.
     fn with_keyspace(
         endpoints: Vec<String>,
         processes: Option<Processes>,
@@ -244,7 +247,8 @@ impl Cluster {
             .collect();
         let own_version = self.processes.as_ref().and_then(Processes::version);
         let versions = statuses.iter().map(|status| &status.version);
-        // Prefer the version of an unoptimised node, because one such node is enough to spoil a measurement.
+        // If the versions differ, prefer one that is marked as unoptimised. One such node is enough to spoil a
+        // measurement.
         let reported = versions
             .min_by_key(|it| !build::is_unoptimised(it))
             .cloned();
@@ -294,6 +298,8 @@ impl Cluster {
             .collect()
     }
 
+    /// Asks each node for its `TuningReport`, which has its settings and its command times. Skips nodes that do not
+    /// answer.
     fn fetch_tuning(&self, time: Duration) -> impl Iterator<Item = (NodeId, TuningReport)> {
         self.addresses.iter().filter_map(move |(node, address)| {
             let reported = operator::ask(address, &TuningRequest::default(), Deadline::after(time));
@@ -301,6 +307,7 @@ impl Cluster {
         })
     }
 
+    /// Waits until every group of the keyspace has a leader and is listed in the cluster map.
     fn wait_for_leaders(&mut self, stop: &StopFlag) -> Result<(), Failure> {
         let mut missing: BTreeSet<GroupId> = BTreeSet::new();
         for _ in 0..POLLS_MAX {
@@ -316,7 +323,8 @@ impl Cluster {
             stop.pause(POLL_INTERVAL)?;
         }
         if missing.is_empty() {
-            // Every group has a leader, but clients cannot find all of them in the cluster's map.
+            // Every group has a leader, but the cluster map does not list all groups yet. Name all of them in the
+            // error.
             missing.extend(&self.groups);
         }
         let numbers: Vec<String> = missing.iter().map(GroupId::to_string).collect();
@@ -325,7 +333,8 @@ impl Cluster {
             .remedy("margay status   shows what is wrong"))
     }
 
-    /// Returns the leader of each group that has one, according to the leader's own node.
+    /// Returns, for each group, a node that reports a running replica in the role of leader. Groups without one are
+    /// left out.
     pub(crate) fn leaders(&self) -> BTreeMap<GroupId, NodeId> {
         let mut leaders = BTreeMap::new();
         for (node, address) in &self.addresses {
@@ -421,6 +430,7 @@ fn create_keyspace(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, 
         machine_version: version.unwrap_or(1),
         options: Vec::new(),
         groups: options.groups(),
+        // 0 selects the default number of replicas.
         replicas: 0,
     };
     // New nodes are still filling their spare segments, so this request may have to wait for the disk.
@@ -459,6 +469,7 @@ fn fetch_map(endpoints: &[String]) -> Result<Map, Failure> {
 
 /// Fetches all pages of a node's status. Returns `None` if the node does not answer.
 fn status_of(address: &str) -> Option<Status> {
+    // `SYSTEM` is the lowest group id, so this is the first page.
     let mut status = fetch_status_page(address, GroupId::SYSTEM).ok()?;
     while let Some(from_group) = status.more_from {
         let next = fetch_status_page(address, from_group).ok()?;

@@ -1,7 +1,7 @@
 //! Injects the faults of `--fault`, by killing or pausing nodes that were started for the run.
 //!
-//! A fault ends at the latest with the measurement. Its node is then restarted or resumed, so that the final check can
-//! compare all replicas.
+//! When a fault ends, its node is restarted or resumed. That happens at the end of the measurement at the latest, so
+//! that all replicas can be compared after the run.
 
 use crate::failure::{Exit, Failure};
 use crate::plan::fault::{Fault, FaultKind, Victim};
@@ -12,6 +12,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
+/// The message of the `expect` calls that rely on the nodes having been started for the run.
 const ONLY_SPAWNED_NODES: &str = "the options allow faults only for started nodes";
 
 /// Injects and ends the faults of one run. All times count from the start of the measurement, after the warm-up.
@@ -27,6 +28,7 @@ pub(crate) struct FaultInjector {
 /// A fault in progress, whose node is currently killed or paused.
 #[derive(Debug)]
 struct ActiveFault {
+    /// The index of the node in the cluster's endpoints.
     node: usize,
     kind: FaultKind,
     until: Duration,
@@ -37,12 +39,13 @@ struct ActiveFault {
 /// A fault with its actual times and node, for the report.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct InjectedFault {
+    /// The action as the user wrote it, such as `kill-leader`.
     pub(crate) action: String,
     pub(crate) at_s: f64,
     pub(crate) until_s: f64,
     /// The name of the node, such as `n1`.
     pub(crate) node: String,
-    /// How many groups of the keyspace the node led just before the fault.
+    /// How many of the Raft groups under load the node led just before the fault.
     pub(crate) led_count: usize,
 }
 
@@ -58,8 +61,8 @@ impl FaultInjector {
         }
     }
 
-    /// Returns the next time at which a fault begins or ends. The time is in the past while a fault is overdue because
-    /// no node has the required role.
+    /// Returns the next time at which a fault begins or ends. The time may be in the past, because a fault is delayed
+    /// until some node has the role (leader or follower) that it targets.
     pub(crate) fn due(&self) -> Option<Duration> {
         let next = self.planned.front().map(|fault| fault.at);
         self.active
@@ -99,8 +102,8 @@ impl FaultInjector {
                         "no running node was found in that role before the measured time ended",
                     ));
             }
-            // It is possible that no node has the role yet, for example during an election. The fault is then retried
-            // at the next call.
+            // Perhaps no node has the role yet, for example during an election. The fault is then retried at the next
+            // call.
             let Some((led_count, node)) = victim else {
                 break;
             };

@@ -1,5 +1,5 @@
-//! Manages the cluster under load, which is either started for the run or reached at given endpoints. Also injects
-//! faults and measures the resources that the nodes use.
+//! Manages the cluster that the load generator measures. The generator either starts that cluster itself, or connects
+//! to an existing one. This module also injects faults, and measures the resources that the nodes use.
 
 pub(crate) mod build;
 pub(crate) mod cluster;

@@ -1,5 +1,5 @@
-//! Runs the nodes of a cluster that is started for one run, as child processes with their data in one temporary
-//! directory.
+//! Runs the nodes of a cluster that the load generator starts for itself. The nodes are child processes, and keep their
+//! data in one temporary directory.
 //!
 //! A run must leave nothing behind. Dropping `Processes` kills and reaps the processes, and removes the directory. If
 //! the generator itself is killed, the kernel terminates the nodes, and a later run removes the abandoned directory.
@@ -22,17 +22,17 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// The name prefix of a temporary directory below the system's directory for temporary files.
+/// The prefix of the temporary directory's name, if it is created in the default location, such as `/tmp`.
 const PREFIX: &str = "margay-";
-/// The name prefix of a temporary directory below a directory that the user chose. It differs from `PREFIX`, because
-/// the names of the user's own folders may begin with "margay-".
+/// The prefix of the temporary directory's name, if the user chose the location. It differs from `PREFIX`, because the
+/// names of the user's own folders may begin with "margay-".
 const USER_DIRECTORY_PREFIX: &str = "loadgen-trial-";
 
 /// The number of lines of a node's output that are shown if the node has exited.
 const LINES_SHOWN: usize = 8;
 
-/// The default setting that gives each node one shard. The shard is not pinned to a core, because the nodes share this
-/// host. `--set` can override the setting.
+/// The default setting that gives each node one shard (worker thread). The shard is not pinned to a core, because the
+/// nodes share this host. `--set` can override the setting.
 const CORES: &str = "--set=shards.cores=anywhere:1";
 
 /// The identity in the generator's client certificate.
@@ -67,6 +67,9 @@ pub(crate) struct Processes {
 impl Processes {
     /// Creates the temporary directory and chooses free ports for `count` nodes, but starts no node yet. Fails if the
     /// server rejects the settings.
+    ///
+    /// `server` is the path of the server program, if the user gave one. `nodes` holds the user's options for the
+    /// nodes.
     pub(crate) fn prepare(
         count: u16,
         server: Option<&Path>,
@@ -141,8 +144,8 @@ impl Processes {
     }
 
     /// Creates certificates, and configures the nodes to require them. The generator gets an ordinary client
-    /// certificate, to which `bootstrap` grants a role. Its requests thus pass the same access checks as those of any
-    /// application.
+    /// certificate, and `Self::bootstrap` later grants it a role. The generator's requests thus pass the same access
+    /// checks as those of any application.
     pub(crate) fn enable_tls(&mut self, cluster: &str) -> Result<(), Failure> {
         let folder = self.directory.path().join("certs");
         for (action, more) in [
@@ -215,7 +218,7 @@ impl Processes {
         })
     }
 
-    /// Kills a node and waits until its process has exited, by dropping its `Process`.
+    /// Kills a node and waits until its process has exited. Dropping the `Process` does both.
     pub(crate) fn kill_node(&mut self, at: usize) {
         self.nodes[at].process = None;
     }
@@ -258,8 +261,8 @@ impl Processes {
         )
     }
 
-    /// Runs the server program as a command-line tool, and waits until it exits. If it fails, the error is "cannot
-    /// `what`".
+    /// Runs the server program as a command-line tool, and waits until it exits. `arguments` adds the arguments to the
+    /// command. `what` names the action for the error message, as in "cannot form a cluster".
     fn command(&self, what: &str, arguments: impl FnOnce(&mut Command)) -> Result<(), Failure> {
         let run = || {
             let mut command = server_command(&self.program, &self.variables);
@@ -301,7 +304,7 @@ impl Processes {
         self.pids().map(|id| usage::cpu_time(&id)).sum()
     }
 
-    /// Returns the peak resident memory of any node, in bytes.
+    /// Returns the highest peak of resident memory among the nodes, in bytes.
     pub(crate) fn resident_bytes_max(&self) -> Option<u64> {
         self.pids()
             .filter_map(|id| usage::resident_bytes_max(&id))
@@ -318,6 +321,7 @@ impl Processes {
         self.started().map(|process| process.id().to_string())
     }
 
+    /// Returns the processes that were started and that `kill_node` has not stopped.
     fn started(&self) -> impl Iterator<Item = &Process> {
         self.nodes.iter().filter_map(|node| node.process.as_ref())
     }
@@ -330,6 +334,7 @@ impl Drop for Processes {
     }
 }
 
+/// Returns the command-line arguments that configure a node: the default `CORES`, followed by the user's settings.
 fn settings(nodes: &Nodes) -> Vec<String> {
     [vec![CORES.to_owned()], nodes.arguments()].concat()
 }
@@ -337,7 +342,8 @@ fn settings(nodes: &Nodes) -> Vec<String> {
 /// Returns a `Command` for the server program. The command passes `--parent`, so that the child is terminated when this
 /// process ends, even if this process is killed.
 ///
-/// The kernel ties the child to the *thread* that spawns it, so spawn the command on the main thread.
+/// The kernel terminates the child as soon as the *thread* that spawned it ends, so spawn the command on the main
+/// thread.
 fn server_command(program: &Path, variables: &[(&str, OsString)]) -> Command {
     let mut command = Command::new(program);
     for name in Choice::VARIABLES {
@@ -353,8 +359,8 @@ fn server_command(program: &Path, variables: &[(&str, OsString)]) -> Command {
     command
 }
 
-/// Returns the absolute path of a server program that the user named, and fails unless it is executable. A bare name
-/// would be looked up in `PATH`, which might find a different program.
+/// Returns the absolute path of a server program that the user named, and fails unless it is executable. The path is
+/// made absolute because `Command` would look up a bare name in `PATH`, and might find a different program.
 fn named_program(path: &Path) -> Result<PathBuf, Failure> {
     let find = || {
         let program = path.canonicalize()?;

@@ -7,8 +7,7 @@ use std::time::Duration;
 /// The number of time units per second in `/proc` (`USER_HZ`), which is independent of the kernel's internal tick rate.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// The position of the user time in `/proc/PID/stat`, counted from 0 after the command name. The system time follows
-/// it.
+/// The position of the user time among the fields of `/proc/PID/stat` that follow the command name, counted from 0.
 const USER_FIELD: usize = 11;
 const SYSTEM_FIELD: usize = 12;
 
@@ -32,7 +31,8 @@ pub(crate) fn written_bytes(process: &str) -> Option<u64> {
     )
 }
 
-/// Returns the total time for which a thread was runnable, but had to wait for a core.
+/// Returns the total time for which a thread was runnable, but had to wait for a core. `thread` names its directory in
+/// `/proc`, such as `thread-self`.
 pub(crate) fn waiting_time(thread: &str) -> Option<Duration> {
     let text = fs::read_to_string(format!("/proc/{thread}/schedstat")).ok()?;
     text.split(' ')
@@ -60,8 +60,8 @@ impl CoreTimes {
         }))
     }
 
-    /// Returns the fractions of the time since `before` in which the cores were busy, and in which they were stolen by
-    /// the hypervisor. Returns `None` if no tick has passed.
+    /// Returns `(busy, stolen)`, each as a fraction of the cores' total time since `before`. Returns `None` if no tick
+    /// has passed.
     pub(crate) fn shares_since(self, before: Self) -> Option<(f64, f64)> {
         let all = self.all.checked_sub(before.all).filter(|all| *all > 0)?;
         let share = |now: u64, then| now.saturating_sub(then) as f64 / all as f64;
@@ -71,6 +71,7 @@ impl CoreTimes {
         ))
     }
 
+    /// Sums the per-core lines of `/proc/stat`, for the core numbers that `is_allowed` accepts.
     fn parse(stat: &str, is_allowed: impl Fn(usize) -> bool) -> Self {
         let mut cores = Self::default();
         let lines = stat
@@ -99,6 +100,7 @@ fn parse_cpu_time(stat: &str) -> Option<Duration> {
     Some(Duration::from_millis(ticks * 1_000 / TICKS_PER_SECOND))
 }
 
+/// Finds the first line that starts with `name`, and returns the number that follows the name.
 fn field(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_ascii_whitespace().next()?.parse().ok()

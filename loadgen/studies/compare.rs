@@ -1,7 +1,11 @@
-//! The subcommand `loadgen compare`: decides whether a set of new runs is better or worse than a set of base runs.
+//! The subcommand `loadgen compare`: decides whether a set of new runs is better or worse than a set of base runs. The
+//! two sets are the *sides* of the comparison.
 //!
 //! Runs differ by chance, so each metric is compared by the ratio of new to base, with a 95 % confidence interval. A
 //! metric counts as better or worse only if its interval excludes 1.
+//!
+//! The type `Figure` covers all metrics that can be compared: those that the load generator measures (`Metric`), and
+//! the servers' costs per operation.
 
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
@@ -16,21 +20,23 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// An interval that includes 1 is reported as "same" if its ends differ by at most this factor, and otherwise as
-/// "unclear".
+/// The widest confidence interval that can be reported as "same", as its upper end divided by its lower end. A wider
+/// interval that includes 1 is reported as "unclear".
 const SAME_WIDTH_MAX: f64 = 1.1;
 
 /// The result of a comparison. Scripts rely on its JSON keys.
 #[derive(Debug, Serialize)]
 pub(crate) struct Comparison {
     schema: u32,
-    /// Whether the two sets come from the same interleaved rounds, so that they are compared round by round.
+    /// Whether the runs are compared in pairs. This requires that they were measured in the same rounds, each of which
+    /// ran both sides once.
     paired: bool,
     base_count: usize,
     new_count: usize,
-    /// The number of runs, base and new together, that were limited by the generator or its host.
+    /// The number of runs, base and new together, in which the load generator or its host was the bottleneck.
     limited_count: usize,
-    /// The distinct values of `durable` in the runs' reports.
+    /// The distinct values of `durable` in the runs' reports. That field says whether the servers' disks make writes
+    /// durable, for example "proven" or "no".
     durable: BTreeSet<String>,
     /// The I/O drivers that the servers used in the base runs.
     base_drivers: BTreeSet<String>,
@@ -43,6 +49,7 @@ pub(crate) struct Comparison {
     differences: Vec<Difference>,
 }
 
+/// The comparison of one metric.
 #[derive(Debug, Serialize)]
 struct Row {
     #[serde(skip)]
@@ -57,7 +64,8 @@ struct Row {
     limit: Option<LimitVerdict>,
 }
 
-/// The position of a confidence interval relative to the limit of `--fail-below`.
+/// The result of checking a confidence interval against the *limit*, which is the worst ratio that `--fail-below`
+/// allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum LimitVerdict {
@@ -101,7 +109,7 @@ pub(crate) fn execute(options: &Compare) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the table of a comparison, or `None` if the two directories cannot be compared.
+/// Returns the comparison as a text table, or `None` if the two directories cannot be compared.
 pub(crate) fn table(options: &Compare) -> Option<String> {
     let (base, new) = (
         read_side(&options.base).ok()?,
@@ -110,6 +118,8 @@ pub(crate) fn table(options: &Compare) -> Option<String> {
     Some(Comparison::new(&base, &new, options).ok()?.table())
 }
 
+/// Reads the runs of one side. Fails if a run has left no report, or if there are fewer than two runs. Also fails if
+/// two runs belong to the same round, because the directory then holds both sides.
 fn read_side(directory: &Path) -> Result<Vec<SavedRun>, Failure> {
     let runs = SavedRun::all_in(directory)?;
     if let Some(failed) = SavedRun::find_failed_run(&runs, directory) {
@@ -174,8 +184,8 @@ impl Comparison {
             .map(|it| row(it, options.fail_below));
         let mut metrics = rows.collect::<Result<Vec<_>, Failure>>()?;
         if options.metrics.is_empty() {
-            // Without `--metrics`, the servers' costs per operation are added if the runs recorded them, but are exempt
-            // from `--fail-below`.
+            // Without `--metrics`, also show the servers' costs per operation, if the runs recorded them.
+            // `--fail-below` does not apply to these rows.
             metrics.extend(
                 Figure::COSTS
                     .into_iter()
@@ -201,7 +211,8 @@ impl Comparison {
         })
     }
 
-    /// Returns the comma-separated names of the rows with the verdict `limit`, or `None` if there are no such rows.
+    /// Returns the comma-separated names of the rows whose `LimitVerdict` is `limit`, or `None` if there are no such
+    /// rows.
     fn names_with(&self, limit: LimitVerdict) -> Option<String> {
         let rows = self.metrics.iter().filter(|row| row.limit == Some(limit));
         let names: Vec<&str> = rows.map(|row| row.name.as_str()).collect();
@@ -311,6 +322,8 @@ fn row_keys(operations: &Operations, metrics: &[Figure]) -> Vec<(Option<&'static
     row_keys
 }
 
+/// Returns the value of `metric` in each run. `kind` ("read" or "write") selects the operations, and `None` selects
+/// all. Fails if a value is 0 or missing.
 fn values(runs: &[SavedRun], kind: Option<&str>, metric: Figure) -> Result<Vec<f64>, Failure> {
     let of = |run: &SavedRun| {
         run.figure(metric, kind).ok_or_else(|| {
@@ -333,7 +346,7 @@ mod tests {
         tests::{open_report, report},
     };
 
-    /// Three rounds, of which the new runs are changed.
+    /// Saves three rounds of both sides, with `change` applied to each new run. Returns the options to compare them.
     fn rounds(change: fn(&mut Report)) -> (tempfile::TempDir, Compare) {
         let out = tempfile::tempdir().unwrap();
         let [base, new] = ["a", "b"].map(|read_side| out.path().join(read_side));

@@ -1,8 +1,8 @@
 //! Lists how the setups of two compared sets of runs (the *sides*) differ.
 //!
-//! The servers and their settings may differ freely. The *conditions* must be equal, or the comparison would be
-//! meaningless. They are the load, the shape of the cluster, and whether the log is durable. The user can exempt a
-//! condition with `--vary`.
+//! The servers and their settings may differ freely. Other properties, the *conditions*, must be equal, or the
+//! comparison would be meaningless. The conditions describe the load, the shape of the cluster, and whether the log is
+//! durable. The user can exempt a condition with `--vary`.
 
 use crate::failure::{Exit, Failure};
 use crate::reports::saved_run::SavedRun;
@@ -18,9 +18,14 @@ pub(super) struct Difference {
     new: BTreeSet<String>,
 }
 
-/// Returns all differences between the sides. Fails if a condition differs within a side, or differs between the sides
-/// and is not named in `vary`. A condition that only one of two runs has recorded causes no failure. Also fails if
-/// `vary` names an unknown condition.
+/// Returns all differences between the sides.
+///
+/// # Errors
+/// * A condition differs within a side.
+/// * A condition differs between the sides, and `vary` does not name it.
+/// * `vary` names an unknown condition.
+///
+/// Two runs are compared only in the conditions that both have recorded.
 pub(super) fn between(
     base: &[SavedRun],
     new: &[SavedRun],
@@ -57,13 +62,14 @@ pub(super) fn between(
     Ok(names.into_iter().filter_map(difference).collect())
 }
 
-/// Returns whether `name` refers to the `run.json` key `key`. The user may also write the name of the command-line
-/// option, which has hyphens and no unit suffix: `rate` matches `rate_per_s`.
+/// Returns whether `name`, an argument of `--vary`, refers to the condition that `run.json` stores under `key`. The
+/// name may be the key itself. It may also have hyphens for underscores, or omit the unit: `rate` matches `rate_per_s`.
 fn is_named(key: &str, name: &str) -> bool {
     let unit = key.strip_prefix(&name.replace('-', "_"));
     matches!(unit, Some("" | "_s" | "_per_s" | "_bytes"))
 }
 
+/// Fails if the two runs differ in a condition that `vary` does not name.
 fn require_same_conditions(
     first: &SavedRun,
     other: &SavedRun,

@@ -1,8 +1,8 @@
-//! Searches for the *knee*: the highest rate that holds. A rate *holds* if the cluster keeps up with it and meets the
-//! latency objectives.
+//! Searches for the *knee*: the highest request rate that holds. A rate *holds* if the cluster keeps up with it and
+//! meets the latency objectives.
 //!
-//! The search doubles the rate until a rate fails twice. It then bisects the *gap* between that rate and the highest
-//! rate that held.
+//! The search doubles the rate until a rate fails twice, or the maximum rate is reached. After such a double failure,
+//! it bisects the *gap* between the failed rate and the highest rate that held.
 
 /// The search ends when the gap is at most 1/20 (5 %) of the highest rate that held. More precision is pointless,
 /// because runs vary by more than that.
@@ -19,8 +19,8 @@ pub(crate) struct KneeSearch {
     pub(crate) held: Option<u64>,
     /// The lowest rate that failed twice.
     pub(crate) failed: Option<u64>,
-    /// The rate that failed most recently. A rate is retried after its first failure, because otherwise one disk stall
-    /// would rule out all higher rates.
+    /// The rate that failed most recently. A rate gets a second attempt before it counts as `failed`. Otherwise one
+    /// disk stall would rule out all higher rates.
     failed_once: Option<u64>,
 }
 
@@ -51,6 +51,7 @@ impl KneeSearch {
         self.held = Some(rate);
     }
 
+    /// Records a failed attempt at `rate`. Only the second failure at the same rate sets `failed`.
     pub(crate) fn on_failed(&mut self, rate: u64) {
         if self.failed_once.replace(rate) == Some(rate) {
             self.failed = Some(rate);

@@ -1,11 +1,10 @@
 //! The subcommands that perform or analyse several runs.
 //!
-//! ```text
-//!   sweep ──> knee                       measures at rising rates; `knee` chooses the next rate
-//!   pair ───> compare ──> ratio          runs an A/B comparison; `ratio` computes confidence intervals
-//!               └───────> differences    lists how the servers and loads of the two sides differ
-//!   page ───> picture                    writes a Markdown page; `picture` draws its SVG charts
-//! ```
+//! * `sweep` measures a cluster at rising request rates. `knee` chooses the next rate.
+//! * `pair` runs an A/B comparison, and passes the runs to `compare`.
+//! * `compare` compares two sets of runs. `ratio` computes its confidence intervals, and `differences` lists how the
+//!   setups of the two sets differ.
+//! * `page` writes a Markdown report. `picture` draws its SVG charts.
 
 pub(crate) mod compare;
 mod differences;

@@ -23,7 +23,8 @@ use hdrhistogram::Histogram;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// The number of points on a percentile curve per "nine", for example between the 99th and the 99.9th percentile.
+/// The number of points on a percentile curve per "nine". One nine is, for example, the step from the 99th to the
+/// 99.9th percentile.
 const POINTS_PER_NINE: f64 = 25.0;
 
 /// A section of the page: the runs of one directory, sorted by rate.
@@ -98,6 +99,7 @@ impl<'a> Section<'a> {
         })
     }
 
+    /// Returns the Markdown text of the section, without the charts.
     fn paragraphs(&self) -> Vec<String> {
         let mut parts = vec![format!("## {}", self.directory.display())];
         parts.extend(
@@ -151,6 +153,7 @@ impl<'a> Section<'a> {
         ))
     }
 
+    /// Returns a Markdown table with a row for each kind of operation in each run.
     fn table(&self) -> String {
         let names = Metric::ALL.map(Metric::name).join(" | ");
         let mut table =
@@ -175,6 +178,8 @@ impl<'a> Section<'a> {
         table
     }
 
+    /// Returns a Markdown table of the time that a write spends in each stage at the leader, or `None` if no run
+    /// recorded these times.
     fn write_times(&self) -> Option<String> {
         let row = |run: &SavedRun| {
             let (write, name) = (run.write_time.as_ref()?, self.name(run).replace('|', "\\|"));
@@ -188,12 +193,15 @@ impl<'a> Section<'a> {
         (!rows.is_empty()).then(|| format!("{head}{rows}"))
     }
 
-    /// Returns whether a run is drawn as valid. An invalid run of a sweep is drawn as valid if its rate held, because a
-    /// late generator can only make the latencies worse.
+    /// Returns whether a run is drawn as valid. A run is invalid if, for example, the load generator fell behind its
+    /// schedule. In a sweep, such a run is still drawn as valid if its rate held, because the generator's delay can
+    /// only have made the latencies worse.
     fn is_drawn_valid(&self, run: &SavedRun) -> bool {
         run.is_valid() || self.sweep.iter().any(|it| it.has_held(&self.name(run)))
     }
 
+    /// Returns the path of the run relative to the section's directory, such as `a/001`. If the two are the same
+    /// directory, returns that directory's name.
     fn name(&self, run: &SavedRun) -> String {
         let below = run
             .directory
@@ -209,8 +217,8 @@ impl<'a> Section<'a> {
     /// Returns the runs to draw in the charts by percentile and by second, each with its label. All rounds of one side
     /// share a label, and so do all attempts at one rate.
     ///
-    /// A long sweep has too many rates to draw. Only the first rate, the knee, some rates between these two, and the
-    /// next rate above the knee are selected.
+    /// A long sweep has more rates than a chart has colours. So a sweep shows only its first rate, the knee, a few
+    /// rates in between, and the next rate above the knee.
     fn drawn_runs(&self) -> Vec<(String, &SavedRun)> {
         let label = |run: &SavedRun| {
             let name = self.name(run);
@@ -259,6 +267,7 @@ impl<'a> Section<'a> {
         Ok(pictures)
     }
 
+    /// Returns the chart of latency by offered rate. It has no lines unless the runs have at least two different rates.
     fn rates(&self) -> Picture {
         let point = |run: &SavedRun, metric| {
             Some((run.rate_per_s()? as f64, run.operations.value(metric)?))
@@ -275,7 +284,7 @@ impl<'a> Section<'a> {
         let rates: BTreeSet<u64> = self.runs.iter().filter_map(SavedRun::rate_per_s).collect();
         let metrics = [Metric::P50, Metric::P99, Metric::P999];
         let knee = self.sweep.as_ref().and_then(|it| it.knee_per_s);
-        // If no higher rate was tried, the knee was not reached.
+        // Mark the knee only if a higher rate was tried. Otherwise the true knee may be higher.
         let knee = knee.filter(|knee| rates.last() > Some(knee));
         let lines = metrics
             .into_iter()
@@ -293,6 +302,7 @@ impl<'a> Section<'a> {
         }
     }
 
+    /// Returns the chart of latency by percentile.
     fn percentiles(&self) -> Result<Picture, Failure> {
         let mut lines = Vec::new();
         for (name, run) in self.drawn_runs() {
@@ -307,6 +317,7 @@ impl<'a> Section<'a> {
         Ok(Picture::new(ChartKind::Nines, lines, Vec::new()))
     }
 
+    /// Returns a chart over time. `height` selects the value to plot for each second.
     fn seconds(&self, axis: ChartKind, height: fn(&PerSecond) -> Option<f64>) -> Picture {
         let mut lines = Vec::new();
         let point = |it: &PerSecond| Some((it.second as f64, height(it)?));
@@ -329,8 +340,9 @@ impl<'a> Section<'a> {
     }
 }
 
-/// Returns the percentile curve as points of (number of nines, latency in microseconds). The curve ends where the
-/// samples run out: a thousand operations reach the 99.9th percentile, which is three nines.
+/// Returns the percentile curve as points `(nines, latency in microseconds)`, where 3 nines stand for the 99.9th
+/// percentile. The curve ends at the highest percentile that the number of samples can resolve. For example, a thousand
+/// samples reach 3 nines.
 fn curve(latencies: &Histogram<u64>) -> Vec<(f64, f64)> {
     let end = (latencies.len() as f64).log10();
     let nines = (0..).map(|step| f64::from(step) / POINTS_PER_NINE);

@@ -1,8 +1,8 @@
-//! Runs a *pair*: an A/B comparison of two server programs or two sets of settings, its *sides*. Each round runs both
-//! sides once, and each run gets a new cluster.
+//! Runs a *pair*: an A/B comparison of two server programs, or of two sets of settings. A and B are called the *sides*.
+//! Each round runs both sides once, and each run gets a new cluster.
 //!
-//! The host's speed may drift, and a run may be affected by the run before it. The order therefore alternates (A B, B
-//! A, A B and so on), so that neither effect favours one side.
+//! The host's speed may drift, and a run may be affected by the run before it. So that neither effect favours one side,
+//! A runs first in odd rounds, and B in even rounds.
 
 use crate::console::Console;
 use crate::failure::Failure;
@@ -16,7 +16,7 @@ use crate::studies::compare;
 
 /// The names of the directories for the two sides.
 pub(crate) const SIDES: [&str; 2] = ["a", "b"];
-/// The names of the directories for the two sides in the pairs that `tune` runs.
+/// The names that `loadgen tune` uses instead of `SIDES`.
 pub(crate) const TUNED_SIDES: [&str; 2] = ["before", "after"];
 
 /// Returns the indexes of the two sides in the order in which they run. Rounds are counted from 1.
@@ -24,10 +24,11 @@ pub(crate) const fn side_order(round: u16) -> [usize; 2] {
     if round % 2 == 1 { [0, 1] } else { [1, 0] }
 }
 
-/// Runs all rounds, and compares the second side with the first.
+/// Runs all rounds, and compares the second side with the first. `options` holds the options of the whole command, and
+/// `runs` holds the options of each side.
 pub(crate) fn execute(options: &Run, runs: &[Run; 2]) -> Result<(), Failure> {
-    // Validate the program and settings of both sides first, so that a mistake in side B is not discovered only after a
-    // run of side A.
+    // Validate the program and settings of both sides first, by preparing a cluster of 0 nodes. Otherwise a mistake in
+    // side B would show only after a run of side A.
     let describe = |run: &Run| {
         let tried = Processes::prepare(0, run.server.as_deref(), &run.nodes)?;
         let program = tried.program().display().to_string();

@@ -35,7 +35,8 @@ const COLOURS: [RGBColor; 7] = [
     RGBColor(0, 0, 0),
 ];
 
-/// The number of line names that can be distinguished by colour alone. With more names, the lines are also numbered.
+/// The number of distinct line names that colours alone can tell apart. In a chart with more names, the lines are also
+/// numbered.
 pub(crate) const NAMES_MAX: usize = COLOURS.len();
 
 /// One line chart.
@@ -102,10 +103,12 @@ impl Picture {
         Some(svg)
     }
 
+    /// Returns the clamped points of all lines.
     fn points(&self) -> impl Iterator<Item = (f64, f64)> {
         self.lines.iter().flat_map(Line::clamped_points)
     }
 
+    /// Draws the chart and its legend. `names` has the distinct names of the lines, in the order of the legend.
     fn draw(&self, area: Area<'_>, names: &[&str]) -> DrawResult {
         area.fill(&WHITE)?;
         let (above, legend) = area.split_vertically(HEIGHT);
@@ -139,6 +142,8 @@ impl Picture {
         Ok(area.present()?)
     }
 
+    /// Draws the chart without its legend. `scale` is the y-axis, which is linear or logarithmic. The vertical lines of
+    /// the marks span the range `heights`.
     fn draw_chart<Scale>(
         &self,
         area: &Area<'_>,
@@ -216,8 +221,9 @@ impl Picture {
         Ok(())
     }
 
-    /// Labels the lines with their numbers from the legend, if there are more than `NAMES_MAX` names. Each name has its
-    /// number at a different position along the line, so that the numbers of overlapping lines do not hide each other.
+    /// Labels the lines with their numbers from the legend, if there are more than `NAMES_MAX` names. The numbers are
+    /// staggered along the lines, so that they do not hide each other where lines overlap. `pixel` converts a point of
+    /// the chart to its position in pixels.
     fn draw_numbers(
         &self,
         area: &Area<'_>,
@@ -244,8 +250,8 @@ impl Picture {
     }
 }
 
-/// Returns an endless sequence of colours: first [`COLOURS`], then dark colours whose hue advances by the golden angle,
-/// so that it does not repeat.
+/// Returns an endless sequence of colours: first [`COLOURS`], then generated dark colours. Their hue advances by the
+/// golden angle (0.382 of a full turn), which keeps hues from repeating.
 fn colours() -> impl Iterator<Item = RGBAColor> {
     let more =
         (0..).map(|step| HSLColor((f64::from(step) * 0.381_966).fract(), 0.7, 0.33).to_rgba());
@@ -253,8 +259,8 @@ fn colours() -> impl Iterator<Item = RGBAColor> {
 }
 
 impl Line {
-    /// Returns the points with y clamped to between 1 and 1e10, which the logarithmic axis can show. For a latency,
-    /// that is from a microsecond to a few hours.
+    /// Returns the points with y clamped to the range from 1 to 1e10, so that a logarithmic axis can show them. For a
+    /// latency, this range is from a microsecond to a few hours.
     fn clamped_points(&self) -> impl Iterator<Item = (f64, f64)> + Clone {
         self.points
             .iter()
@@ -290,6 +296,7 @@ impl ChartKind {
         }
     }
 
+    /// Formats a value on the x-axis.
     fn label(self, position: f64) -> String {
         match self {
             Self::Nines => {

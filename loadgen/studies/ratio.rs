@@ -24,10 +24,10 @@ pub(crate) struct Ratio {
     pub(crate) high: f64,
 }
 
-/// The mean of the logarithms of some values.
+/// The mean of the logarithms of some values, with its uncertainty.
 struct LogMean {
     value: f64,
-    /// The squared standard error of the mean.
+    /// The variance of the mean itself, which is its squared standard error.
     variance: f64,
     degrees_of_freedom: f64,
 }
@@ -57,14 +57,15 @@ impl Ratio {
         Self::new(&base, &new, variance, degrees_of_freedom.max(1.0))
     }
 
-    /// Returns the worse end of the interval, the ratio, and the better end. They are inverted for a figure where lower
-    /// is better, so that a value above 1 is always an improvement.
+    /// Returns the ratio and its interval as `[worst, estimate, best]`, where a value above 1 is an improvement. If
+    /// lower values of the measured quantity `figure` are better, as for a latency, the three values are reciprocals.
     pub(crate) fn gains(self, figure: Figure) -> [f64; 3] {
         let mut gains = [self.low, self.ratio, self.high].map(|it| figure.gain(it));
         gains.sort_by(f64::total_cmp);
         gains
     }
 
+    /// Builds the ratio and its interval. `variance` is the variance of the difference between the two means.
     fn new(base: &LogMean, new: &LogMean, variance: f64, degrees_of_freedom: f64) -> Self {
         let ratio = (new.value - base.value).exp();
         let margin = (student(degrees_of_freedom) * variance.sqrt()).exp();
@@ -92,10 +93,10 @@ impl LogMean {
     }
 }
 
-/// Returns the 97.5th percentile of Student's t-distribution for `degrees_of_freedom` degrees of freedom.
+/// Returns the 97.5th percentile of Student's t-distribution.
 ///
-/// Within the table `STUDENT`, `degrees_of_freedom` is rounded down, which widens the interval. Beyond the table, a
-/// series approximation is used, which is accurate to 0.002.
+/// If the table `STUDENT` covers `degrees_of_freedom`, a fractional value is rounded down, which widens the confidence
+/// interval. Larger values use a series approximation, which is accurate to about 0.002.
 fn student(degrees_of_freedom: f64) -> f64 {
     let listed = (2..)
         .zip(STUDENT)

@@ -1,11 +1,11 @@
-//! The subcommand `loadgen sweep`: measures one cluster at rising rates to find the *knee*, the highest rate that
-//! holds.
+//! The subcommand `loadgen sweep`: measures one cluster at rising request rates to find the *knee*, the highest rate
+//! that holds. A rate *holds* if the latencies meet the objectives of `--slo`, and almost all operations are answered
+//! in time.
 //!
-//! Each measurement is a *step*, which sends operations on a schedule at one rate. The rate *holds* if the latencies
-//! meet `--slo` and almost all operations are answered in time.
+//! Each measurement is a *step*, in which the load generator sends operations on a schedule at one rate.
 //!
-//! A generator that falls behind its schedule can only add to the latencies. A rate that holds is therefore always
-//! accepted, but a rate that fails says something about the cluster only if the generator kept up.
+//! If the generator falls behind its schedule, the measured latencies can only get worse. So a rate that holds is
+//! accepted even then. But a rate that fails says something about the cluster only if the generator kept up.
 
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
@@ -28,7 +28,7 @@ pub(crate) const FILE: &str = "sweep.json";
 /// A rate holds only if at least this fraction of its operations is answered before the measurement ends.
 const DONE_MIN: f64 = 0.99;
 
-/// After `--find-knee` has found the knee, one more step runs at this percentage of it, which is a realistic load for a
+/// With `--find-knee`, a final step runs at this percentage of the knee. This *working rate* is a realistic load for a
 /// cluster in production.
 const WORKING_PERCENT: u64 = 70;
 
@@ -39,7 +39,7 @@ pub(crate) struct Summary {
     /// The latency objectives, as the user wrote them.
     pub(crate) slo: Vec<String>,
     steps: Vec<Step>,
-    /// The highest rate that held; null if none did, or the sweep was cut short.
+    /// The highest rate that held. `None` if no rate held, or if the sweep was cut short.
     pub(crate) knee_per_s: Option<u64>,
     /// The result as text for people.
     pub(crate) text: String,
@@ -56,7 +56,8 @@ struct Step {
     missed: Vec<String>,
     limited_by_generator: bool,
     limited_by_host: bool,
-    /// Whether most operations had to wait because every client had its maximum number of operations in flight.
+    /// Whether most operations had to wait because every client's *window* was full. The window is the number of
+    /// operations that a client may have in flight (`--in-flight`).
     #[serde(default)]
     windows_full: bool,
 }
@@ -126,6 +127,11 @@ pub(crate) fn run_steps(
     ended
 }
 
+/// Tries rates, beginning with `first`, and returns the final state of the search. `try_rate` returns whether a rate
+/// holds.
+///
+/// The rate doubles until it fails twice, or reaches `--to`. With `--find-knee`, a double failure is followed by
+/// bisection, and then by a step at the working rate.
 fn search(
     options: &Steps,
     first: Rate,
@@ -152,7 +158,8 @@ const fn working_rate(knee: u64) -> u64 {
 }
 
 impl Summary {
-    /// Returns a description of whether the step saved in `directory` held, or `None` if there is no such step.
+    /// Returns the result text of the step saved in `directory`, such as "holds". Returns `None` if there is no such
+    /// step.
     pub(crate) fn result_of(&self, directory: &str) -> Option<String> {
         let step = self.steps.iter().find(|it| it.directory == directory);
         step.map(Step::result)
@@ -165,8 +172,8 @@ impl Summary {
             .any(|it| it.directory == directory && it.missed.is_empty())
     }
 
-    /// Stores the knee and the text of the result. Fails if no rate held. Also fails if the generator limited every
-    /// attempt at the rate that failed, because the true knee may then be higher.
+    /// Stores the knee and the text of the result. Fails if no rate held. Also fails if the generator was the
+    /// bottleneck in every attempt at the lowest failing rate, because the true knee may then be higher.
     fn conclude(&mut self, knee: &KneeSearch) -> Result<(), Failure> {
         self.knee_per_s = knee.held;
         let at = |rate: Option<u64>| {
@@ -273,6 +280,7 @@ impl Step {
     }
 }
 
+/// Formats a row of the table of steps: the offered rate, a cell for each main metric, and the result.
 fn row(offered: &str, cell: impl Fn(Metric) -> String, result: &str) -> String {
     let cells = Metric::MAIN.map(|it| format!("{:<10}", cell(it))).concat();
     format!(" {offered:<10} {cells}{result}")

@@ -1,11 +1,11 @@
-//! Publishes the result of `loadgen tune`: a server profile with the recommended settings, a Markdown page, and a JSON
-//! object on whose keys scripts rely.
+//! Publishes the result of `loadgen tune` as a Markdown page, and as a JSON object whose keys scripts rely on. If new
+//! settings are recommended, it also writes them to a *profile*, which is a configuration file for the server.
 //!
-//! The search has tried several *candidates*, which are sets of settings. It measured each in *rounds*. A round is one
-//! run without the candidate (side 0) and one with it (side 1).
+//! By this point, the search has tried several *candidates*, which are sets of settings. It measured each in *rounds*.
+//! A round is one run without the candidate (side 0) and one with it (side 1).
 //!
-//! Finally, the *confirmation* compared all winning candidates together with the starting settings, in new rounds. The
-//! winners are recommended only if they also won that comparison.
+//! If any candidates won, the search ended with the *confirmation*: new rounds that compare the starting settings with
+//! all winners combined. The winners are recommended only if they also won that comparison.
 
 use super::candidates::hidden_cost;
 use super::search::{CandidateResult, Outcome, Rounds, SearchResult, settings_text};
@@ -27,10 +27,11 @@ use std::path::Path;
 const PROFILE: &str = "profile.toml";
 const PAGE: &str = "report.md";
 
-/// A measured quantity is listed as a cost of the new settings if its gain is below this value. The *gain* is the
-/// factor by which the quantity improved, so 1 means no change.
+/// A quantity counts as having got worse if its gain is below this value. The *gain* is the factor by which the
+/// quantity improved, so 1 means no change.
 const UNCHANGED_MIN: f64 = 0.95;
 
+/// The result of a search, with the context that is needed to report it.
 pub(super) struct Advice<'a> {
     options: &'a Tune,
     /// The quantity that the search tried to improve.
@@ -50,8 +51,8 @@ impl<'a> Advice<'a> {
         }
     }
 
-    /// Writes and prints the result. Then fails if no candidate could be measured, or if an objective of `--slo` is
-    /// missed.
+    /// Writes and prints the result. Then fails if no candidate could be measured, or if a latency objective of `--slo`
+    /// is missed.
     pub(super) fn publish(&self, out: &ReportDirectory, console: Console) -> Result<(), Failure> {
         let (text, json) = (self.text(), self.json().to_string());
         console.print_stage(&format!("\n{text}"));
@@ -80,6 +81,7 @@ impl<'a> Advice<'a> {
         self.require_goal()
     }
 
+    /// Fails if no candidate could be measured, or if a latency objective is missed.
     fn require_goal(&self) -> Result<(), Failure> {
         if self
             .result
@@ -104,8 +106,8 @@ impl<'a> Advice<'a> {
         .remedy("lower the load, or take a faster disk: `loadgen floor` shows its own latency"))
     }
 
-    /// Describes each objective of `--slo` that the recommended settings miss, judged by the median of their runs. If
-    /// no change is recommended, the runs with the starting settings are used.
+    /// Describes each latency objective that the recommended settings miss, judged by the median of their runs. If no
+    /// change is recommended, the starting settings are judged instead.
     fn missed(&self) -> Vec<String> {
         let result = &self.result;
         let mut runs = Vec::from_iter(result.confirmation.side(result.is_confirmed.into()));
@@ -141,6 +143,7 @@ impl<'a> Advice<'a> {
             .collect()
     }
 
+    /// Returns the summary for people: a line for each candidate, then the confirmation, the notes and the conclusion.
     fn text(&self) -> String {
         let line = |tried: &CandidateResult| {
             let outcome = match tried.outcome {
@@ -223,7 +226,8 @@ impl<'a> Advice<'a> {
         notes
     }
 
-    /// Returns each recommended setting by its key, with its value and the rounds in which its candidate won.
+    /// Maps the key of each recommended setting to its value, and to the rounds in which its candidate won. If several
+    /// winners set the same key, the last one counts.
     fn recommended(&self) -> BTreeMap<&str, (&str, &Rounds)> {
         let won = self
             .result
@@ -238,6 +242,8 @@ impl<'a> Advice<'a> {
         .collect()
     }
 
+    /// Returns the new profile as TOML. It extends the profile that the runs used, and adds the user's `--set` values
+    /// and the recommended settings.
     fn profile(&self) -> String {
         let nodes = &self.options.run.nodes;
         let parent = nodes.profile.as_deref().unwrap_or("base");
@@ -309,6 +315,7 @@ impl<'a> Advice<'a> {
     }
 }
 
+/// Formats the change of a quantity as "NAME BEFORE -> AFTER". Returns `None` if the rounds give no ratio for it.
 fn change_text(rounds: &Rounds, of: Figure) -> Option<String> {
     let ratio = rounds.ratio(of)?;
     Some(format!(
@@ -319,7 +326,8 @@ fn change_text(rounds: &Rounds, of: Figure) -> Option<String> {
     ))
 }
 
-/// Describes the figures that got worse in `rounds`, followed by `known`, a cost that the runs cannot show.
+/// Lists the quantities that got worse in `rounds`. Appends `known`, which describes a cost that the runs cannot
+/// measure.
 fn costs(rounds: &Rounds, known: Option<&str>) -> String {
     let figures = [Metric::Done, Metric::P50, Metric::P99]
         .map(Figure::Of)

@@ -1,5 +1,5 @@
-//! Chooses the *candidates* of `loadgen tune`, which are the sets of server settings that it tries. The most promising
-//! candidates come first, because the last ones are skipped if time runs out.
+//! Chooses the *candidates* of `loadgen tune`. A candidate is a set of server settings that are tried together. The
+//! most promising candidates come first, because the last ones are skipped if time runs out.
 
 use super::search::Candidate;
 use super::site::Site;
@@ -10,6 +10,7 @@ use crate::plan::tune::{Goal, Tuning};
 use crate::reports::report_text::count;
 use crate::reports::saved_run::SavedRun;
 
+// The keys of the server settings that the default candidates change.
 const IOPS: &str = "disk.iops";
 const BANDWIDTH: &str = "disk.bandwidth";
 const POLL: &str = "shards.poll_us";
@@ -17,12 +18,12 @@ const INTERVAL: &str = "log.write_interval_us";
 const IN_FLIGHT: &str = "log.in_flight_writes";
 const SPARES: &str = "log.spares";
 
-/// The disk's limits are also tried at this percentage, because a node that is configured exactly at the limits may
-/// still be throttled by the device.
+/// One candidate limits the node to this percentage of the disk's IOPS and bandwidth. A node that is allowed the full
+/// 100 % may still be throttled by the device.
 const MARGIN_PERCENT: u64 = 80;
 
-/// Returns the candidates that the user has named: the limits from `--iops` and `--bandwidth`, and each value of
-/// `--try`.
+/// Returns the candidates that the user has given: one with the disk limits from `--iops` and `--bandwidth`, if any,
+/// and one for each value of `--try`.
 pub(super) fn named(tuning: &Tuning) -> Vec<Candidate> {
     let mut candidates = vec![limits(tuning.iops, tuning.bandwidth)];
     for (key, values) in &tuning.tries {
@@ -36,8 +37,11 @@ pub(super) fn named(tuning: &Tuning) -> Vec<Candidate> {
     candidates
 }
 
-/// Returns the default candidates for the goal. `start` is the run with the starting settings. A candidate is left out
-/// if it changes none of those settings, or if this server rejects it.
+/// Returns the default candidates for `tuning.goal`. `site` is the host on which they will be tried, and `start` is the
+/// run with the starting settings.
+///
+/// A candidate is left out if it changes none of the starting settings, or if the server rejects it. Candidates that
+/// change polling are left out unless the server's worker threads are pinned to cores.
 pub(super) fn usual(
     tuning: &Tuning,
     site: &Site,
@@ -81,7 +85,7 @@ pub(super) fn usual(
     Ok(candidates)
 }
 
-/// Returns the settings that may have a lasting effect on a data directory.
+/// Returns those of `settings` that may leave a lasting change in a node's data directory.
 pub(super) fn persistent_settings(settings: &[Setting]) -> Vec<Setting> {
     let transient = [IOPS, BANDWIDTH, POLL, INTERVAL, IN_FLIGHT];
     settings
@@ -91,7 +95,7 @@ pub(super) fn persistent_settings(settings: &[Setting]) -> Vec<Setting> {
         .collect()
 }
 
-/// Returns a description of a cost of this setting that a short run does not reveal, if there is such a cost.
+/// Describes the cost of a setting that a short run does not reveal. Returns `None` if no such cost is known.
 pub(super) fn hidden_cost(key: &str, value: &str) -> Option<&'static str> {
     match key {
         _ if matches!(value, "0" | "none") => None,
@@ -103,6 +107,7 @@ pub(super) fn hidden_cost(key: &str, value: &str) -> Option<&'static str> {
     }
 }
 
+/// Returns the disk's IOPS and its bandwidth in bytes per second. Measures the disk unless the user has given both.
 fn disk_limits(tuning: &Tuning, site: &Site, console: Console) -> Result<(u64, u64), Failure> {
     if let Some(given) = tuning.iops.zip(tuning.bandwidth) {
         return Ok(given);
@@ -122,6 +127,7 @@ fn disk_limits(tuning: &Tuning, site: &Site, console: Console) -> Result<(u64, u
     ))
 }
 
+/// Returns a candidate that sets the given disk limits. It is empty if both are `None`.
 fn limits(iops: Option<u64>, bandwidth: Option<u64>) -> Candidate {
     let both = [(IOPS, iops), (BANDWIDTH, bandwidth)].into_iter();
     both.filter_map(|(key, it)| Some((key.to_owned(), it?.to_string())))

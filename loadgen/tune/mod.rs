@@ -1,16 +1,14 @@
 //! The subcommand `loadgen tune`: tries server settings with the user's disk and load, and recommends only settings
 //! whose gain it has confirmed by measurement.
 //!
-//! ```text
-//!   site          checks the data directory and assigns the cores
-//!    └─> candidates     lists the settings to try
-//!         └─> search         decides which candidates win, and confirms the gain
-//!              ├─ trials          performs the runs, within the remaining time
-//!              └─> advice         writes the profile and the report page
-//! ```
+//! * `site` checks the data directory and assigns the cores.
+//! * `candidates` lists the settings to try.
+//! * `search` decides which candidates win, and confirms the gain.
+//! * `trials` performs the runs for the search, within the remaining time.
+//! * `advice` writes the report and the recommended settings.
 //!
-//! The runs use a single node, because three nodes would share the disk. The network and followers are therefore not
-//! measured.
+//! The runs use a single node, because the nodes of a larger cluster would share the one disk. The network and
+//! followers are therefore not measured.
 
 mod advice;
 mod candidates;

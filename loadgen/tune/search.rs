@@ -1,13 +1,14 @@
-//! Decides which settings `loadgen tune` recommends. The decisions depend only on what a `RoundRunner` returns, so this
-//! file uses no clock, file or process.
+//! Decides which settings `loadgen tune` recommends. This file uses no clock, file or process: a `RoundRunner` performs
+//! the measurements.
 //!
-//! A *round* is one run of each of two *sides*: side 0 has the earlier settings, and side 1 the new ones. Each
-//! candidate is compared with the best settings so far, round by round, until it has won or lost.
+//! A *candidate* is a set of settings. In its *trial*, it is compared with the best settings so far, round by round,
+//! until it has won or lost. A *round* is one run of each of two *sides*: side 0 without the new settings, and side 1
+//! with them. The *gain* is the factor by which side 1 is better.
 //!
-//! Among many candidates, some will win by chance, so these rounds prove nothing. The search therefore ends with a
-//! *confirmation*, in which all winners together are compared with the starting settings in new rounds. The number of
-//! these rounds does not depend on their results. The whole 95 % confidence interval must show a gain, so chance alone
-//! passes the confirmation in at most about one of forty searches.
+//! Among many candidates, some will win by chance, so the trials prove nothing. The search therefore ends with a
+//! *confirmation*: new rounds that compare the starting settings with all winners combined. The number of these rounds
+//! does not depend on their results. The whole 95 % confidence interval must show a gain, so useless settings are
+//! confirmed in at most about 2.5 % of searches.
 
 use crate::failure::Failure;
 use crate::plan::condition::{Condition, Figure, Metric};
@@ -19,19 +20,19 @@ use serde::Serialize;
 /// The smallest gain that justifies changing a setting: 5 %.
 const GAIN_MIN: f64 = 1.05;
 
-/// A candidate wins once it has gained at least `GAIN_MIN` in this many rounds, unless it is `Harmful`. It wins even if
-/// its confidence interval is still too wide to prove the gain.
+/// A trial ends at the latest when this many rounds have shown a gain of at least `GAIN_MIN`. The candidate then wins
+/// unless it is `Harmful`, even if the confidence interval is still too wide to prove the gain.
 const WINS: usize = 4;
-/// A candidate loses after this many rounds without a gain of `GAIN_MIN`. A single stall of the host thus cannot decide
-/// the outcome.
+/// A candidate loses when this many rounds have shown a gain below `GAIN_MIN`. The number is above 1, so that a single
+/// stall of the host does not reject the candidate.
 const LOSSES: usize = 2;
 
 /// The smallest number of rounds for which a confidence interval can be computed.
 pub(super) const ROUNDS_MIN: usize = 2;
 
-/// Time for at most this many rounds is reserved for the confirmation.
+/// The maximum number of rounds that are reserved for the confirmation before the trials begin.
 const CONFIRMATION_ROUNDS: usize = 6;
-/// The maximum number of rounds that the confirmation runs, if more time is left than was reserved.
+/// The maximum number of rounds that the confirmation runs. It can exceed its reserve if the trials leave time unused.
 const CONFIRMATION_ROUNDS_MAX: usize = 10;
 
 /// Settings that are tried together.
@@ -51,7 +52,8 @@ pub(super) trait RoundRunner {
     /// Returns how many more rounds fit into the remaining time.
     fn rounds_left(&self) -> usize;
 
-    /// Runs each side once. Returns `None` if one of the runs did not finish.
+    /// Runs each side once, with the settings in `sides`. `number` counts the rounds of this stage from 1. Returns
+    /// `None` if one of the runs did not finish.
     fn round(
         &mut self,
         stage: Stage<'_>,
@@ -70,7 +72,7 @@ pub(super) struct Rounds(Vec<[SavedRun; 2]>);
 pub(super) enum Outcome {
     Won,
     NoGain,
-    /// The candidate gained, but caused more failed operations or broke a latency objective.
+    /// The candidate improved the goal, but caused more failed operations or broke a latency objective.
     Harmful,
     /// One of the runs did not finish.
     Unfinished,
@@ -115,6 +117,7 @@ impl<'a> Search<'a> {
         Self { goal, slo }
     }
 
+    /// Runs the trial of each candidate in order, and then the confirmation if any candidate has won.
     pub(super) fn run(
         &self,
         candidates: &[Candidate],
@@ -191,13 +194,14 @@ impl<'a> Search<'a> {
         }
     }
 
+    /// Returns whether the whole confidence interval shows a gain, and the estimated gain is at least `GAIN_MIN`.
     fn is_gain_proven(&self, rounds: &Rounds) -> bool {
         let gains = rounds.ratio(self.goal).map(|it| it.gains(self.goal));
         gains.is_some_and(|[worst, middle, _]| worst > 1.0 && middle >= GAIN_MIN)
     }
 
-    /// Returns whether the new side has more failed operations than the earlier side, or has a latency that is both
-    /// worse and beyond its objective in `--slo`.
+    /// Returns whether side 1 does harm: either it has more failed operations than side 0, or one of its latencies is
+    /// worse than on side 0 and misses an objective. (`Condition::is_true_of` is true if the objective is missed.)
     fn is_harmful(&self, rounds: &Rounds) -> bool {
         let errors = |side| {
             rounds
@@ -214,6 +218,7 @@ impl<'a> Search<'a> {
 }
 
 impl Rounds {
+    /// Returns the runs of side 0 or 1, one per round.
     pub(super) fn side(&self, side: usize) -> impl Iterator<Item = &SavedRun> {
         self.0.iter().map(move |it| &it[side])
     }
@@ -251,7 +256,8 @@ mod tests {
     use crate::reports::report::tests::report;
     use margay_types::Random;
 
-    /// The value of each setting multiplies the p99, and divides the p50. One run in thirty meets a stall.
+    /// Simulates noisy runs. Each setting is a factor that multiplies the p99 and divides the p50. About one run in
+    /// thirty also has a stall.
     struct Noise {
         random: Random,
         run: SavedRun,
@@ -297,7 +303,7 @@ mod tests {
         }
     }
 
-    /// In how many of 200 searches a change is recommended.
+    /// Returns how many of 200 searches recommend a change. `effects` has the p99 factor of each candidate.
     fn changes(effects: [&str; 5], rounds_left: usize, slo: &[Condition]) -> usize {
         let candidates = effects.map(|it| vec![("key".to_owned(), it.to_owned())]);
         let is_changed = |seed: &u64| {

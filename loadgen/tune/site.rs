@@ -1,5 +1,6 @@
-//! Describes where `loadgen tune` runs its node: the data directory on the disk to tune for, and the cores for the
-//! node's shards and for the generator.
+//! Describes the *site* at which `loadgen tune` runs its one server node. A site consists of a data directory on the
+//! disk to tune for, and of the cores to use. The cores are divided between the node's shards (worker threads) and the
+//! load generator.
 
 use crate::failure::{Exit, Failure};
 use crate::options::{Run, Tune};
@@ -13,10 +14,11 @@ use std::path::Path;
 /// The free disk space that is required per shard, for its log.
 const SHARD_BYTES_MIN: u64 = 512 << 20;
 
+/// The key of the server setting that assigns cores to shards.
 const CORES: &str = "shards.cores";
 
 pub(super) struct Site {
-    /// The options of the user's load, adapted to one node at this site.
+    /// The user's options for the load, changed to start one node at this site.
     run: Run,
     /// The cores that this process may run on.
     allowed: Vec<usize>,
@@ -25,8 +27,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Chooses the cores for the shards, unless the user has set them. Fails if the data directory is in use or has too
-    /// little space, or if the server rejects the starting settings.
+    /// Builds the site from the user's options. Chooses the cores for the shards, unless the user has set them. Fails
+    /// if the data directory is in use or has too little space, or if the server rejects the user's settings.
     pub(super) fn inspect(options: &Tune) -> Result<Self, Failure> {
         let mut run = options.run.clone();
         (run.spawn, run.nodes.parent) = (Some(1), Some(options.tuning.data.clone()));
@@ -65,6 +67,7 @@ impl Site {
         run
     }
 
+    /// Fails if the server rejects the user's settings with `settings` added.
     pub(super) fn require_accepted(&self, settings: &[Setting]) -> Result<(), Failure> {
         self.prepare_processes(settings).map(drop)
     }
@@ -73,8 +76,9 @@ impl Site {
         !self.shard_cores.is_empty()
     }
 
-    /// Calls `load` while the current thread, and thus each thread that it spawns, is kept off the cores of the shards.
-    /// The affinity is restored afterwards, so that a node that is started later does not inherit the restriction.
+    /// Calls `load` with the cores of the shards removed from the current thread's affinity. Threads that `load` spawns
+    /// inherit that affinity. The original affinity is restored afterwards, so that a node that is started later does
+    /// not inherit the restriction.
     pub(super) fn run_off_shard_cores<T>(&self, load: impl FnOnce() -> T) -> T {
         let keep_off = |cores: &[usize]| {
             let mut set = CpuSet::new();
@@ -107,6 +111,8 @@ impl Site {
         })
     }
 
+    /// Prepares a cluster of 0 nodes. This validates the settings, and creates a temporary directory on the site's
+    /// disk.
     fn prepare_processes(&self, settings: &[Setting]) -> Result<Processes, Failure> {
         Processes::prepare(
             0,
@@ -125,6 +131,7 @@ fn parse_core_list(list: &str) -> Vec<usize> {
     list.split(',').filter_map(range).flatten().collect()
 }
 
+/// Fails if `data` cannot be accessed, is locked by a running node, or has less than `needed_bytes` of free space.
 fn require_usable_directory(data: &Path, needed_bytes: u64) -> Result<(), Failure> {
     let disk = rustix::fs::statvfs(data)
         .map_err(|error| Failure::of_path("use the directory of --data", data, &error.into()))?;

@@ -1,11 +1,12 @@
 //! Performs the benchmark runs of `loadgen tune`, and divides the available time among them.
 //!
-//! A *candidate* is a change of settings that may make the node faster. It is tried in *rounds*, each of which has one
-//! run without the change and one run with it. A final confirmation compares all accepted changes with the starting
-//! settings.
+//! The search has three stages. The first run measures the starting settings. Then each *candidate*, a change of
+//! settings that may make the node faster, gets a *trial*. Finally, the *confirmation* compares all accepted changes
+//! with the starting settings. Trials and the confirmation consist of *rounds*: one run without the change, and one
+//! with it.
 //!
-//! A new node first fills its spare segments (preallocated log files) with zeros. On a slow disk, that takes much
-//! longer than a run. Runs therefore reuse a data directory if their settings allow it, and only restart the node.
+//! A new node first fills its preallocated log files with zeros. On a slow disk, that takes much longer than a run. So
+//! where possible, a run keeps the data directory of the previous run, and only restarts the node.
 
 use super::candidates::persistent_settings;
 use super::search::{ROUNDS_MIN, RoundRunner, Stage, rounds_for, settings_text};
@@ -34,8 +35,8 @@ pub(super) const FOLDERS: [&str; 3] = [START, TRIALS, CONFIRMATION];
 /// of shortening the runs further.
 const LOAD_MIN: Duration = Duration::from_secs(1);
 
-/// Limits each run after the first, so that one bad candidate leaves time for the others. The limit is the longer of
-/// two times: the usual run time multiplied by this factor, and the remaining time divided by this factor.
+/// Determines the timeout of each run after the first, so that one bad candidate leaves time for the others. The
+/// timeout is `max(expected run time * OVERRUN_FACTOR, remaining time / OVERRUN_FACTOR)`.
 const OVERRUN_FACTOR: u32 = 6;
 
 pub(super) struct Trials<'a> {
@@ -53,7 +54,8 @@ pub(super) struct Trials<'a> {
 /// The node of the previous run, kept for reuse.
 struct ReusableNode {
     testbed: Testbed,
-    /// The settings that may have affected the node's data directory.
+    /// Those of the node's settings that may leave a lasting change in its data directory. Only a run that agrees in
+    /// these settings can reuse the node.
     made_with: Vec<Setting>,
     /// How long it took to create the node.
     creation_time: Duration,
@@ -73,7 +75,8 @@ impl<'a> Trials<'a> {
         }
     }
 
-    /// Measures once with the starting settings.
+    /// Measures once with the starting settings. Fails if too little time remains afterwards to try and confirm one
+    /// candidate.
     pub(super) fn run_first(&mut self) -> Result<SavedRun, Failure> {
         let first = self.measure(&[], &self.out.path().join(START), None);
         let first = first.map_err(|it| {
@@ -91,8 +94,9 @@ impl<'a> Trials<'a> {
         Ok(SavedRun::of(&first))
     }
 
-    /// Chooses the duration of all further runs, so that the search fits into the remaining time. Fails if there is not
-    /// enough time to try and confirm even one candidate.
+    /// Chooses the duration of all further runs, so that a search with this many candidates fits into the remaining
+    /// time. Fails if there is not enough time to try and confirm even one candidate, which takes `2 * ROUNDS_MIN`
+    /// rounds.
     pub(super) fn divide_time(&mut self, candidates: usize) -> Result<(), Failure> {
         self.stop.require_no_signal()?;
         let share = self
@@ -115,6 +119,8 @@ impl<'a> Trials<'a> {
         Ok(())
     }
 
+    /// Returns the options for a run with `settings`, shortened to `load_duration`. The warm-up gets at most a fifth of
+    /// that time.
     fn run_config(&self, settings: &[Setting]) -> Run {
         let mut run = self.site.run_with(settings);
         run.warmup = run.warmup.min(self.load_duration / 5);
@@ -122,6 +128,7 @@ impl<'a> Trials<'a> {
         run
     }
 
+    /// Returns the mean of `overheads`.
     fn overhead(&self) -> Duration {
         self.overheads
             .iter()
@@ -129,11 +136,16 @@ impl<'a> Trials<'a> {
             .div_f64(self.overheads.len().max(1) as f64)
     }
 
+    /// Returns the expected duration of one run, including its overhead.
     fn run_time(&self) -> Duration {
         let run = self.run_config(&[]);
         self.overhead() + run.warmup + run.duration
     }
 
+    /// Performs one run with `settings`, and saves its report in `path`. `round` is the id of the run's round, or
+    /// `None` for the first run.
+    ///
+    /// The overhead that is recorded for the first run excludes the creation of the node.
     fn measure(
         &mut self,
         settings: &[Setting],
@@ -166,8 +178,8 @@ impl<'a> Trials<'a> {
         };
         let (testbed, left_when_made) = (&mut reusable_node.testbed, self.stop.time_left());
         testbed.restart(&run, &stop)?;
-        // Once the log has grown, recovering it may take longer than creating a new node. The node is kept only while a
-        // restart is faster.
+        // Once the log has grown, a restart that recovers it may take longer than creating a new node. Keep the node
+        // only as long as restarting is the faster of the two.
         let is_worth_keeping = left_when_made - self.stop.time_left() < reusable_node.creation_time;
         testbed.round = round;
         let (report, ended) = self

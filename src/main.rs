@@ -1,6 +1,6 @@
-//! The `margay` binary: the server with the built-in state machines, and the command line for operators.
+//! The `margay` binary: the server with the built-in ("ready-made") state machines, and the command line for operators.
 //!
-//! It uses only the public API of the crate `margay`, like a server with custom machines.
+//! It uses only the public API of the crate `margay`, as a server with custom machines would.
 
 #[global_allocator]
 static ALLOCATOR: margay::Allocator = margay::Allocator;

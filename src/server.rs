@@ -31,7 +31,7 @@ use std::sync::LazyLock;
 #[derive(Clone, Default)]
 pub struct Server {
     machines: Registry,
-    /// The JSON descriptions of the machines.
+    /// The JSON descriptions of the machines, through which the command line and the JSON gateway call them.
     catalog: Catalog,
     /// The version of the application, as opposed to Margay's version.
     version: Option<&'static str>,
@@ -47,8 +47,7 @@ impl Server {
     /// Registers the state machine `M` under `name`. A keyspace (a named set of groups) selects its machine by this
     /// name.
     ///
-    /// If the machine has a JSON description, as the crate `margay-json` explains, the command line and the JSON
-    /// gateway can call it.
+    /// If `M` has a JSON description (see the crate `margay-json`), the command line and the JSON gateway can call it.
     ///
     /// # Panics
     /// Panics if the name is already taken. The exceptions are the built-in machines `kv`, `lock` and `queue`, which
@@ -62,8 +61,8 @@ impl Server {
         }
     }
 
-    /// Registers the built-in machines, such as `kv`, `map`, `lock` and `queue`. If your own machine is called `kv`,
-    /// `lock` or `queue`, it takes precedence.
+    /// Registers the built-in (ready-made) machines: `bench`, `kv`, `lock`, `map` and `queue`. If your own machine is
+    /// called `kv`, `lock` or `queue`, it takes precedence.
     ///
     /// # Panics
     /// Panics if the name `bench` or `map` is already taken.

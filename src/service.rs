@@ -58,12 +58,12 @@ struct BootPlan {
     /// The random number from which the ids of new logs are derived.
     secret: u64,
     security: Option<Arc<Security>>,
-    /// Whether a certificate is configured but `security.mode` is not, so that the node runs without TLS.
+    /// Whether a certificate is configured but `security.mode` is not. The node then runs without TLS.
     lacks_security_mode: bool,
 }
 
-/// Runs the shards of a node until they stop. Returns the error code if a shard stopped by itself, and `None` if the
-/// node was asked to stop.
+/// Runs the shards of a node until they stop. Returns `Some` with an error code if a shard stopped by itself, for
+/// example because its disk failed or the node left its cluster. Returns `None` if the node was asked to stop.
 ///
 /// # Errors
 /// Fails if the operating system refuses a resource, if a shard cannot start, or if the data directory disappears.
@@ -170,8 +170,8 @@ fn watch_memory(config: &Config, shards: &[ShardPlacement]) -> Result<(), Runtim
     })
 }
 
-/// Logs a warning for each flaw that the inspection has found in the types of a state machine. A flaw does not prevent
-/// the start, because existing groups continue to run with the flawed type.
+/// Logs a warning for each flaw that `Registry::inspect` has found in the types of a state machine. A flaw does not
+/// prevent the start, because existing groups continue to run with the flawed type.
 fn warn_of_flaws(machines: &Registry) {
     for machine in machines.names() {
         for flaw in machines
@@ -232,9 +232,10 @@ fn monitor(
     config.http_listen.map(start).transpose()
 }
 
-/// Starts a thread that stops all shards if the data directory disappears. Its checks begin only once shard 0 is
-/// running, because the log files may not exist before that. Returns `None` if the thread cannot be started, and the
-/// node then runs without it.
+/// Starts a thread that stops all shards if the data directory disappears. The checks begin only once shard 0 is
+/// running, because the log files may not exist before that.
+///
+/// Returns `None` if the thread cannot be started. The node then runs without these checks.
 fn watch(data: &Path, lock: &DirectoryLock, shards: Shards<ShardCore>) -> Option<DirectoryWatch> {
     let code = Code::DirectoryGone;
     let all = shards.clone();
@@ -254,8 +255,8 @@ fn watch(data: &Path, lock: &DirectoryLock, shards: Shards<ShardCore>) -> Option
 }
 
 impl BootPlan {
-    /// Creates a shard. Called on the shard's own thread, before its event loop runs. The blocking wait for shard 0
-    /// therefore happens here, and not in the returned future.
+    /// Returns the future that boots a shard. Shards other than shard 0 first block here until the manifest is
+    /// published. That is harmless, because this is called on the shard's own thread, before its event loop runs.
     fn create_shard(
         self,
         preparation: &Preparation,
@@ -268,6 +269,7 @@ impl BootPlan {
         self.boot(role, environment)
     }
 
+    /// Recovers the shard's log and builds the shard. Shard 0 first updates the manifest and publishes it.
     async fn boot(
         self,
         role: ShardRole,
@@ -288,7 +290,8 @@ impl BootPlan {
             }
             ShardRole::Other(Some(manifest)) => (manifest, None),
             ShardRole::Other(None) => {
-                // Shard 0 reports its error and asks the other shards to stop, which ends this pause early.
+                // Shard 0 has failed. Give it time to report its own error first. It then asks this shard to stop,
+                // which ends the pause early.
                 let _ = environment.disk.pause(STOP_REQUEST_TIMEOUT).await;
                 return Err(RuntimeError::Core {
                     message: "the first shard of this node did not start".to_owned(),
@@ -328,8 +331,8 @@ impl BootPlan {
     }
 }
 
-/// Fails if a log has more segment files than its share of the file descriptors allows. Without this check, the node
-/// would reach the limit later, at a worse moment.
+/// Fails if a log has more segment files than `segments_max`, the number of file descriptors that each log may use.
+/// Without this check, the node would run out of descriptors later, while it is serving.
 fn require_descriptors(
     segments: usize,
     segments_max: usize,
@@ -342,7 +345,8 @@ fn require_descriptors(
     let available = resource_limits::raise_limits().descriptors;
     Err(RuntimeError::TooFewDescriptors {
         available,
-        // A shard uses only half of any additional descriptors for segments, so it needs two for each missing one.
+        // Additional descriptors are divided among the shards, and each shard uses only half of its part for segments.
+        // So each missing descriptor needs two more per shard.
         needed: available + 2 * missing * u64::from(shards),
     })
 }
@@ -398,8 +402,8 @@ fn storage_code(error: &StorageError) -> Code {
     }
 }
 
-/// Returns a directory error if `error` is caused by missing permissions or a read-only file system. These must not be
-/// reported as failures of the device.
+/// Returns a directory error if `error` is caused by missing permissions or a read-only file system. Such errors must
+/// not be reported as failures of the device.
 fn access_error(error: &StorageError) -> Option<RuntimeError> {
     let StorageError::Io { path, cause, .. } = error else {
         return None;
@@ -414,8 +418,8 @@ fn access_error(error: &StorageError) -> Option<RuntimeError> {
     })
 }
 
-/// Collects the description of the node that each shard gets. `run` and `boot` later fill in the services, the bound
-/// address and the shard numbers.
+/// Builds the description of the node that each shard gets. The services, the address, the shard number and the shard
+/// count are placeholders, which `run` and `boot` replace.
 fn facts(
     config: &Config,
     incarnation: Incarnation,

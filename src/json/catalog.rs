@@ -16,14 +16,15 @@ struct Entry {
 }
 
 impl Catalog {
-    /// Adds a machine that the binary's author wrote. It replaces a built-in machine of the same name.
+    /// Adds a custom machine, which is one that the binary's author wrote. It replaces any machine of the same name.
     #[must_use]
     pub fn own<M: Operations>(mut self, name: &'static str) -> Self {
         self.0.retain(|entry| entry.name != name);
         self.with::<M>(name, true)
     }
 
-    /// Adds a built-in (ready-made) machine, which comes with Margay. Does nothing if the name is already taken.
+    /// Adds a built-in machine, which is one that comes with Margay. (`ready` is short for "ready-made".) Does nothing
+    /// if the name is already taken.
     #[must_use]
     pub fn ready<M: Operations>(self, name: &'static str) -> Self {
         match self.0.iter().any(|entry| entry.name == name) {
@@ -47,7 +48,7 @@ impl Catalog {
         self.0.iter().map(|entry| entry.name)
     }
 
-    /// Returns whether a machine of this name was added with `own`, and so is not built in.
+    /// Returns whether the machine of this name is a custom machine, that is, was added with `own`.
     #[must_use]
     pub fn is_own(&self, name: &str) -> bool {
         self.0.iter().any(|it| it.name == name && it.is_own)
@@ -60,13 +61,15 @@ impl Catalog {
         (self.0.iter().find(|entry| entry.name == name)?.describe)()
     }
 
-    /// Returns the description of the machine that a group runs. `registered` is the name under which the group's nodes
-    /// have registered the machine, and `name` is its `Machine::NAME`.
+    /// Returns the description of a machine that runs on a cluster's nodes.
     ///
-    /// The nodes may run a different binary, in which `registered` stands for a different machine. A command for the
-    /// wrong machine could decode successfully and destroy data. The description must therefore match `name`. If the
-    /// machine that is registered here as `registered` does not match, and `name` is given, the other machines are
-    /// searched.
+    /// * `registered` is the name under which the nodes' binary has registered the machine.
+    /// * `name` is the machine's `Machine::NAME`, if it has one.
+    ///
+    /// This binary may have registered a different machine as `registered`. A command that is encoded for the wrong
+    /// machine could still decode on the nodes, and destroy data. So a description is returned only if its
+    /// `Machine::NAME` equals `name`. The entry for `registered` is tried first. If `name` is given, the other entries
+    /// are tried next.
     ///
     /// # Errors
     /// Returns a message for the user if this binary lacks the machine, or if the machine has no description.

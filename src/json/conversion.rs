@@ -7,10 +7,12 @@ use margay_machine::{Decode, Encode, Never};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-/// A type that can be represented in JSON, through another type that is called its *form*. A type that derives
-/// `Serialize`, `Deserialize` and `JsonSchema` implements this trait automatically, and is its own form.
+/// A type that can be represented in JSON. A value is first converted to its *form*, which is a type that serde can
+/// read and write. A type that derives `Serialize`, `Deserialize` and `JsonSchema` implements this trait automatically,
+/// and is its own form.
 ///
-/// Implement `Json<'a, ByHand>` for a type that has a custom codec and does not use serde.
+/// Implement `Json<'a, ByHand>` for a type that has a custom codec and does not use serde. The parameter `By` is only a
+/// marker, which keeps such an implementation from overlapping with the automatic one.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no JSON form",
     note = "the types of a described machine need `#[derive(Serialize, Deserialize, JsonSchema)]`"
@@ -78,8 +80,10 @@ impl Json<'_, ByHand> for Never {
     }
 }
 
-/// The functions `name`, `schema`, `encode` and `decode`, instantiated for one type. The macro `describe!` builds this
-/// struct. A generic function could not, because the type may borrow from its input and so differs for each lifetime.
+/// The functions `name`, `schema`, `encode` and `decode`, instantiated for one type.
+///
+/// The macro `describe!` builds this struct. A generic constructor would not work: a type such as `Put<'a>` borrows
+/// from its input, and one type parameter cannot stand for it at every lifetime.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Conversion {

@@ -22,8 +22,7 @@ pub struct Description {
     operations: Vec<Operation>,
     event: Type,
     options: Type,
-    /// Takes a version of the machine and options in that version's encoding, and returns the options in the newest
-    /// encoding.
+    /// Converts encoded options from the given version of the machine to its newest version.
     newest_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
     definitions: Definitions,
 }
@@ -50,6 +49,7 @@ pub struct Operation {
     is_for_readers: bool,
 }
 
+/// The schema of one Rust type, and the functions that convert its values to and from JSON.
 #[derive(Debug)]
 struct Type {
     schema: Value,
@@ -80,8 +80,8 @@ impl Operation {
         self.id
     }
 
-    /// Returns the name of the operation's input type, after any `serde(rename)`. If an earlier operation of the same
-    /// kind has that name, this operation's id is appended.
+    /// Returns the operation's name, which is the name of its input type after any `serde(rename)`. If an earlier
+    /// operation of the same kind has that name, this operation's id is appended to make it unique.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -164,8 +164,8 @@ impl Description {
         schema::resolve(&self.definitions, schema)
     }
 
-    /// Returns the documentation of a type, or an empty string if there is none. If the type wraps another type, the
-    /// wrapper's documentation takes precedence.
+    /// Returns the documentation of the type that `schema` describes. If `schema` has none, follows its `$ref` links
+    /// and returns the first documentation found. Returns an empty string if there is none.
     #[must_use]
     pub fn about<'a>(&'a self, schema: &'a Value) -> &'a str {
         let referred = |it: &&'a Value| self.definitions.get(schema::referred(it)?);
@@ -200,7 +200,7 @@ impl Description {
         })
     }
 
-    /// Encodes the JSON input of an operation in the machine's binary encoding. For an operation without required
+    /// Converts the JSON input of an operation to the machine's binary encoding. For an operation without required
     /// fields, `null` and `{}` are equivalent.
     ///
     /// # Errors
@@ -218,12 +218,12 @@ impl Description {
         self.encode_as(&operation.input, input)
     }
 
-    /// Returns the routing key of `input`, which selects the group that the operation is sent to. Returns `None` if the
-    /// input has no such key.
+    /// Returns the routing key of `input`, or `None` if it has none. The routing key selects the Raft group that
+    /// receives the operation.
     ///
     /// The machine's author marks a text or bytes field as the key with `#[schemars(extend("x-routing-key" = true))]`.
-    /// With `{"unless": [FIELD, VALUE]}` instead of `true`, the marked field is the key except when `FIELD` equals
-    /// `VALUE`.
+    /// The mark can also be conditional: in place of `true`, write `{"unless": [FIELD, VALUE]}`. The marked field is
+    /// then not the key of an input whose `FIELD` equals `VALUE`.
     #[must_use]
     pub fn routing_key(&self, operation: &Operation, input: &Value) -> Option<Vec<u8>> {
         let fields = self.resolve(operation.input())["properties"].as_object()?;
@@ -256,8 +256,8 @@ impl Description {
         self.json_of(&self.event, bytes)
     }
 
-    /// Converts options that were encoded by the given `version` of the machine to JSON. Empty `bytes` stand for the
-    /// default options.
+    /// Converts encoded options to JSON. `version` is the version of the machine that encoded them. Empty `bytes` stand
+    /// for the default options.
     ///
     /// # Errors
     /// Fails if `version` is newer than the machine's, if the bytes are not options of that version, or if JSON cannot
@@ -302,6 +302,7 @@ impl Description {
         outline::example(&self.definitions, operation.input(), 0)
     }
 
+    /// Validates `value` against the schema of the given type, and returns its binary encoding.
     fn encode_as(&self, kind: &Type, value: &Value) -> Result<Vec<u8>, Mistake> {
         let tree = reading::read(&self.definitions, &kind.schema, value)?;
         (kind.conversion.encode)(&tree)
@@ -379,12 +380,15 @@ impl Builder {
     }
 }
 
+/// Applies `schema::adapt` to `schema` and to the schemas nested in it.
 fn adapt(schema: &mut Value) {
     if let Ok(schema) = <&mut Schema>::try_from(schema) {
         RecursiveTransform(schema::adapt).transform(schema);
     }
 }
 
+/// Converts options that `version` of the machine encoded to the newest version's encoding. Empty `bytes` stand for the
+/// default options. Returns `None` if `version` is too new, or if older options do not decode.
 fn newest_options<M: Machine<Options: Encode>>(version: u32, bytes: &[u8]) -> Option<Vec<u8>> {
     let options = match bytes {
         _ if version > M::VERSION => return None,

@@ -37,16 +37,18 @@
 //! assert_eq!(mistake.to_string(), "numbr: no such field; did you mean `number`?");
 //! ```
 //!
-//! A type has the JSON representation that serde gives it, except for values that JavaScript would corrupt:
+//! A type has the JSON representation that serde gives it, with two exceptions:
 //!
-//! | type | JSON |
-//! | --- | --- |
-//! | an integer beyond ±(2^53 - 1) | a string of digits; an input may use this for any integer of 64 bits or more |
-//! | `Vec<u8>`, `&[u8]` | a string if the bytes are UTF-8, and otherwise `{"base64": ".."}`; an input may use either |
+//! * An integer beyond ±(2^53 - 1) is a string of digits, because JavaScript would round it. If a field's range allows
+//!   such integers, an input may also give its smaller values as strings.
+//! * A `Vec<u8>` or `&[u8]` is a string if the bytes are UTF-8, and `{"base64": ".."}` otherwise. An input may use
+//!   either notation.
+//!
+//! The conversions take these steps:
 //!
 //! ```text
-//!   JSON ── reading: checked against the schema ──> Tree ── serde ──> command ── Encode ──> bytes
-//!   JSON <── writing ─────────────────────────────────────── serde ── output <── Decode ─── bytes
+//!   input:   JSON -> validated JSON (`Tree`) -> Rust value -> binary encoding
+//!   output:  binary encoding -> Rust value -> JSON
 //! ```
 //!
 //! The crate keeps two invariants:
@@ -71,7 +73,7 @@ pub use mistake::Mistake;
 pub use outline::outline;
 pub use reading::parse;
 
-/// Names that the macro of this crate uses. Do not use them directly.
+/// The items that the expansion of `describe!` refers to. Do not use them directly.
 #[doc(hidden)]
 pub mod macros {
     pub use crate::conversion::{Conversion, decode, encode, name, schema};

@@ -1,4 +1,4 @@
-//! The error type of this crate, which says what is wrong with a JSON value and in which field.
+//! Defines `Mistake`, the error type of this crate. It says what is wrong with a JSON value, and in which field.
 
 use std::fmt::{self, Display};
 
@@ -24,8 +24,9 @@ impl Mistake {
         }
     }
 
-    /// Creates the error for a name, `typed`, that is not among the `known` names. `kind` says what is named, such as
-    /// "field". The message suggests the most similar name, or lists all names if none is similar enough.
+    /// Creates the error for an unknown name. `typed` is the name that the user gave, and `known` has the valid names.
+    /// `kind` says what is named, such as "field". The message suggests the most similar valid name, or lists all of
+    /// them if none is similar enough.
     pub fn unknown<'a>(kind: &str, typed: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
         let known: Vec<&str> = known.into_iter().collect();
         let typed = abbreviate(typed).to_lowercase();
@@ -46,6 +47,7 @@ impl Mistake {
         self.with_path_prefix(abbreviate(name))
     }
 
+    /// Prepends a list index to the error's path.
     pub(crate) fn in_item(self, index: usize) -> Self {
         self.with_path_prefix(format!("[{index}]"))
     }

@@ -103,7 +103,8 @@ fn expected(what: &str, value: &Value) -> Mistake {
     Mistake::new(format!("expected {what}, found {found}"))
 }
 
-/// Checks that `count` is within the schema's bounds `least` and `most`, either of which may be absent.
+/// Checks that `count` is within a schema's minimum and maximum, either of which may be absent. `unit` names the
+/// counted things in the error.
 fn check_count((least, most): (&Value, &Value), unit: &str, count: usize) -> Result<(), Mistake> {
     let (least, most) = (least.as_u64(), most.as_u64());
     let wanted = match (least, most) {
@@ -161,6 +162,7 @@ fn integer_tree<'a>(number: i128) -> Tree<'a> {
     u128::try_from(number).map_or(Tree::Negative(number), Tree::Natural)
 }
 
+/// Reads a floating-point number, and checks it against the schema's bounds.
 fn float<'a>(schema: &Value, value: &Value) -> ReadResult<'a> {
     let widest = match schema["format"] == "float" {
         true => f32::MAX.into(),
@@ -219,6 +221,7 @@ fn variant<'a>(definitions: &Definitions, schema: &Value, value: &'a Value) -> R
     }
 }
 
+/// Reads a list or a tuple.
 fn list<'a>(definitions: &Definitions, schema: &Value, items: &'a [Value]) -> ReadResult<'a> {
     let bounds = (&schema["minItems"], &schema["maxItems"]);
     check_count(bounds, "items", items.len())?;
@@ -229,6 +232,7 @@ fn list<'a>(definitions: &Definitions, schema: &Value, items: &'a [Value]) -> Re
     items.map(Tree::List)
 }
 
+/// Reads a struct or a map. Fails on an unknown field, and on a missing required field.
 fn object<'a>(
     definitions: &Definitions,
     schema: &Value,
@@ -240,7 +244,8 @@ fn object<'a>(
             let known = known.as_object().into_iter().flat_map(Map::keys);
             return Err(Mistake::unknown("field", name, known.map(String::as_str)));
         };
-        // The keys of a JSON object are always strings, so the integer keys of a map have to be parsed.
+        // The keys of a JSON object are always strings, so integer keys have to be parsed. The schema of a map with
+        // integer keys has `patternProperties`.
         let key = match schema.get("patternProperties") {
             Some(_) => {
                 digits(name).ok_or_else(|| Mistake::new("expected a whole number as key"))?

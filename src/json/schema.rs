@@ -1,9 +1,10 @@
 //! Adapts and inspects the JSON schemas of a state machine's types.
 //!
-//! The schemas that `schemars` generates have two problems, which `adapt` corrects:
+//! `adapt` makes three changes to the schemas that `schemars` generates:
 //!
-//! * JavaScript rounds large integers. So a large integer may also be a string of digits.
-//! * A byte string would be a list of numbers. It becomes a string or a base64 object.
+//! * A large integer may be a string of digits, because JavaScript rounds large numbers.
+//! * A byte string becomes a string or a base64 object, instead of a list of numbers.
+//! * A struct rejects unknown fields.
 //!
 //! The modules `reading` and `writing` use the adapted schemas, so inputs are validated against the same schemas that
 //! are published.
@@ -30,7 +31,7 @@ pub(crate) const DEFINITIONS: &str = "#/$defs/";
 /// The schemas of a machine's named types, by name.
 pub(crate) type Definitions = Map<String, Value>;
 
-/// Adapts one schema to Margay's JSON representation. Does not recurse into nested schemas.
+/// Makes the changes that the module documentation lists to one schema. Does not recurse into nested schemas.
 pub(crate) fn adapt(schema: &mut Schema) {
     let Some(own) = schema.as_object_mut() else {
         return;
@@ -49,7 +50,8 @@ pub(crate) fn adapt(schema: &mut Schema) {
     }
 }
 
-/// Limits an integer's bounds to `±SAFE_MAX`. If its range reaches that far, a string of digits is allowed as well.
+/// Clamps an integer's `minimum` and `maximum` to `±SAFE_MAX`. If either bound ends up at that limit, the schema also
+/// accepts a string of digits, which can express the larger values.
 fn adapt_integer(schema: &mut Value) {
     let (least, most) = range(schema);
     let least = i64::try_from(least).map_or(-SAFE_MAX, |it| it.max(-SAFE_MAX));
@@ -65,8 +67,8 @@ fn adapt_integer(schema: &mut Value) {
     }
 }
 
-/// Returns whether `schema` describes a list of `u8` that is represented as a byte string. Fixed-length arrays and sets
-/// are excluded, and remain lists of numbers.
+/// Returns whether `schema` describes a list of `u8` that should become a byte string. Sets and fixed-length arrays do
+/// not: they remain lists of numbers.
 fn is_byte_list(schema: &Value) -> bool {
     let is_fixed = schema["maxItems"].is_u64() && schema["maxItems"] == schema["minItems"];
     schema["items"]["format"] == "uint8"
@@ -143,8 +145,8 @@ pub(crate) fn referred(schema: &Value) -> Option<&str> {
     schema.get("$ref")?.as_str()?.strip_prefix(DEFINITIONS)
 }
 
-/// Follows references until it reaches a schema that is not a reference. It takes at most one step per definition, so
-/// that it also ends for a type that is defined as itself.
+/// Follows references until it reaches a schema that is not a reference. The number of steps is limited, so that a
+/// cycle of references cannot loop forever.
 pub(crate) fn resolve<'a>(definitions: &'a Definitions, mut schema: &'a Value) -> &'a Value {
     for _ in 0..definitions.len() {
         match referred(schema).and_then(|name| definitions.get(name)) {
@@ -155,8 +157,8 @@ pub(crate) fn resolve<'a>(definitions: &'a Definitions, mut schema: &'a Value) -
     schema
 }
 
-/// Returns the schema of `T` if `schema` is an `Option<T>` in the form `anyOf: [T, null]`. Returns `None` for the other
-/// form, in which `null` is listed in the schema's `type`.
+/// Returns the schema of `T` if `schema` is `anyOf: [T, null]`, and `None` otherwise. That is one of two ways to
+/// describe an `Option<T>`. The other way lists `null` in the schema's `type`, and is not recognized here.
 pub(crate) fn optional(schema: &Value) -> Option<&Value> {
     match items(schema.get("anyOf")?) {
         [some, none] if none["type"] == "null" => Some(some),

@@ -1,5 +1,6 @@
-//! A JSON input after its validation, in a form from which serde can deserialise a Rust value. Unlike a JSON value, a
-//! `Tree` has byte strings and 128-bit integers. The deserialised value may borrow strings and bytes from the tree.
+//! Defines `Tree`, which holds a validated JSON input and lets serde deserialise a Rust value from it. Unlike a JSON
+//! value, a `Tree` has byte strings and 128-bit integers. The deserialised value may borrow strings and bytes from the
+//! tree.
 
 use crate::mistake::Mistake;
 use serde::de::value::{
@@ -60,7 +61,7 @@ impl<'de> Deserializer<'de> for &'de Tree<'de> {
         }
     }
 
-    /// Also presents a byte string as a sequence, because `Vec<u8>` deserialises its bytes one at a time.
+    /// Presents a byte string as a sequence of `u8`, because that is what `Vec<u8>` asks for.
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
         if let Tree::Bytes(bytes) = self {
             return SeqDeserializer::new(bytes.iter().copied()).deserialize_any(visitor);

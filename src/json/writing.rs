@@ -24,8 +24,8 @@ pub struct Written {
 
 /// A formatter that writes large integers as strings of digits, and bytes as a string or as `{"base64": ".."}`.
 struct JsonFormatter<'a> {
-    /// Whether a string is open. An integer that is the key of a map is written inside a string, and needs no further
-    /// quotes.
+    /// Whether the formatter is between the quotes of a string. serde_json writes the integer key of a map there, and
+    /// such an integer needs no further quotes.
     is_in_string: bool,
     /// Set when a list is written.
     has_list: &'a mut bool,
@@ -55,7 +55,8 @@ impl Written {
             return Ok(self.text);
         }
         let mut value = crate::reading::parse(self.text.as_bytes())?;
-        // If nothing was replaced, return the original text, whose fields are in the order of the Rust type.
+        // If nothing was replaced, return the original text. It has the fields in the order of the Rust type, which
+        // parsing may have lost.
         Ok(match replace_byte_lists(definitions, schema, &mut value) {
             0 => self.text,
             _ => value.to_string(),

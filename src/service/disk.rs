@@ -1,4 +1,4 @@
-//! Probes and prepares the disk of a starting node, and warns about properties of the disk that are a risk.
+//! Probes and prepares the disk of a starting node, and warns the operator about risky properties of the disk.
 
 use margay_engine::codes::Code;
 use margay_engine::limits::WRITE_UNIT_BYTES;

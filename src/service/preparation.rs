@@ -1,10 +1,12 @@
-//! Makes the shards (the per-core threads) of a starting node wait for shard 0, which first reads and updates the
-//! node's manifest. The manifest is the file with the node's identity and the list of its logs, and every shard needs
-//! it to boot.
+//! Makes the shards (the per-core threads) of a starting node wait until shard 0 has read and updated the node's
+//! manifest. The manifest is the file with the node's identity and the list of its logs, and every shard needs it to
+//! boot.
 //!
 //! ```text
-//!   shard 0    prepare ──> publish ──────┐
-//!   others     wait, before their loop ──┴──> boot
+//!   shard 0        update the manifest ──> publish it ──> boot
+//!                                              │
+//!                                              v
+//!   other shards   wait ─────────────────> wake up ─────> boot
 //! ```
 //!
 //! A shard waits on its own thread, before its event loop runs, so blocking there delays nothing else. If shard 0 fails
@@ -25,8 +27,8 @@ enum Stage {
 #[derive(Clone, Debug)]
 pub(crate) struct Preparation(Arc<(Mutex<Stage>, Condvar)>);
 
-/// The handle through which shard 0 publishes the manifest. Dropping it before that notifies the other shards that
-/// shard 0 has failed.
+/// The handle through which shard 0 publishes the manifest. If it is dropped without publishing, the other shards learn
+/// that shard 0 has failed.
 #[derive(Debug)]
 pub(crate) struct Publisher(Preparation);
 
@@ -54,6 +56,7 @@ impl Preparation {
         }
     }
 
+    /// Moves from `Waiting` to `next`, and wakes the waiting shards. Any other stage is final, and stays unchanged.
     fn set(&self, next: Stage) {
         let (stage, changed) = &*self.0;
         let mut guard = stage.lock().unwrap_or_else(PoisonError::into_inner);

@@ -110,8 +110,8 @@ impl Cluster {
 
     /// Starts an additional node, and returns the number by which this `Cluster` identifies it.
     ///
-    /// The node is included in the [`endpoints`](Self::endpoints), but it is blank: it becomes a member only through a
-    /// command such as `node replace`. [`Node::number`] then returns its number in the cluster, which may be different.
+    /// The node is included in the [`endpoints`](Self::endpoints), but it is not a member until a command such as
+    /// `node replace` makes it one. The servers may then know it by a different number, which [`Node::number`] returns.
     #[track_caller]
     pub fn add_node(&mut self) -> usize {
         let mut node = self.next_node();
@@ -171,6 +171,7 @@ impl Cluster {
         self.node(number).log()
     }
 
+    /// Starts `count` nodes, bootstraps a cluster from them, and waits until it is healthy.
     #[track_caller]
     fn form(program: Program, count: u16) -> Self {
         assert!(
@@ -197,9 +198,9 @@ impl Cluster {
 
     /// Formats the data directories, and creates a node for each.
     ///
-    /// Older binaries number the nodes by their incarnations (the random ids of their data directories), and ignore the
-    /// order of `--nodes`. The directories are therefore assigned in the order of their incarnations, so that a node
-    /// has the same number in the test and in the output of every release.
+    /// A node should have the same number in the test as in the output of `margay`. Older binaries ignore the order of
+    /// `--nodes`, and number the nodes by their *incarnations*, the random ids of their data directories. Sorting the
+    /// directories by incarnation makes both orders the same.
     #[track_caller]
     fn format(&mut self, count: u16) {
         let mut blank = Vec::new();
@@ -220,6 +221,7 @@ impl Cluster {
         }
     }
 
+    /// Creates the `Node` with the next number, without formatting, starting or adding it.
     #[track_caller]
     fn next_node(&self) -> Node {
         let name = format!("n{}", self.nodes.len() + 1);
@@ -261,7 +263,7 @@ impl Cluster {
 mod tests {
     use super::*;
 
-    /// The unit tests of Margay itself name no server.
+    /// This test executable does not invoke `server!`, so its nodes have no server to run.
     #[test]
     #[should_panic(expected = "margay::testing::server!")]
     fn tests_that_name_no_server_are_told_how() {

@@ -1,8 +1,8 @@
 //! Removes the temporary directories that killed test runs have left behind. A killed process cannot clean up, so the
 //! next run does it.
 //!
-//! Each run holds a lock on a file in its directory. The kernel releases the lock when the process ends. So if a
-//! directory has that file and the file is not locked, the directory is abandoned.
+//! Each run holds a lock on a file in its directory. The kernel releases the lock when the process ends. A directory
+//! whose lock file exists but is not locked is therefore abandoned.
 
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File};
@@ -12,7 +12,8 @@ use std::path::Path;
 /// The name of the file that the owner of a directory keeps locked.
 const OWNER: &str = "owner";
 
-/// The name of the lock file until it is locked. Another run must not find it unlocked under its final name.
+/// The temporary name under which the lock file is created and locked. Under its final name, another run could find it
+/// still unlocked, and remove the directory.
 const OWNER_NEW: &str = "owner.new";
 
 /// Marks a new directory as owned by this process, for as long as the returned file stays open.
@@ -25,7 +26,7 @@ pub(crate) fn own(directory: &Path) -> io::Result<File> {
 }
 
 /// Removes the abandoned directories in `parent` whose names start with `prefix`. Errors are ignored, because no run
-/// depends on the removal. A directory may, for example, belong to another user.
+/// depends on the removal. For example, removing another user's directory may fail.
 pub(crate) fn remove_left_over(parent: &Path, prefix: &str) {
     let entries = fs::read_dir(parent).into_iter().flatten().flatten();
     let named = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
@@ -53,7 +54,7 @@ mod tests {
         }
         let owner = own(&alive).expect("it is new");
         for directory in [&ended, &other] {
-            // Closing is not enough: a child that another test is starting may have a copy of the file.
+            // Unlock explicitly: a child process of another test may have inherited the descriptor, and its lock.
             own(directory)
                 .and_then(|it| it.unlock())
                 .expect("it is new");

@@ -37,7 +37,7 @@ pub struct Node {
     program: Program,
     data: PathBuf,
     address: String,
-    /// All ports that were drawn for the node. Earlier ports stay reserved, because other nodes may still connect to
+    /// All ports that the node has been given. Earlier ports stay reserved, because other nodes may still connect to
     /// them, and the node may return to one of them.
     ports: Vec<Port>,
     /// The value of the option `--cores`.
@@ -49,8 +49,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates a node that runs `binary` with the data directory `data`. The node has one shard, the profile `laptop`
-    /// and a free loopback port. It logs to a file whose path is `data` with `.log` appended.
+    /// Creates a node that runs `binary` with the data directory `data`. The node has one shard, a free loopback port,
+    /// and the settings of `--profile laptop`. It logs to a file whose path is `data` with `.log` appended.
     ///
     /// The directory is not formatted and the process is not started yet. The caller is responsible for removing the
     /// directory and the log file.
@@ -116,8 +116,9 @@ impl Node {
         self.settings.push(setting.to_owned());
     }
 
-    /// Sets a wrapper command that is put in front of the node's command line, such as `prlimit --nofile=600`. It
-    /// replaces any earlier wrapper. The wrapper must `exec` the server, and must not fork.
+    /// Sets a wrapper command, such as `prlimit --nofile=600`, without starting the node. From the next start on, the
+    /// wrapper is put in front of the node's command line. It replaces any earlier wrapper. The wrapper must `exec` the
+    /// server, and must not fork.
     pub fn start_through(&mut self, wrapper: Vec<String>) {
         self.wrapper = wrapper;
     }
@@ -154,8 +155,8 @@ impl Node {
     pub fn spawn(&mut self) {
         assert!(!self.is_running(), "node {} runs already", self.name());
         let mut command = self.command();
-        // A separate process group keeps Ctrl-C from reaching the node. It reaches the tests, and the node ends with
-        // them.
+        // A separate process group keeps Ctrl-C from reaching the node. Ctrl-C ends the test process, and the node ends
+        // with that process.
         command.process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null());
         self.process = Some(self.program.starter().start(command, &self.log_file()));
@@ -195,8 +196,8 @@ impl Node {
     #[track_caller]
     pub fn pause(&self) {
         self.process().send(Signal::STOP);
-        // The signal is delivered to one thread, and the other threads keep running until that thread is scheduled. So
-        // wait until all have stopped.
+        // The kernel delivers the signal to one thread, and the other threads keep running until that thread is
+        // scheduled. Wait until all threads have stopped.
         let deadline = Deadline::after(STOP_TIMEOUT);
         while self.process().has_running_thread() && deadline.pause(POLL_INTERVAL) {}
     }
@@ -290,6 +291,7 @@ impl Node {
         self.process.is_some()
     }
 
+    /// Returns the name of the data directory, which identifies the node in messages.
     fn name(&self) -> String {
         let name = self.data.file_name().unwrap_or_default();
         name.to_string_lossy().into_owned()

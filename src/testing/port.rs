@@ -20,8 +20,8 @@ const PORT_END: u16 = 32_768;
 /// The number of attempts after which `Port::draw` gives up.
 const DRAWS_MAX: usize = 1_000;
 
-/// A reserved, free port on the loopback interface. While this value exists, no other test on this host draws the same
-/// port. The port is also below the range that the kernel assigns to outgoing connections by default.
+/// A free TCP port on the loopback interface, reserved for one test. While this value exists, no other test on this
+/// host draws the same port. The port is below the range that the kernel assigns to outgoing connections by default.
 #[derive(Debug)]
 pub struct Port {
     number: u16,
@@ -29,11 +29,11 @@ pub struct Port {
 }
 
 impl Port {
-    /// Reserves `count` consecutive free ports.
+    /// Reserves `count` consecutive free ports, starting at a random port number.
     ///
     /// # Errors
-    /// Returns the error of the last attempt if many random attempts all fail. Also fails if `count` is too large for
-    /// the range of ports.
+    /// Fails if `count` is too large for the range of ports. Also fails if 1,000 attempts find no free ports, with the
+    /// error of the last attempt.
     pub fn draw(count: u16) -> io::Result<Vec<Self>> {
         let mut last = io::Error::other("none was tried");
         for _ in 0..DRAWS_MAX {
@@ -52,6 +52,7 @@ impl Port {
         self.number
     }
 
+    /// Reserves the port `number`. Fails if another test has claimed it, or if a socket listens on it.
     fn claim(number: u16) -> io::Result<Self> {
         let name = Name::from_abstract_name(format!("margay-port-{number}"))?;
         let claim = UnixListener::bind_addr(&name)?;
@@ -65,8 +66,9 @@ impl Port {
 
 /// Fails if another socket listens on this port.
 ///
-/// The probe only binds, and does not listen. A child process that another thread is spawning briefly has copies of all
-/// sockets, and a listening copy would prevent the node from binding the port.
+/// The probe binds the port, but must not listen on it. If another thread spawns a child process at that moment, the
+/// child briefly holds a copy of the probe's socket. A copy that listens would prevent the server under test from
+/// binding the port.
 fn probe(number: u16) -> io::Result<()> {
     let socket = socket_with(
         AddressFamily::INET,

@@ -1,6 +1,6 @@
 //! A handle to a child process that writes to a log file. Dropping the handle kills the process.
 //!
-//! The load generator also compiles this file.
+//! The load generator includes this file with `#[path]`, so the file must also compile in that crate.
 
 use margay_client::operator::Deadline;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
@@ -10,19 +10,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus};
 use std::time::Duration;
 
-/// The timeout for anything that a healthy node does within a second. It is generous, because the host may be busy with
-/// other tests.
+/// How long to wait for a process. A healthy node needs at most a second for each awaited step, but the host may be
+/// busy with other tests.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two polls of a process.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The bit of a wait status that indicates a core dump.
 const CORE_DUMPED: i32 = 0x80;
 
-/// A child process that is killed when this value is dropped. It is the process of a node, or any program that a test
-/// runs next to its cluster.
+/// A child process that is killed when this value is dropped. The child may be a Margay node, or any other program that
+/// a test runs.
 ///
-/// The process is reaped only when this value is dropped. So its process id is not reused even after it has exited, and
-/// a signal can never reach an unrelated process.
+/// The process is reaped only when this value is dropped. Until then its process id cannot be reused, even if the
+/// process has exited. So a signal never reaches an unrelated process.
 #[derive(Debug)]
 pub struct Process {
     child: Child,
@@ -51,7 +51,8 @@ impl Process {
         self.send(Signal::from_named_raw(number).expect("there is a signal of this number"));
     }
 
-    /// Returns the exit status, or `None` while the process is running or paused.
+    /// Returns the exit status if the process has exited, or `None` while it is running or paused. Does not block, and
+    /// does not reap the process.
     #[must_use]
     pub fn ended(&self) -> Option<ExitStatus> {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
@@ -96,7 +97,9 @@ impl Process {
             .flatten()
             .flatten();
         let mut states = threads.filter_map(|it| fs::read_to_string(it.path().join("stat")).ok());
-        // Ignore the worker threads of io_uring. Signals do not stop them, and they run none of the program's code.
+        // Ignore the worker threads of io_uring, named `iou-*`. Signals do not stop them, and they run none of the
+        // program's code. For other threads, check the state letter that follows the name: `T` and `t` mean stopped,
+        // and `Z` and `X` mean exited.
         states.any(|it| {
             !it.contains("(iou-")
                 && it
@@ -106,8 +109,7 @@ impl Process {
     }
 
     pub(super) fn send(&self, signal: Signal) {
-        // This cannot fail: the process is a child of this one, and accepts signals until it is reaped, even after it
-        // has exited.
+        // Sending cannot fail, because a child process accepts signals until it is reaped, even after it has exited.
         let _ = kill_process(Pid::from_child(&self.child), signal);
     }
 }
@@ -120,7 +122,8 @@ impl Drop for Process {
     }
 }
 
-/// Returns the content of a log file, or an empty string if the file cannot be read, as before the first start.
+/// Returns the content of a log file. Returns an empty string if the file cannot be read, for example because the
+/// process has not been started yet.
 pub(super) fn read(log: &Path) -> String {
     String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned()
 }

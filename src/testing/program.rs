@@ -1,8 +1,9 @@
-//! Builds and runs the command lines of the server program that test nodes use.
+//! Builds and runs the command lines that start Margay's server program in tests.
 //!
-//! The program is either a separate binary or the test executable itself. The test executable's command line belongs to
-//! the test harness. So the executable is started with a filter for the test `margay_server`, and gets the server's
-//! arguments through an environment variable. That test then calls `become_server`.
+//! The server program is either a separate binary or the test executable itself. The test executable cannot take the
+//! server's arguments on its command line, which the test harness parses. So it is told to run the test
+//! `margay_server`, and gets the arguments in an environment variable. That test calls `become_server`, which runs the
+//! server.
 
 use super::starter::{self, Starter};
 use crate::Server;
@@ -14,20 +15,21 @@ use std::process::{Command, Stdio};
 
 /// The name of the test that [`server!`](super::server) generates.
 const TEST: &str = "margay_server";
-/// The environment variable that passes the server's arguments to the test executable. Its name must not look like that
-/// of a setting.
+/// The environment variable that passes the server's arguments to the test executable. Its name must not begin with
+/// `MARGAY_`, because the server reads such variables as settings.
 const VARIABLE: &str = "BECOME_MARGAY";
 /// The byte that separates the arguments in `VARIABLE`.
 const SEPARATOR: u8 = 0x1f;
-/// The marker that separates the output of the test harness from the subsequent output of the server.
+/// The marker that `become_server` prints before it runs the server. Any output before the marker comes from the test
+/// harness.
 const START_MARKER: &str = "\u{2}";
-/// The prefix of the environment variables that a server reads.
+/// The prefix of the environment variables that the server reads as settings.
 const VARIABLE_PREFIX: &[u8] = b"MARGAY_";
 /// The panic message for a test executable that did not run a server when it was asked to.
 const NO_SERVER: &str = "no test of this program is a server for the nodes; write this beside your tests:\n\n    \
     margay::testing::server!(margay::Server::new().ready_machines());\n";
 
-/// A program that has the command line of `margay`.
+/// The executable that runs the server. Both kinds accept the arguments of the `margay` command.
 #[derive(Clone, Debug)]
 pub(super) enum Program {
     /// The test executable itself, which runs the server in the test that [`server!`](super::server) generates.
@@ -37,9 +39,11 @@ pub(super) enum Program {
 }
 
 impl Program {
-    /// Returns a command that runs the program with `arguments`, prefixed by the command in `wrapper`. All `MARGAY_*`
-    /// variables are removed, so that the environment of the user who runs the tests cannot change the server's
-    /// behaviour.
+    /// Returns a command that runs the program with `arguments`. If `wrapper` is not empty, its words come first on the
+    /// command line, before the program's path.
+    ///
+    /// All `MARGAY_*` variables are removed, so that the environment of the user who runs the tests cannot change the
+    /// server's behaviour.
     pub(super) fn command(&self, wrapper: &[String], arguments: &[impl AsRef<OsStr>]) -> Command {
         let path = self.path();
         let mut words = wrapper.iter().map(OsStr::new).chain([path.as_os_str()]);
@@ -79,7 +83,8 @@ impl Program {
         panic!("margay {words}\n{}\n{printed}{stderr}", output.status)
     }
 
-    /// Returns the thread that spawns the processes of nodes that run this program.
+    /// Returns the spawning thread to use for this program. The test executable must be spawned with SIGTERM and SIGINT
+    /// blocked.
     pub(super) fn starter(&self) -> &'static Starter {
         match self {
             Self::Built(_) => &starter::PLAIN,
@@ -104,8 +109,8 @@ impl Program {
     }
 }
 
-/// Runs the server and exits the process, if this process was started as a server. Returns immediately in an ordinary
-/// test run.
+/// If this test executable was started to act as a server, runs `server` and then exits the process. In an ordinary
+/// test run, returns immediately.
 pub fn become_server(server: impl FnOnce() -> Server) {
     let Some(arguments) = std::env::var_os(VARIABLE) else {
         return;

@@ -1,8 +1,8 @@
 //! Spawns the long-running child processes of tests from dedicated threads that never exit.
 //!
-//! A server that is given `--parent` asks the kernel to end it when its parent ends. For the kernel, the parent is the
-//! *thread* that spawned the process. A test's thread ends with the test, but several tests may share one cluster, so a
-//! test's thread must not spawn the nodes.
+//! With the option `--parent`, a server asks the kernel to end it when its parent exits. For the kernel, the parent is
+//! the *thread* that spawned the server. A test's own thread exits when the test ends. If that thread had spawned the
+//! servers, they would end too, although other tests may still be using them.
 
 use super::process::Process;
 use margay_node::runtime::Signals;
@@ -16,9 +16,10 @@ use std::thread;
 
 /// Spawns processes that receive signals normally, as if they were started from a shell.
 pub(super) static PLAIN: LazyLock<Starter> = LazyLock::new(|| Starter::spawn_thread(|| ()));
-/// Spawns processes in which SIGTERM and SIGINT are blocked from the start. A server needs them blocked in all of its
-/// threads. A server inside the test executable does not run on the main thread, so it could not block them for the
-/// threads that already exist.
+/// Spawns processes in which SIGTERM and SIGINT are blocked from the start.
+///
+/// A server needs these signals blocked in all of its threads. In a test executable, the test harness has started
+/// threads before the server runs, and the server cannot change their signal masks.
 pub(super) static BLOCKING: LazyLock<Starter> =
     LazyLock::new(|| Starter::spawn_thread(Signals::block));
 

@@ -9,10 +9,13 @@ use tempfile::TempDir;
 
 /// The prefix of the folders' names.
 const PREFIX: &str = "margay-test-";
-/// The name of the folder in which Cargo puts test executables: `<target>/<profile>/deps`.
+/// The name of the last component of `<target>/<profile>/deps`, where Cargo puts test executables.
 const DEPS_FOLDER: &str = "deps";
 
-/// A temporary folder that is removed when this value is dropped, or by a later test if this process is killed.
+/// A temporary folder that is removed when this value is dropped. If this process is killed, a later test run removes
+/// the folder.
+///
+/// `_owner` is a locked file inside the folder. The lock tells other test runs that the folder is still in use.
 #[derive(Debug)]
 pub(super) struct TestFolder {
     folder: TempDir,
@@ -40,11 +43,12 @@ impl TestFolder {
     }
 }
 
-/// Returns the directory in which test folders are created: `TMPDIR` if it is set, and otherwise `<target>/tmp`, which
-/// Cargo provides for tests.
+/// Returns the folder in which test folders are created. This is the first of these that applies:
 ///
-/// If the test executable is not in Cargo's folder, the system's temporary directory is used instead. That is the last
-/// resort, because it is often in memory, which makes a node log a warning.
+/// * `TMPDIR`, if it is set.
+/// * `<target>/tmp`, if the test executable is in Cargo's `deps` folder.
+/// * The system's temporary folder. It comes last because it is often in memory, and a node warns if its data is stored
+///   there.
 pub(super) fn parent() -> PathBuf {
     let system = std::env::temp_dir();
     if std::env::var_os("TMPDIR").is_some() {

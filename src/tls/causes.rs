@@ -8,7 +8,7 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 pub const PREFIX: &str = "TLS: ";
 
 /// Certificate errors that can be recognised only by a name in their `Debug` output. Each name is paired with an
-/// explanation that continues the words "the certificate".
+/// explanation, which is worded to follow "the certificate".
 const FAULTS: [(&str, &str); 5] = [
     (
         "UnsupportedCertVersion",
@@ -38,7 +38,7 @@ const FAULTS: [(&str, &str); 5] = [
 pub struct Failure(pub(crate) String);
 
 impl Failure {
-    /// Creates the failure that explains a rustls error. `own` is the certificate that this side presents.
+    /// Converts a rustls error into a message for an operator. `own` is the certificate that this side presents.
     #[must_use]
     pub fn of(error: &Error, own: &Certificate) -> Self {
         Self(if let Error::InvalidCertificate(fault) = error {
@@ -60,7 +60,7 @@ impl Failure {
     }
 }
 
-/// Describes a certificate error as a phrase that continues the words "the certificate", such as "has expired on ...".
+/// Describes a certificate error as a phrase that is worded to follow "the certificate", such as "has expired on ...".
 pub(crate) fn describe_fault(fault: &CertificateError) -> String {
     use CertificateError as Fault;
     if let Fault::ExpiredContext { not_after, .. } = fault {

@@ -1,5 +1,5 @@
 //! Parses an X.509 certificate, and extracts the holder's name, the hosts that the certificate is valid for, and its
-//! validity period. The holder's name is called the *principal*, and is the identity to which Margay grants roles.
+//! validity period. The holder is called the *principal*. Margay grants roles to a principal by its name.
 
 use core::net::IpAddr;
 use rustls::client::verify_server_name;
@@ -13,7 +13,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 /// follows the prefix.
 pub const NODE_UNIT: &str = "margay-node:";
 
-/// The prefix of the organisational unit of a certificate authority that the module `issue` has created. The name of
+/// The prefix of the organisational unit that marks a certificate authority created by the module `issue`. The name of
 /// the cluster follows the prefix.
 pub(crate) const AUTHORITY_UNIT: &str = "margay-authority:";
 
@@ -29,6 +29,7 @@ pub fn unix_seconds() -> u64 {
     UnixTime::now().as_secs()
 }
 
+/// Formats a time in seconds since 1970 as an RFC 3339 timestamp.
 pub(crate) fn date(seconds: u64) -> String {
     let time = UNIX_EPOCH + Duration::from_secs(seconds.min(SECONDS_MAX));
     humantime::format_rfc3339_seconds(time).to_string()
@@ -43,7 +44,8 @@ pub(crate) fn host_of(address: &str) -> Option<ServerName<'static>> {
     ServerName::try_from(host.to_owned()).ok()
 }
 
-/// Returns the last common name in the subject of a DER-encoded certificate. etcd identifies a user by this name alone.
+/// Returns the last common name in the subject of a DER-encoded certificate. This is the name by which etcd identifies
+/// a user. Margay's own rule is different: see `Certificate::name`.
 #[must_use]
 pub fn common_name(der: &[u8]) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(der).ok()?;
@@ -88,12 +90,13 @@ impl Certificate {
         let hosts: Vec<String> = alternatives.filter_map(alternative_name).collect();
         let subject = parsed.subject();
         let common: Vec<_> = subject.iter_common_name().collect();
-        // Several common names are ambiguous: the authority may have verified a different one than Margay would use.
-        // Such a certificate gets no name.
+        // If there are several common names, the certificate gets no name. The authority may have verified only one of
+        // them, and Margay cannot know which.
         let name = match common[..] {
             [] => hosts.first().map(String::as_str),
             [only] => only.as_str().ok(),
-            // The exception is Active Directory, which puts the name of a container before the account's name.
+            // One form with two common names is accepted: Active Directory puts the name of a container before the
+            // account's name.
             [container, own] if matches!(container.as_str(), Ok("Users" | "Computers")) => {
                 own.as_str().ok()
             }
@@ -116,7 +119,8 @@ impl Certificate {
             issuer: parsed.issuer().as_raw().to_vec(),
             valid: (from, until),
             is_for_servers: usage.is_none_or(|it| it.value.server_auth),
-            // This is OpenSSL's rule. Common recipes set only `keyEncipherment`, and clients accept the result.
+            // As in OpenSSL, any one of these three usages is enough. Many setup guides set only `keyEncipherment`, and
+            // clients accept such certificates.
             allows_handshakes: key_usage.is_none_or(|it| {
                 it.digital_signature() || it.key_encipherment() || it.key_agreement()
             }),
@@ -128,8 +132,12 @@ impl Certificate {
     /// Returns the name of the principal (the identity to which roles are granted). This is the common name, or the
     /// first subject alternative name if there is no common name.
     ///
-    /// Returns `None` if there is no such name, if there are several common names (except in the form that Active
-    /// Directory uses), or if the name is empty, is longer than 128 bytes or has a control character.
+    /// Returns `None` in these cases:
+    ///
+    /// * The certificate has neither kind of name.
+    /// * It has several common names. The exception is Active Directory's `CN=Users` or `CN=Computers` followed by an
+    ///   account's name, which is returned.
+    /// * The name is empty, is longer than 128 bytes, or has a control character.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
@@ -161,8 +169,8 @@ impl Certificate {
         &self.hosts
     }
 
-    /// Returns whether the certificate is valid for the host in `address`, which has the form `host:port`. Only the
-    /// name is checked.
+    /// Returns whether the certificate names the host in `address`, which has the form `host:port`. Does not check the
+    /// dates, the issuer or the key usage.
     #[must_use]
     pub fn is_for(&self, address: &str) -> bool {
         let known = ParsedCertificate::try_from(&self.der).ok();
@@ -189,8 +197,10 @@ impl Certificate {
         self.is_for_servers
     }
 
-    /// Returns the reason why clients would refuse this certificate from a server, as a phrase that continues the words
-    /// "the certificate". Does not check the dates, the issuer, or which hosts are named.
+    /// Returns the reason why clients would refuse a server that presents this certificate, or `None` if no reason is
+    /// found. The reason is worded to follow "the certificate".
+    ///
+    /// Checks the key usages, and that the certificate names at least one host. Does not check the dates or the issuer.
     #[must_use]
     pub const fn server_fault(&self) -> Option<&'static str> {
         if !self.is_for_servers {
@@ -210,8 +220,8 @@ impl Certificate {
         self.valid.1.saturating_sub(self.valid.0)
     }
 
-    /// Returns `None` if the current time is within the validity period. Otherwise returns a phrase that continues the
-    /// words "the certificate", such as "has expired on ...".
+    /// Returns `None` if the current time is within the validity period. Otherwise returns a phrase that is worded to
+    /// follow "the certificate", such as "has expired on ...".
     pub(crate) fn validity_fault(&self) -> Option<String> {
         let (now, (from, until)) = (unix_seconds(), self.valid);
         if now < from {
@@ -231,6 +241,7 @@ impl Certificate {
     }
 }
 
+/// Formats a DNS name, URI or IP address as text. Returns `None` for other kinds of names.
 fn alternative_name(name: &GeneralName<'_>) -> Option<String> {
     if let GeneralName::DNSName(text) | GeneralName::URI(text) = name {
         return Some(text.escape_debug().to_string());

@@ -1,5 +1,5 @@
-//! Keeps the certificate chain that the other side of an open connection has presented, so that the connection can be
-//! verified again when the trusted authorities change.
+//! Stores the certificate chain that the other side of a TLS connection has presented. With it, an open connection can
+//! be verified again when the trusted certificate authorities change.
 
 use crate::certificate::Certificate;
 use rustls::CommonState;
@@ -10,8 +10,8 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 #[derive(Clone, Debug)]
 pub struct Chain {
     pub(crate) certificates: Vec<CertificateDer<'static>>,
-    /// The time against which validity periods are checked, so that a certificate that expires later does not close an
-    /// open connection.
+    /// The time of the handshake. Later verifications check validity periods against this time, so an open connection
+    /// is not closed merely because its certificate has expired.
     pub(crate) presented_at: UnixTime,
 }
 
@@ -26,8 +26,8 @@ impl Chain {
         }
     }
 
-    /// Returns the name of the principal (the identity to which roles are granted) in the first certificate. The name
-    /// is determined by `Certificate::name`, as it is on nodes.
+    /// Returns the name of the other side, to which roles are granted. This is `Certificate::name` of the first
+    /// certificate. Returns `None` if the chain is empty, or if that certificate has no usable name.
     #[must_use]
     pub fn name(&self) -> Option<String> {
         let own = Certificate::read(self.certificates.first()?.clone())?;

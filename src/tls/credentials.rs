@@ -18,23 +18,26 @@ use rustls::{ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocol
 use std::path::Path;
 use std::sync::Arc;
 
-/// Warn this long before a certificate expires, but only in the last quarter of its lifetime (see [`NOTICE_DIVISOR`]).
-/// So a one-day certificate that is renewed twice a day causes no warning.
+/// How long before a certificate's expiry the warning begins, at most. [`NOTICE_DIVISOR`] shortens this period for
+/// short-lived certificates.
 const NOTICE_SECONDS: u64 = 14 * 24 * 3_600;
-/// A certificate's lifetime divided by this number is the longest advance notice of its expiry.
+/// The expiry warning is limited to the last `1 / NOTICE_DIVISOR` of a certificate's lifetime. For example, a one-day
+/// certificate that is renewed twice a day causes no warning.
 const NOTICE_DIVISOR: u64 = 4;
 
 /// The purpose of a set of credentials, which determines how strictly they are validated when they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Usage {
-    /// Credentials of a client. The certificate needs a name. Its dates and issuer are not checked, because only the
-    /// server can decide whether it accepts them.
+    /// Credentials of a client. The certificate needs a name (see `Certificate::name`). Its dates and issuer are not
+    /// checked, because only the server can decide whether it accepts them.
     Client,
-    /// Credentials of a server. The certificate needs a name, and must be within its validity period.
+    /// Credentials of a server that is not a cluster node, such as a proxy. The certificate needs a name, and must be
+    /// within its validity period.
     Server,
-    /// Credentials of a node. The certificate must meet the requirements of `Server`, and name a cluster and a host.
-    /// The node's own trusted authorities must accept it both as a client and as a server certificate.
+    /// Credentials of a cluster node, which is both a client and a server of other nodes. The certificate must meet the
+    /// requirements of `Server`, and must name a cluster and a host. The node's own trusted authorities must accept it
+    /// both as a client and as a server certificate.
     Node,
 }
 
@@ -137,8 +140,8 @@ impl Credentials {
 
     /// Returns the certificate that expires first, among this side's own certificate and its issuers.
     ///
-    /// The chain of issuers is followed for as many steps as the certificate file has certificates. So if an
-    /// intermediate authority is only in the CA file, the root above it may not be considered.
+    /// The search goes up one issuer for each certificate in the certificate file. For example, if that file holds only
+    /// this side's own certificate, only its direct issuer is considered, and not a root above that issuer.
     #[must_use]
     pub fn first_to_expire(&self) -> &Certificate {
         let mut link = self.certificate();
@@ -156,8 +159,8 @@ impl Credentials {
         first
     }
 
-    /// Returns a warning if [`Self::first_to_expire`] expires soon or has expired, or else if all trusted authorities
-    /// have expired. Nodes, proxies and `margay check config` all use this warning.
+    /// Returns a warning if [`Self::first_to_expire`] expires soon or has expired. Failing that, returns a warning if
+    /// all trusted authorities have expired.
     #[must_use]
     pub fn expiry_warning(&self) -> Option<String> {
         let first = self.first_to_expire();
@@ -172,11 +175,11 @@ impl Credentials {
         }
     }
 
-    /// Returns a warning if all trusted authorities have expired. CA bundles often keep an expired authority next to
-    /// its successor, so only the last one to expire counts.
+    /// Returns a warning if all trusted authorities have expired. A single expired authority causes no warning, because
+    /// CA bundles often keep one next to its successor.
     ///
-    /// `first_to_expire` does not cover this case, because a server such as the etcd proxy may trust authorities other
-    /// than the issuer of its own certificate.
+    /// `first_to_expire` does not cover this case. It looks only at the issuers of this side's certificate, and a
+    /// server may trust other authorities for its clients.
     fn expired_authorities_warning(&self) -> Option<String> {
         let last = self
             .authorities
@@ -190,8 +193,9 @@ impl Credentials {
         })
     }
 
-    /// Returns whether the authorities of these credentials accept `chain`, as that of a client or of a server. An
-    /// empty chain is accepted. Use this after a reload, to verify a connection that earlier credentials have accepted.
+    /// Returns whether the trusted authorities accept `chain`, either as a client's or as a server's certificate chain.
+    /// An empty chain is accepted. Use this after a reload, to verify a connection that was opened with earlier
+    /// credentials.
     #[must_use]
     pub fn trusts(&self, chain: &Chain) -> bool {
         let Some((own, intermediates)) = chain.certificates.split_first() else {
@@ -214,9 +218,9 @@ impl Credentials {
             })
     }
 
-    /// Returns the *epoch* of these credentials. The [`Store`](crate::Store) increments the epoch whenever a reload
-    /// removes a trusted authority. So a connection that was opened in an earlier epoch may rely on an authority that
-    /// is no longer trusted.
+    /// Returns the *epoch* of these credentials: the number of reloads by their [`Store`](crate::Store) that have
+    /// removed a trusted authority. A connection that was opened in an earlier epoch may rely on an authority that is
+    /// no longer trusted.
     #[must_use]
     pub const fn epoch(&self) -> u64 {
         self.epoch
@@ -232,9 +236,8 @@ impl Credentials {
         with_alpn(server, protocols)
     }
 
-    /// Returns the rustls configuration of a server that accepts the versions from TLS 1.2 upwards, that is, 1.2 and
-    /// 1.3. It offers the given application protocols through ALPN, and treats clients as
-    /// [`ClientCertificates::Required`] describes.
+    /// Returns the rustls configuration of a server that accepts both TLS 1.2 and TLS 1.3. The server offers the given
+    /// application protocols through ALPN. It asks for client certificates as with [`ClientCertificates::Required`].
     #[must_use]
     pub fn server_from_tls12(&self, protocols: &[&str]) -> Arc<ServerConfig> {
         with_alpn(&self.tls12_server, protocols)
@@ -265,8 +268,10 @@ pub(crate) fn read_certificates(path: &Path, bytes: &[u8]) -> Result<Vec<Certifi
     all.ok_or_else(|| FileError::new(path, "a certificate in it is damaged"))
 }
 
-/// Reads the certificate chain and the private key. Some tools write the chain with the root first. So the certificates
-/// up to the one that matches the key are reversed, which puts that one first.
+/// Parses the certificate chain and the private key, and puts the certificate that matches the key first.
+///
+/// Some tools write the chain with the root first. To handle that, the part of the chain up to the matching certificate
+/// is reversed. If an elliptic-curve key file lacks the public key, the public key is taken from a certificate.
 fn read_chain(
     files: &Files,
     contents: &Contents,
@@ -304,8 +309,8 @@ fn ders(certificates: &[Certificate]) -> Vec<CertificateDer<'static>> {
     certificates.iter().map(|it| it.der().clone()).collect()
 }
 
-/// Checks the certificate for faults that would make the other side refuse it. The error is a phrase that continues the
-/// words "the certificate".
+/// Checks this side's certificate against the requirements of `usage`. The error is a phrase that is worded to follow
+/// "the certificate".
 fn check(chain: &[Certificate], trust: &Trust, usage: Usage) -> Result<(), String> {
     let own = &chain[0];
     if own.name().is_none() {
@@ -340,7 +345,7 @@ fn describe_error(error: &Error) -> String {
 }
 
 /// Checks whether a server that trusts the CA file `authorities` would accept the client certificate in the file
-/// `certificate`. Returns `None` if so. Otherwise returns the reason, as a phrase that continues the words "the
+/// `certificate`. Returns `None` if it would. Otherwise returns the reason, which is worded to follow "the
 /// certificate".
 ///
 /// The client's own certificate must come first in its file. Unlike `Credentials::read`, this function does not reorder
@@ -366,6 +371,8 @@ pub fn client_fault(authorities: &Path, certificate: &Path) -> Result<Option<Str
 }
 
 impl Trust {
+    /// Builds the roots and the client verifier from `authorities`, which were read from the CA file `path`. Without a
+    /// CA file, no server is trusted, and clients are not asked for certificates.
     fn new(
         path: Option<&Path>,
         authorities: &[Certificate],

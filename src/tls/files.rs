@@ -15,8 +15,8 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The first byte of a certificate or key in the binary DER format.
 const DER_SEQUENCE: u8 = 0x30;
 
-/// Replacements that restore the line breaks that PEM requires. They turn the escape sequences `\r` and `\n` into line
-/// breaks, and put the `BEGIN` and `END` markers on lines of their own.
+/// Pairs of (text, replacement) that restore the line breaks that PEM requires. They turn the two-character escapes
+/// `\r` and `\n` into line breaks, and put the `BEGIN` and `END` markers on lines of their own.
 const LINE_BREAK_FIXES: [(&str, &str); 6] = [
     ("\\r", "\n"),
     ("\\n", "\n"),
@@ -55,8 +55,8 @@ impl FileError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Files {
-    /// The file with the trusted certificate authorities. Only a server that does not ask for client certificates can
-    /// omit it.
+    /// The file with the trusted certificate authorities. Without it, a server does not ask for client certificates,
+    /// and a client trusts no server.
     pub authorities: Option<PathBuf>,
     /// The file with this side's certificate and any intermediate certificates.
     pub certificate: PathBuf,
@@ -106,9 +106,11 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, FileError> {
 
 /// Normalises the content of a PEM file to non-empty lines without indentation.
 ///
-/// PEM is ASCII, so zero bytes and non-ASCII bytes are dropped, which also handles UTF-16 and byte order marks. Missing
-/// line breaks are restored: concatenated files may lack the break between them, and text from an environment variable
-/// may lack all breaks.
+/// PEM is ASCII, so zero bytes and non-ASCII bytes are dropped. This converts UTF-16 to ASCII, and removes byte order
+/// marks.
+///
+/// Missing line breaks are restored. Concatenated files may lack the break between them, and text from an environment
+/// variable may lack all breaks.
 fn normalise_pem(bytes: &[u8]) -> String {
     let ascii = bytes.iter().filter(|byte| (1..0x80).contains(*byte));
     let text: String = ascii.map(|byte| char::from(*byte)).collect();
@@ -120,6 +122,8 @@ fn normalise_pem(bytes: &[u8]) -> String {
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 
+/// Returns whether `bytes` look like DER: a sequence tag, followed by a length that takes several bytes. The first byte
+/// of such a length is at least 0x80, so it is not ASCII.
 fn is_binary(bytes: &[u8]) -> bool {
     matches!(bytes, [DER_SEQUENCE, 0x80..=0xff, ..])
 }

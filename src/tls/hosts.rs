@@ -1,9 +1,11 @@
 //! Protects HTTP ports against DNS rebinding.
 //!
 //! A web page can make its own domain name resolve to 127.0.0.1, and then read the responses of a loopback port that
-//! has no TLS. Only the `Host` header reveals this, because it contains the page's domain. But a legitimate proxy on
-//! the same host may also send a foreign name. So by default such a request is served with a warning, and it is refused
-//! only if the operator has chosen that.
+//! has no TLS. Only the `Host` header reveals the attack, because it contains the page's domain.
+//!
+//! A host name is *foreign* unless it is `localhost`, a subdomain of `localhost`, or an IP address. A legitimate proxy
+//! on the same machine may also send a foreign name. So requests for foreign names are refused only if the operator has
+//! chosen that. By default they are served, and the first one on a loopback port without TLS causes a warning.
 
 use core::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -14,15 +16,15 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 pub enum HostVerdict {
     /// Serve the request.
     Serve,
-    /// Serve the request, and warn the operator. A `HostRule` returns this for the first suspicious request, and not
-    /// for later ones.
+    /// Serve the request, and warn the operator. A `HostRule` returns this for the first request with a foreign host
+    /// name, and not for later ones.
     Warn,
     /// Refuse the request.
     Refuse,
 }
 
-/// The policy of one HTTP port for requests whose `Host` header is neither `localhost` nor an IP address. Such a
-/// request may be a DNS rebinding attack.
+/// The policy of one HTTP port for requests with a *foreign* host name, which may be a DNS rebinding attack. A name in
+/// the `Host` header is foreign unless it is `localhost`, a subdomain of `localhost`, or an IP address.
 #[derive(Debug)]
 pub struct HostRule {
     /// Whether requests for foreign host names are refused.
@@ -32,8 +34,10 @@ pub struct HostRule {
 }
 
 impl HostRule {
-    /// Creates the policy for a port that listens on `listen`. If `refuses` is set, requests for foreign host names are
-    /// refused. Otherwise they are served, and the first causes a warning if the port is on loopback and has no TLS.
+    /// Creates the policy for a port that listens on `listen`.
+    ///
+    /// If `refuses` is set, requests for foreign host names are refused. Otherwise they are served. The first one that
+    /// is served causes a warning if `listen` is a loopback address and `has_tls` is false.
     #[must_use]
     pub fn new(listen: SocketAddr, has_tls: bool, refuses: bool) -> Self {
         let must_warn = (!has_tls && listen.ip().to_canonical().is_loopback()).into();

@@ -32,8 +32,8 @@ pub struct IssuedCertificate {
     pub key_pem: String,
 }
 
-/// Returns the validity period, in seconds since 1970, for a certificate that is issued now and expires after `time`.
-/// The period starts ten minutes in the past, to tolerate clock skew.
+/// Returns the validity period for a certificate that is issued now and is to last for the duration `time`. Both ends
+/// are in seconds since 1970. The period starts ten minutes in the past, to tolerate clock skew.
 #[must_use]
 pub fn valid_for(time: Duration) -> RangeInclusive<u64> {
     let now = unix_seconds();
@@ -55,7 +55,7 @@ impl Authority {
         cluster: &str,
         valid: RangeInclusive<u64>,
     ) -> Result<(Self, IssuedCertificate), IssueError> {
-        // The time in the name distinguishes this authority from an authority that it replaces.
+        // The name includes the current time, so that a replacement authority has a different name from the old one.
         let name = format!("Margay authority of {}", date(unix_seconds()));
         let unit = format!("{AUTHORITY_UNIT}{cluster}");
         let mut params = subject(CertificateParams::default(), (&name, &unit), &valid);
@@ -70,8 +70,8 @@ impl Authority {
         Ok((authority, issued))
     }
 
-    /// Reads an authority from its certificate file and key file. The certificate file may contain several
-    /// certificates, of which the one that matches the key is used.
+    /// Reads an authority from its certificate file and key file. If the certificate file contains several
+    /// certificates, the first one that matches the key is used.
     ///
     /// # Errors
     /// Fails if a file cannot be read or parsed, if no certificate matches the key, or if the certificate is outside
@@ -148,6 +148,8 @@ impl Authority {
         self.sign(subject(params, (name, "margay-client"), &valid))
     }
 
+    /// Generates a key, and signs a certificate for it. The certificate is valid for a client. If `params` names any
+    /// host, it is also valid for a server.
     fn sign(&self, mut params: CertificateParams) -> Result<IssuedCertificate, IssueError> {
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;

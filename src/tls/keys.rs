@@ -1,5 +1,5 @@
-//! Checks whether the key of a certificate is of a supported type, and completes elliptic-curve private keys that lack
-//! their public key. *Provider* means the cryptography provider of rustls.
+//! Checks whether the key of a certificate is of a supported type. Also adds the public key to an elliptic-curve
+//! private key that lacks it. In this file, *provider* means the cryptography provider of rustls.
 
 use crate::certificate::Certificate;
 use rustls::crypto::CryptoProvider;
@@ -10,8 +10,9 @@ use x509_parser::public_key::PublicKey;
 /// The sizes of RSA keys whose signatures the provider can verify.
 const RSA_BITS: std::ops::RangeInclusive<usize> = 2_048..=8_192;
 
-/// The first bytes inside the DER structure of an elliptic-curve private key (RFC 5915): the version, and the tag of
-/// the secret.
+/// The first bytes inside the DER structure of an elliptic-curve private key (RFC 5915). They are the version
+/// (`INTEGER`, length 1, value 1) and the tag of the `OCTET STRING` that holds the secret. The secret's length follows
+/// them.
 const CURVE_KEY_START: [u8; 4] = [0x02, 1, 1, 0x04];
 
 /// Returns whether `provider` can verify signatures that are made with the key of this certificate.
@@ -24,7 +25,8 @@ pub(crate) fn has_supported_key(certificate: &Certificate, provider: &CryptoProv
     })
 }
 
-/// Returns the DER-encoded version and secret of a P-256 or P-384 private key, or `None` if `key` has no such fields.
+/// Returns the part of a P-256 or P-384 private key that holds its version and its secret, still DER-encoded. The
+/// secret has 32 or 48 bytes. Returns `None` if `key` has no such part.
 pub(crate) fn curve_secret<'a>(key: &'a PrivateKeyDer<'_>) -> Option<&'a [u8]> {
     let rest = &key.secret_der()[find(key.secret_der(), &CURVE_KEY_START)?..];
     let bytes = rest
@@ -37,6 +39,9 @@ pub(crate) fn curve_secret<'a>(key: &'a PrivateKeyDer<'_>) -> Option<&'a [u8]> {
 ///
 /// Java omits the public key from a private key file, but the provider requires it. When the provider loads the result,
 /// it checks that the secret and the public key belong together.
+///
+/// The result is a DER `SEQUENCE` (tag 0x30). After `secret`, it has the field `[1]` (tag 0xa1), which holds the public
+/// key as a `BIT STRING` (tag 0x03).
 pub(crate) fn with_public_key(
     secret: &[u8],
     certificate: &Certificate,
@@ -50,7 +55,8 @@ pub(crate) fn with_public_key(
     Some(PrivateKeyDer::Sec1(key.into()))
 }
 
-/// Encodes a DER element with the given tag. Returns `None` if `value` is longer than 255 bytes.
+/// Encodes a DER element with the given tag. A length of 128 or more is prefixed with 0x81. Returns `None` if `value`
+/// is longer than 255 bytes.
 fn der_value(tag: u8, value: &[u8]) -> Option<Vec<u8>> {
     Some(match u8::try_from(value.len()).ok()? {
         length @ ..0x80 => [&[tag, length], value].concat(),

@@ -1,11 +1,12 @@
-//! Loads and validates certificates, and provides TLS 1.3 on top of rustls without performing network I/O. The caller
-//! moves the bytes between a `Stream` and its socket.
+//! Loads and validates certificates, and provides TLS 1.3 on top of rustls without performing network I/O.
 //!
-//! ```text
-//!   Files ── read ──> Credentials ──> Stream: converts between TLS records and plain bytes
-//!     │                   ▲             │
-//!     └─ Store ── reloads the files     └─> the Certificate of the other side
-//! ```
+//! The main types are:
+//!
+//! * `Files` holds the paths of a certificate, its private key, and the trusted certificate authorities.
+//! * `Credentials` holds the validated contents of these files.
+//! * `Store` holds the current `Credentials`, and reloads them from the files.
+//! * `Stream` uses `Credentials` to encrypt and decrypt one connection. The caller moves the bytes between the `Stream`
+//!   and its socket. After the handshake, the `Stream` provides the `Certificate` of the other side.
 //!
 //! The crate keeps these invariants:
 //!

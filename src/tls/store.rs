@@ -11,11 +11,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReloadResult {
-    /// There is nothing new to report, and the same credentials stay in use.
+    /// The same credentials stay in use. The files are unchanged, may still be in the middle of an update, or were
+    /// rejected with the same error as last time.
     Unchanged,
     /// New credentials are in use.
     Changed,
-    /// The files were rejected, and the old credentials stay in use. Further attempts that fail with the same error
+    /// The new files were refused, and the old credentials stay in use. Further attempts that fail with the same error
     /// return `Unchanged`.
     Refused(FileError),
 }
@@ -24,10 +25,10 @@ pub enum ReloadResult {
 pub struct Store {
     files: Files,
     usage: Usage,
-    /// The contents of the files. This lock is held while they are read. It is separate from `state`, so that a thread
-    /// that needs the credentials never waits for the disk.
+    /// The contents of the files. This lock is held while the files are read. It is separate from the lock of `state`,
+    /// so that a thread that needs the credentials never waits for the disk.
     file_state: Mutex<FileState>,
-    /// The current credentials, and the reason why the files were last rejected, if they were.
+    /// The current credentials, and the error of the latest reload if that reload refused the files.
     state: Mutex<(Arc<Credentials>, Option<FileError>)>,
     /// The addresses at which others reach this process. A renewed certificate must stay valid for their hosts.
     addresses: Mutex<Vec<String>>,
@@ -74,19 +75,23 @@ impl Store {
         Arc::clone(&lock(&self.state).0)
     }
 
-    /// Makes reloads reject a certificate that is not valid for the host of `address`, if the current certificate is
-    /// valid for it. `address` has the form `host:port`, and replaces the addresses of earlier calls.
+    /// Calls `keep_hosts_of` with the single address `address`, which has the form `host:port`. Reloads then refuse a
+    /// new certificate that drops this host.
     pub fn keep_host_of(&self, address: &str) {
         self.keep_hosts_of(vec![address.to_owned()]);
     }
 
-    /// Makes reloads reject a certificate that loses any host of `addresses`: the current certificate is valid for that
-    /// host, but the new one is not. The addresses have the form `host:port`, and replace those of earlier calls.
+    /// Sets the addresses at which others reach this process, in the form `host:port`. They replace the addresses of
+    /// earlier calls.
+    ///
+    /// From now on, a reload refuses a new certificate that drops one of these hosts. A host is dropped if the current
+    /// certificate is valid for it and the new certificate is not.
     pub fn keep_hosts_of(&self, addresses: Vec<String>) {
         *lock(&self.addresses) = addresses;
     }
 
-    /// Returns the reason why the files were rejected, until a reload finds valid files again.
+    /// Returns the error with which a reload has refused the files. Returns `None` if no reload has refused them, or if
+    /// a later reload has found valid files.
     #[must_use]
     pub fn refusal(&self) -> Option<FileError> {
         lock(&self.state).1.clone()
@@ -99,8 +104,8 @@ impl Store {
         self.apply_last_read(&mut file_state)
     }
 
-    /// Reads the files, and reloads the credentials only if the contents are the same as at the previous read. Files
-    /// that differ from the previous read may still be in the middle of an update.
+    /// Reloads like `reload`, but only if two consecutive reads of the files give the same result. If the files differ
+    /// from the previous read, they may be in the middle of an update, and the result is `Unchanged`.
     pub fn reload_if_settled(&self) -> ReloadResult {
         let mut file_state = lock(&self.file_state);
         let before = std::mem::replace(&mut file_state.last, self.files.read());
@@ -129,8 +134,8 @@ impl Store {
         }
     }
 
-    /// Builds the credentials that would replace the current ones, and checks that they are an acceptable replacement.
-    /// If a trusted authority was removed, they get the next epoch (see `Credentials::epoch`).
+    /// Builds new credentials from `contents`, and checks that they may replace the current ones. If they lack an
+    /// authority that is trusted now, their `Credentials::epoch` is one higher.
     fn successor(&self, contents: &Contents) -> Result<Credentials, FileError> {
         let old = self.current();
         let mut new = Credentials::new(&self.files, contents, self.usage)?;
@@ -150,9 +155,10 @@ impl Store {
         Ok(new)
     }
 
-    /// Returns a reason to reject `new` if it has lost a host or the server usage that clients are known to need. Other
-    /// changes, such as a different issuer, are not detected. The reason is a phrase that continues the words "the
-    /// certificate".
+    /// Returns the reason why clients that accept `old` would refuse `new`, worded to follow "the certificate".
+    ///
+    /// Checks that `new` keeps the hosts of `addresses`. For `Usage::Server`, also checks that it keeps the extended
+    /// key usage for servers. Other changes, such as a different issuer, are not detected.
     fn regression(&self, old: &Certificate, new: &Certificate) -> Option<String> {
         let addresses = lock(&self.addresses).clone();
         let named: Vec<&String> = addresses.iter().filter(|it| old.is_for(it)).collect();
@@ -165,9 +171,8 @@ impl Store {
         if old.is_for_servers() && !new.is_for_servers() {
             return Some("lacks the extended key usage for servers".to_owned());
         }
-        // If the old certificate matches none of the addresses, as when the server listens on 0.0.0.0, the name that
-        // clients use is unknown. In that case, require that the new certificate keeps at least one host of the old
-        // one.
+        // The old certificate may match none of the addresses, for example if the server listens on 0.0.0.0. Then it is
+        // unknown which name clients use, so the new certificate must keep at least one host of the old one.
         let keeps_one = old.hosts().is_empty()
             || old
                 .hosts()

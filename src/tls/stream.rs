@@ -15,7 +15,8 @@ const HANDSHAKE: u8 = 22;
 /// The TLS content type of an alert record.
 const ALERT: u8 = 21;
 
-/// Returns whether `bytes`, the first bytes received on a connection, look like the start of a TLS handshake.
+/// Returns whether `bytes`, the first bytes received on a connection, look like the start of a TLS handshake. A
+/// handshake record begins with its content type and then the major protocol version, which is 3.
 #[must_use]
 pub const fn begins_handshake(bytes: &[u8]) -> bool {
     matches!(bytes, [HANDSHAKE] | [HANDSHAKE, 3, ..])
@@ -27,7 +28,8 @@ pub struct Stream {
     connection: Connection,
     credentials: Arc<Credentials>,
     has_received: bool,
-    /// The time at which the connection was opened. Validity periods are checked against it after a reload.
+    /// The time at which the connection was opened. `is_trusted_by` checks the validity periods of certificates against
+    /// this time.
     began: UnixTime,
 }
 
@@ -72,8 +74,11 @@ impl Stream {
     /// Processes `bytes` that were received from the socket, and appends the decrypted data to `plain`.
     ///
     /// # Errors
-    /// Fails if the handshake is refused or the bytes are not valid TLS. The connection must then be closed.
-    /// [`Self::send`] may still produce an alert that gives the other side the reason.
+    /// Fails if the handshake is refused or the bytes are not valid TLS. If the first byte is `M`, with which Margay's
+    /// unencrypted protocol begins, the error says that the other side has TLS switched off.
+    ///
+    /// After an error, the connection must be closed. [`Self::send`] may still produce an alert that gives the other
+    /// side the reason.
     pub fn receive(&mut self, mut bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), Failure> {
         if !self.has_received && !matches!(bytes, [] | [HANDSHAKE | ALERT, ..]) {
             let text = match bytes.first() {
@@ -101,8 +106,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Encrypts `plain`, and appends all TLS records that are ready to be sent to `out`. During the handshake, `plain`
-    /// is buffered until the handshake has finished.
+    /// Encrypts `plain`, and appends to `out` all TLS records that are ready to be sent. If the handshake is still in
+    /// progress, `plain` is buffered until it has finished.
     pub fn send(&mut self, plain: &[u8], out: &mut Vec<u8>) {
         // Neither write can fail, because there is no buffer limit, and the records are written to memory.
         let _ = self.connection.writer().write_all(plain);
@@ -144,8 +149,8 @@ impl Stream {
         !self.is_handshaking() && credentials.trusts(&chain)
     }
 
-    /// Returns the certificate of the other side, once the handshake has proved that the other side owns its private
-    /// key.
+    /// Returns the certificate of the other side. It is available once the handshake has proved that the other side
+    /// holds the certificate's private key.
     ///
     /// # Errors
     /// Fails if the handshake has not finished, if the other side has presented no certificate, or if the certificate

@@ -1,11 +1,13 @@
 //! Computes the CRC-32C checksums of network frames and log records.
 //!
-//! Most of these inputs are short. The `crc32c` crate first splits its input into aligned parts for three parallel
-//! streams, which takes more instructions than checksumming a few hundred bytes. So on x86-64 with SSE 4.2, short
-//! inputs use the CPU's CRC instructions directly.
+//! Most of these inputs are short. The `crc32c` crate is tuned for long inputs, which it splits into three parts that
+//! it checksums in parallel. For a few hundred bytes, its setup takes more instructions than the checksum itself. So on
+//! x86-64 with SSE 4.2, short inputs bypass the crate and use the CPU's CRC instructions directly.
 
-/// Returns the CRC-32C of `bytes`. The function is generic so that the compiler knows the length of an array, and can
-/// avoid a loop for a short one.
+/// Returns the CRC-32C of `bytes`.
+///
+/// The function is generic so that it can take an array, whose length is known at compile time. For a short array, the
+/// compiler then needs no loop.
 #[inline]
 #[must_use]
 pub fn crc32c(bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
@@ -25,7 +27,7 @@ pub fn crc32c_append(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
     crc32c::crc32c_append(before, bytes.as_ref())
 }
 
-/// The smallest input size for which the `crc32c` crate uses its three parallel streams.
+/// The smallest input size at which the `crc32c` crate checksums three parts in parallel.
 #[cfg(target_arch = "x86_64")]
 const PARALLEL_BYTES_MIN: usize = 768;
 
@@ -40,8 +42,8 @@ fn in_one_stream(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
             _mm_crc32_u64(sum, u64::from_le_bytes(*word))
         })
     };
-    // After the 64-byte blocks, handle the rest with one step for each bit of its length. A loop over words would spend
-    // more instructions on counting than on the checksum.
+    // Process whole 64-byte blocks first. Then take 32, 16, 8, 4, 2 and 1 bytes from the rest, each at most once. A
+    // loop over the rest would spend more instructions on counting than on the checksum.
     let (lines, mut rest) = bytes.as_ref().as_chunks::<64>();
     let mut wide = lines
         .iter()

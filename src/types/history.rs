@@ -1,15 +1,15 @@
 //! Defines the *history* of a Raft group: the list of its forced recoveries.
 //!
-//! In a forced recovery, an operator lets a group continue without its quorum. Log indexes may then refer to different
-//! entries than before, so replicas must know which recoveries each of them has gone through. Counting the recoveries
-//! would not be enough, because two survivors that cannot reach each other could each be recovered, and arrive at the
-//! same count. So each recovery is identified by a unique number, its *ballot*. In this example, `a`, `b` and `c` are
-//! ballots:
+//! In a forced recovery, an operator lets a group continue without its quorum. A log index may then refer to a
+//! different entry than before. So replicas must be able to tell whether they have gone through the same recoveries.
 //!
-//! ```text
-//!   [] ──> [a] ──> [a, b]     a history supersedes each of its prefixes
-//!    └───> [c]                [a] and [c] are forks: their replicas exchange nothing until an operator chooses
-//! ```
+//! Counting the recoveries is not enough. Two surviving replicas that cannot reach each other could be recovered
+//! separately, and would have the same count. So each recovery is identified by a unique number, its *ballot*. In this
+//! example, `a`, `b` and `c` are ballots:
+//!
+//! * The history `[a, b]` supersedes its prefixes `[a]` and `[]`.
+//! * The histories `[a]` and `[c]` are *forks*, because neither is a prefix of the other. Their replicas exchange
+//!   nothing until an operator chooses one of them.
 //!
 //! Where there is no space for the whole list, a 32-bit *recovery number* stands for the history.
 
@@ -22,12 +22,14 @@ use core::fmt;
 /// Test: `a_history_has_a_bound`.
 pub const RECOVERIES_MAX: usize = 255;
 
-/// The bit that is set in the recovery number of every non-empty history. Older cluster versions use a plain count of
-/// recoveries as the recovery number, which never gets this large.
+/// The bit that is set in the recovery number of every non-empty history. Older cluster versions stored a plain count
+/// of recoveries instead. Such a count never has this bit set, so the two can be told apart.
 const RECOVERED: u32 = 1 << 31;
 
-/// The unique id of one run of a forced recovery, in which an operator lets a group continue without its quorum. Each
-/// run chooses a ballot that is greater than all ballots that it learns of.
+/// The unique id of one attempt at a forced recovery, in which an operator lets a group continue without its quorum.
+/// Each attempt chooses a ballot that is greater than all ballots that it learns of.
+///
+/// Ballots are ordered first by their *round*, a counter that `next` increments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Ballot(u64);
@@ -39,14 +41,15 @@ impl Ballot {
         Self(number)
     }
 
-    /// Returns the raw number. The upper 16 bits are the round, which `next` increments. The next 16 bits are the node
-    /// that [`Self::keeper`] returns, and the lower 32 bits are random.
+    /// Returns the raw number. The upper 16 bits are the round. The next 16 bits are the node id that [`Self::keeper`]
+    /// returns. The lower 32 bits are random.
     #[must_use]
     pub const fn number(self) -> u64 {
         self.0
     }
 
-    /// Returns a ballot of the next round. `random` distinguishes it from the ballots of other runs in that round.
+    /// Returns a ballot whose round is one higher, up to the maximum of 65,535. The other 48 bits are taken from
+    /// `random`, so that concurrent attempts get different ballots.
     #[must_use]
     pub const fn next(self, random: u64) -> Self {
         let round = (self.0 >> 48) + 1;
@@ -54,20 +57,22 @@ impl Ballot {
         Self(round << 48 | random >> 16)
     }
 
-    /// Returns this ballot with `node` recorded as its *keeper*. When group 0 (the cluster's metadata group) is
-    /// recovered, it continues with the log of that node.
+    /// Returns this ballot with `node` recorded as its *keeper*. In a recovery of group 0 (the cluster's metadata
+    /// group), the keeper is the node whose log that group continues with.
     #[must_use]
     pub const fn kept_by(self, node: NodeId) -> Self {
         Self(self.0 & !(0xFFFF << 32) | (node.number() as u64) << 32)
     }
 
-    /// Returns the node that [`Self::kept_by`] recorded. In ballots that older releases created, this value is random.
+    /// Returns the node that [`Self::kept_by`] recorded: in a recovery of the metadata group, the node whose log was
+    /// chosen. Older releases recorded no node, so their ballots give a random value.
     #[must_use]
     pub const fn keeper(self) -> NodeId {
         let [.., low, high, _, _] = self.0.to_le_bytes();
         NodeId::new(u16::from_le_bytes([low, high]))
     }
 
+    /// Returns the recovery number of a history whose last recovery has this ballot.
     const fn history_number(self) -> u32 {
         let [first, second, third, fourth, ..] = self.0.to_le_bytes();
         u32::from_le_bytes([first, second, third, fourth]) | RECOVERED
@@ -86,7 +91,7 @@ impl fmt::Display for Ballot {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Recovery {
-    /// The id of the run that carried out the recovery.
+    /// The id of this recovery.
     pub ballot: Ballot,
     /// The index of the last entry that was kept. Later indexes refer to different entries than before the recovery.
     pub kept: Index,
@@ -118,15 +123,16 @@ impl History {
         self.0.is_empty()
     }
 
-    /// Returns this history extended by a recovery that kept the entries up to `kept`, with their term recorded as
-    /// zero. Returns `None` if the history already has [`RECOVERIES_MAX`] recoveries.
+    /// Returns a copy of this history with one more recovery, which kept the entries up to the index `kept`. The
+    /// recovery's `term` is set to zero; use `and_at` to give a term. Returns `None` if the history already has
+    /// [`RECOVERIES_MAX`] recoveries.
     #[must_use]
     pub fn and(&self, ballot: Ballot, kept: Index) -> Option<Self> {
         self.and_at(ballot, Term::ZERO, kept)
     }
 
-    /// Returns this history extended by a recovery whose last kept entry has the index `kept` and the term `term`.
-    /// Returns `None` if the history already has `RECOVERIES_MAX` recoveries.
+    /// Returns a copy of this history with one more recovery, whose last kept entry has the index `kept` and the term
+    /// `term`. Returns `None` if the history already has `RECOVERIES_MAX` recoveries.
     #[must_use]
     pub fn and_at(&self, ballot: Ballot, term: Term, kept: Index) -> Option<Self> {
         let all = self.0.iter().copied();
@@ -135,16 +141,16 @@ impl History {
     }
 
     /// Returns the recovery number, which stands for this history where there is no space for the whole list. It is 0
-    /// for the empty history. Otherwise it consists of 31 random bits of the last ballot, with the highest bit set.
+    /// for the empty history. Otherwise it is the lowest 31 bits of the last ballot, with the highest bit set.
     #[must_use]
     pub fn number(&self) -> u32 {
         self.0.last().map_or(0, |last| last.ballot.history_number())
     }
 
-    /// Converts the recovery number that is stored with a replica to the `number` of that replica's history.
+    /// Normalises a stored recovery number, so that it can be compared with the result of `number`.
     ///
-    /// Older cluster versions only counted recoveries, and recorded no history. Such a count is converted to 0, the
-    /// number of the empty history. Other values are returned unchanged.
+    /// Older cluster versions recorded no history, and stored only a count of recoveries. Such a count becomes 0, the
+    /// recovery number of the empty history. Other values are returned unchanged.
     #[must_use]
     pub const fn number_of(recovery_number: u32) -> u32 {
         match recovery_number & RECOVERED {
@@ -153,8 +159,8 @@ impl History {
         }
     }
 
-    /// Returns the recoveries that follow the prefix of this history whose recovery number is `number`. Returns `None`
-    /// if no prefix has that number.
+    /// Returns the recoveries that a replica with the recovery number `number` has missed. Returns `None` if no prefix
+    /// of this history has that recovery number.
     #[must_use]
     pub fn recoveries_since(&self, number: u32) -> Option<&[Recovery]> {
         if number == 0 {
@@ -172,15 +178,15 @@ impl History {
         pairs.take_while(|(own, other)| own == other).count()
     }
 
-    /// Returns the lowest `kept` index of the recoveries after the first `count`. The entries up to that index survived
-    /// all of these recoveries. Returns `None` if there are no such recoveries.
+    /// Skips the first `count` recoveries, and returns the lowest `kept` index of the remaining ones. The entries up to
+    /// that index have survived all of the remaining recoveries. Returns `None` if none remain.
     #[must_use]
     pub fn kept_since(&self, count: usize) -> Option<Index> {
         self.0.iter().skip(count).map(|it| it.kept).min()
     }
 
-    /// Appends the encoded history to `bytes`: one byte with the number of recoveries, and then the ballot, index and
-    /// term of each, all as little-endian `u64`.
+    /// Appends the encoded history to `bytes`. The first byte is the count of recoveries. Each recovery follows as
+    /// three little-endian `u64` values: `ballot`, `kept` and `term`.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.push(u8::try_from(self.0.len()).unwrap_or(u8::MAX));
         for recovery in self.0.iter().take(RECOVERIES_MAX) {
@@ -228,9 +234,9 @@ impl fmt::Display for History {
 
 /// A log index of a group, together with the history (the list of forced recoveries) in which it is valid.
 ///
-/// Revisions are compared by history first. So every revision after a recovery is greater than every revision before
-/// it, whatever their indexes are. If neither history is a prefix of the other, the revisions are not comparable, and
-/// `<`, `>` and `==` all return `false`.
+/// Revisions are compared by history first, and then by index. So a revision from after a recovery is greater than one
+/// from before that recovery, even if its index is lower. If neither history is a prefix of the other, the revisions
+/// are not comparable, and `<`, `>` and `==` all return `false`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -249,7 +255,8 @@ impl Revision {
     }
 
     /// Packs the revision into a single number that preserves the order of comparable revisions. The highest byte is
-    /// the count of recoveries, and the lower bytes are the index.
+    /// the count of recoveries, and the lower bytes are the index. Despite its type, the result is not a log index once
+    /// the group has been recovered.
     #[must_use]
     pub fn flat(&self) -> Index {
         Index::new((self.history.0.len() as u64) << 56 | self.index.number())

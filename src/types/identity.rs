@@ -3,6 +3,7 @@
 use crate::{GroupId, ReplicaNumber};
 use core::fmt;
 
+/// Defines a newtype over 16 bytes, with the given documentation and name.
 macro_rules! identity {
     ($(#[$documentation:meta])* $name:ident) => {
         $(#[$documentation])*
@@ -34,8 +35,8 @@ macro_rules! identity {
             }
         }
 
-        /// Formats the first four bytes as eight hexadecimal digits with a dash, which is enough for a person to tell
-        /// ids apart.
+        /// Formats the first four bytes in hexadecimal, as in `1a2b-3c4d`. That is enough for a person to tell ids
+        /// apart.
         impl fmt::Display for $name {
             fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
                 let [a, b, c, d, ..] = self.0;
@@ -46,18 +47,21 @@ macro_rules! identity {
 }
 
 identity! {
-    /// The id under which a client opens a session. A client chooses a random id, and derives a different id from it
-    /// for each of its sessions. A session for an idempotency key uses the hash of that key instead.
+    /// The id under which a client opens a session. A client chooses one random id, and derives from it a different id
+    /// for each of its sessions.
+    ///
+    /// A command may instead carry an *idempotency key*, which the caller chooses so that a retry is not executed
+    /// twice. Such a command has a session of its own, whose `ClientId` is a hash of the key.
     ClientId
 }
 identity! {
-    /// The id of a cluster: the hash of its initial configuration (its name and its first nodes). Equal ids therefore
-    /// mean the same initial configuration.
+    /// The id of a cluster. It is a hash of the cluster's initial configuration: its name and its first nodes. Clusters
+    /// with the same id therefore began with the same configuration.
     ClusterId
 }
 identity! {
     /// The id of a node's data directory, assigned when the directory is formatted. A node that has lost its disk gets
-    /// a new incarnation.
+    /// a new `Incarnation`, but a restart does not change it.
     Incarnation
 }
 

@@ -1,25 +1,29 @@
 //! The ids and numbers that all parts of Margay share. Each has its own type, so that they cannot be mixed up.
 //!
-//! `margay-raft` and `margay-machine` must not depend on each other, and share these types through this crate.
+//! The crates `margay-raft` and `margay-machine` both need these types, but must not depend on each other.
 //!
 //! | types | meaning |
 //! | --- | --- |
 //! | [`Index`], [`Term`] | a position in a Raft log, and a Raft term |
-//! | [`GroupId`], [`NodeId`], [`ShardId`] | the ids of Raft groups, servers, and the cores of a server |
-//! | [`ReplicaNumber`], [`SessionId`] | the ids of replicas and client sessions within a group |
-//! | [`Stamp`] | distinguishes groups that were given the same id |
-//! | [`History`], [`Ballot`], [`Revision`] | a group's forced recoveries, a recovery's id, an index in a history |
-//! | [`SequenceNumber`], [`OperationId`] | the number of a command in its session, and the id of an operation |
-//! | [`Rules`] | the cluster version, which decides how entries are applied |
-//! | [`LogTime`], [`Ticks`] | a group's replicated clock, and the unit of Raft's timeouts |
-//! | [`ClientId`], [`ClusterId`], [`Incarnation`] | the 128-bit ids of clients, clusters and data directories |
+//! | [`GroupId`], [`NodeId`], [`ShardId`] | the ids of a Raft group, a server, and one core of a server |
+//! | [`ReplicaNumber`], [`SessionId`] | the ids of a replica and of a client session within a group |
 //! | [`ReplicaId`] | the globally unique id of a replica |
-//! | [`Random`] | the seeded generator for election timeouts, the faults of tests, and other random choices |
+//! | [`Stamp`] | a value that distinguishes two groups that were given the same id |
+//! | [`History`] | a group's forced recoveries, in which an operator let it continue without a quorum |
+//! | [`Ballot`] | the id of a forced recovery |
+//! | [`Revision`] | a log index, together with the `History` in which it is valid |
+//! | [`SequenceNumber`] | the number of a command in its client session |
+//! | [`OperationId`] | the id of an operation of a state machine |
+//! | [`Rules`] | the cluster version, which decides how log entries are applied |
+//! | [`LogTime`] | a time on a group's replicated clock |
+//! | [`Ticks`] | a duration in the unit of Raft's timeouts |
+//! | [`ClientId`], [`ClusterId`], [`Incarnation`] | the 128-bit ids of a client, a cluster and a data directory |
+//! | [`Random`] | a seeded random number generator, for example for election timeouts |
 //!
 //! The feature `checksum` adds CRC-32C. With the feature `mutants`, tests can inject deliberate bugs.
 //!
 //! Invariants:
-//! * Without these two features, the crate is `no_std`, and so uses no clock and does no I/O.
+//! * Without `checksum` and `mutants`, the crate is `no_std`, and so uses no clock and does no I/O.
 //! * The crate depends on no other crate of Margay.
 
 #![no_std]

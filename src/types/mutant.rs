@@ -1,21 +1,23 @@
 //! Defines *mutants*: deliberate bugs that tests inject, one at a time, to prove that the tests can detect them.
 //!
 //! Tests are built with the feature `mutants`. Without that feature, [`is`] is a constant `false`, and the compiler
-//! removes the buggy code. Each mutant is checked in the code that it breaks:
+//! removes the buggy code. The buggy code stands next to the correct code, behind a condition:
 //!
 //! ```text
 //!   if mutant::is(Mutant::TornTailKept) { .. what a wrong implementation would do .. }
 //! ```
 //!
 //! The active mutant is a setting of the whole process. For example, `MARGAY_MUTANT=torn-tail-kept` activates a mutant
-//! in any binary that was built with the feature, whether the server or a test. The simulator's option `--mutant`, and
-//! tests that do several runs, choose the mutant themselves.
+//! in any binary that was built with the feature, whether the server or a test. The simulator's option `--mutant`
+//! overrides that variable, and so does a test that calls `choose`.
 //!
-//! Each variant's comment describes the buggy behaviour, and names a test that fails because of it. Many mutants also
-//! make some seeds of the simulator fail. "Noticed by its seed" marks those that rely on such a seed instead of a test.
-//! `tests/simulation/noticed.txt` lists the first failing seed of each such mutant, with the reported failure. A
-//! change in how the simulator draws faults changes these seeds. The first command below finds them again, and the
-//! second runs one mutant:
+//! Each variant's comment describes the buggy behaviour, and says what detects it:
+//! * "Test:" names a test that fails with the mutant, or a script in `tests/raft/scripts` that does.
+//! * "Noticed by its seed" means that a simulator run with a known random seed fails with the mutant.
+//!
+//! `tests/simulation/noticed.txt` lists the mutants that the simulator detects, each with its first failing seed and
+//! the reported failure. The seeds change whenever the simulator changes how it draws faults. The first command below
+//! finds them again, and the second runs one mutant:
 //!
 //! ```text
 //! cargo run --release -p margay-simulation --features mutants -- --find --seeds 1..1001 > tests/simulation/noticed.txt
@@ -26,11 +28,13 @@
 //! detected.
 //!
 //! The variants use these terms:
-//! * A *checkpoint* is a snapshot of a group's state.
+//! * A *checkpoint* is a snapshot of a group's state. Its *pointer* is the log record that refers to it.
 //! * A *kept entry* is a log entry that a state machine retains as part of its state.
-//! * A *batch* is a set of log records that go to disk together. It is *covered* once a later durable batch records
-//!   it as durable.
+//! * A *batch* is a set of log records that go to disk together. A batch is *covered* once a later batch, itself
+//!   durable, records that the earlier one is durable.
 //! * A *shard* is one core of a node, with its own log. The *manifest* is the node's metadata file.
+//! * An *invitation* is a leader's request that a node create a replica.
+//! * In a *forced recovery*, an operator lets a group continue without its quorum.
 
 #[cfg(feature = "mutants")]
 mod choice;
@@ -96,7 +100,7 @@ mutants! {
     /// A follower acknowledges entries before they are durable.
     /// Test: `an_acknowledgement_waits_for_the_contiguous_prefix`.
     AcknowledgedBeforeWrite = "acknowledged-before-write",
-    /// A replica ignores the proof that it has lost votes or acknowledged entries.
+    /// A replica ignores evidence that it has lost votes or acknowledged entries.
     /// Test: `a_replica_whose_disk_went_back_elects_nobody`.
     ProofIgnored = "proof-ignored",
     /// A replica that has lost votes or acknowledged entries still votes.
@@ -108,7 +112,8 @@ mutants! {
     /// A replica that has lost data counts towards quorums again before it has the leader's committed entries.
     /// Test: `a_fenced_replica_is_whole_when_it_holds_what_is_committed`.
     WholeTooEarly = "whole-too-early",
-    /// A leader sends the oldest entries of its compacted log to a member that lacks earlier entries.
+    /// A member needs entries that the leader has compacted. The leader skips them, and sends its oldest remaining
+    /// entries instead of a snapshot.
     /// Test: `a_member_behind_the_log_floor_needs_a_refill`.
     FloorIgnored = "floor-ignored",
     /// A replica ignores that a peer's process has restarted.
@@ -154,13 +159,13 @@ mutants! {
     /// An expiry entry ends a session, although the session was refreshed after the expiry was proposed.
     /// Test: `expiry_takes_effect_only_when_the_session_was_not_heard_from`.
     ExpiresAlthoughHeard = "expires-although-heard",
-    /// The state machine sees a session end as soon as an operator expires it, instead of one timeout later.
+    /// When an operator ends a session, the state machine sees the end at once, instead of one session timeout later.
     /// Test: `a_holder_that_hears_nothing_is_suspended_before_the_machine_sees_the_end`.
     RevokedEndsAtOnce = "revoked-ends-at-once",
     /// A leader does not log the keep-alives of idle sessions.
     /// Test: `a_session_that_is_heard_from_outlives_its_leaders`.
     KeepAlivesUnwritten = "keep-alives-unwritten",
-    /// The first entry of a term refreshes no session.
+    /// The first entry of a term does not restart the timeouts of the sessions.
     /// Test: `the_first_entry_of_a_term_refreshes_all`.
     NewTermRefreshesNobody = "new-term-refreshes-nobody",
     /// Each new term extends every session by a full timeout, without limit.
@@ -173,7 +178,8 @@ mutants! {
     /// A batch is reported as durable before the earlier batches have completed.
     /// Test: `completions_out_of_order_are_reported_as_a_prefix`.
     DurableOutOfOrder = "durable-out-of-order",
-    /// Entries are released as soon as the pointer to their checkpoint is written, before that write is covered.
+    /// The entries before a checkpoint are freed as soon as its pointer is written, although the pointer's batch is not
+    /// yet covered.
     /// Test: `a_checkpoint_lets_entries_go_only_when_it_is_covered`.
     ReleasedUncovered = "released-uncovered",
     // Reading the log at startup.
@@ -183,23 +189,25 @@ mutants! {
     /// Recovery ignores the position of the last compacted entry, which the checkpoint's pointer records.
     /// Test: `the_term_at_the_floor_is_known_after_every_restart`.
     FloorForgotten = "floor-forgotten",
-    /// After a restart, a log continues in the epoch of the previous run instead of a new one.
+    /// After a restart, a log reuses its previous epoch, the number that tells apart the batches of different process
+    /// runs.
     /// Test: `every_life_of_a_log_has_an_epoch_of_its_own`.
     EpochNotRaised = "epoch-not-raised",
     /// The batch that recovery writes at a restart is not synced.
     /// Test: `power_cuts_at_drawn_operations_of_many_workloads_lose_nothing`.
     RestartUnsynced = "restart-unsynced",
-    /// Recovery assumes that data read from buffered files is durable after a sync, instead of rewriting it.
+    /// Recovery trusts that data which it has read through the page cache is on disk after a sync, instead of writing
+    /// the data again.
     /// Test: `what_a_failed_sync_left_in_the_cache_is_not_built_on`.
     CacheTrusted = "cache-trusted",
-    /// A real node writes its batches without syncing them.
+    /// A node on a real disk, outside the simulator, writes its batches without syncing them.
     /// Test: `a_buffered_write_fails_with_its_sync`, and `tests/power`.
     SyncLeftOut = "sync-left-out",
     // Snapshots, kept entries, backups and repairs.
     /// The checkpoints of a replica that has installed another member's snapshot do not record that installation.
     /// Test: `a_refilled_member_starts_from_its_own_later_checkpoints`.
     RefillUncounted = "refill-uncounted",
-    /// A leader releases the log after a snapshot before the member has received the snapshot.
+    /// While a leader is still sending a snapshot to a member, it compacts the entries that follow that snapshot.
     /// Test: `the_log_behind_a_state_stays_until_the_member_has_it`.
     StreamedLogReleased = "streamed-log-released",
     /// A snapshot transfer counts as complete before its last chunk has arrived.
@@ -214,7 +222,8 @@ mutants! {
     /// A kept entry is reclaimed as soon as the state machine drops it, although the latest checkpoint still needs it.
     /// Test: `a_release_above_the_checkpoint_frees_nothing`.
     ReleaseActedOnEarly = "release-acted-on-early",
-    /// A segment (a log file) is reused before the relocated copies of its entries are covered.
+    /// A log file (a segment) is reused after its entries were copied elsewhere, but before the batches with the copies
+    /// are covered.
     /// Test: `a_source_stays_until_its_copies_are_covered`.
     SourceReusedEarly = "source-reused-early",
     /// A kept entry is matched by its index alone, so a different entry from before a forced recovery can replace it.
@@ -283,7 +292,7 @@ mutants! {
     /// A node acts on a repeated invitation from a leader, and creates the same replica twice.
     /// Test: `an_invitation_is_carried_out_once`.
     BornTwice = "born-twice",
-    /// A node that was removed, replaced or given up is admitted to the cluster again.
+    /// A node that no longer belongs to the cluster, for example because it was removed or replaced, is admitted again.
     /// Test: `a_removed_node_is_not_let_in_and_ends_at_each_start`.
     GoneNodeAdmitted = "gone-node-admitted",
     /// A new replica's acknowledgements count for the member that it replaces, because both are on the same node.
@@ -307,7 +316,8 @@ mutants! {
     /// Replicas of two different groups with the same id accept each other's messages.
     /// Test: `no_group_is_filled_by_another_one_of_its_number`.
     StampsIgnored = "stamps-ignored",
-    /// A node obeys a run of a forced recovery, although it has already accepted a run with a greater ballot (run id).
+    /// A node obeys an attempt at a forced recovery, although it has already accepted another attempt with a greater id
+    /// (ballot).
     /// Test: `of_two_runs_only_the_one_with_the_greater_ballot_takes_over`.
     SecondTakeOver = "second-take-over",
     /// A deleted replica is dropped without recording the deletion in the log.
@@ -328,7 +338,8 @@ mutants! {
     /// A peer that reconnects without having restarted is assumed to have lost no data.
     /// Test: `a_follower_that_goes_back_with_its_memory_is_fenced_and_catches_up`.
     SameLifeTrusted = "same-life-trusted",
-    /// A leader that was rolled back keeps the entries that it has appended since the rollback.
+    /// A leader's state was rolled back, so it has forgotten some entries and has appended others at their indexes. It
+    /// keeps those new entries.
     /// Test: `a_leader_that_goes_back_keeps_none_of_the_entries_that_it_appends_in_place_of_forgotten_ones`.
     OwnTailKept = "own-tail-kept",
     /// A leader lets all members repack (defragment their state in memory) at the same time.
@@ -337,16 +348,19 @@ mutants! {
     /// A leader that has paused its appends for a backup still appends a command.
     /// Test: `a_leader_that_holds_appends_nothing`.
     HoldLetsEntryThrough = "hold-lets-entry-through",
-    /// A leader reports that its pause for a backup was unbroken, without confirming that it is still the leader.
+    /// After pausing its appends for a backup, a leader reports that the log did not grow meanwhile. It does not first
+    /// confirm that it is still the leader.
     /// Test: `a_leader_that_was_replaced_does_not_call_its_hold_unbroken`.
     HoldWithoutRound = "hold-without-round",
-    /// A voter that has lost acknowledged entries counts as healthy when the effect of a node failure is evaluated.
+    /// The check of whether a group would survive a node's failure counts a voter that has lost acknowledged entries as
+    /// healthy.
     /// Test: `a_voter_that_has_forgotten_counts_for_nothing`.
     ForgetfulVoterCounted = "forgetful-voter-counted",
     /// A checkpoint stores the options that the group had before they were changed.
     /// Test: `altered_options_outlive_a_checkpoint`.
     OptionsForgotten = "options-forgotten",
-    /// A replica that is short of memory skips commands when applying them, instead of the leader refusing them.
+    /// A replica that is short of memory skips committed commands. The correct behaviour is that the leader refuses
+    /// commands before it appends them.
     /// Test: `a_full_follower_applies_what_the_others_apply`.
     MarkDecidesAtApply = "mark-decides-at-apply",
     // The client.
@@ -369,7 +383,8 @@ mutants! {
     /// A client ignores the index in a consistency token, which names the oldest state that a read may see.
     /// Test: `a_read_with_a_token_waits_for_its_index`.
     TokenIgnored = "token-ignored",
-    /// A client suspends a session only after its group may have expired it.
+    /// A client that has lost contact marks its session as suspended (possibly expired) too late, when the group may
+    /// already have expired it.
     /// Test: `a_session_that_is_cut_off_is_suspended_before_it_expires`.
     SuspendedLate = "suspended-late",
 }

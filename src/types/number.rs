@@ -3,11 +3,12 @@
 //! Each type has the width that the disk and wire formats use. A type offers only the arithmetic that makes sense for
 //! it. For example, `Index` and `Term` have a `next` method, but `NodeId` does not.
 //!
-//! `Rules` is the cluster version. Each of its constants names the first version that has a certain feature. A
-//! *machine* is a replicated state machine, and a *keyspace* is a named set of Raft groups that run the same machine.
+//! The type `Rules` is the cluster version. Most of its constants are named after a feature, and hold the first version
+//! that has that feature. "Thesis" refers to Ongaro's dissertation on Raft.
 
 use core::fmt;
 
+/// Defines a newtype over an integer, with the given documentation and name.
 macro_rules! number {
     ($(#[$documentation:meta])* $name:ident: $inner:ty) => {
         $(#[$documentation])*
@@ -91,9 +92,10 @@ number! {
 }
 
 impl Rules {
-    /// The first version. A cluster that was founded with it uses it until the cluster is upgraded.
+    /// The first version. A cluster that was created with this version stays on it until the cluster is upgraded.
     pub const FIRST: Self = Self::new(1);
-    /// The first version in which the keys of a keyspace can be spread over its groups.
+    /// The first version in which the keys of a keyspace (a named set of groups that run the same state machine) can be
+    /// spread over its groups.
     pub const SLOTS: Self = Self::new(3);
     /// The first version in which a replica that has lost data recovers it from other replicas.
     pub const HEALING: Self = Self::new(4);
@@ -101,22 +103,28 @@ impl Rules {
     pub const EVENTS: Self = Self::new(5);
     /// The first version in which nodes can join and leave, replicas can move, and forced recoveries are recorded.
     pub const MEMBERS: Self = Self::new(6);
-    /// The first version in which sessions can be renewed, and can read from any replica. From this version on, a
-    /// session also does not expire merely because its pending events exceed their limit.
+    /// The first version in which sessions can be renewed, and can read from any replica. In addition, a session no
+    /// longer expires when it has too many undelivered events.
     pub const READERS: Self = Self::new(7);
-    /// The first version in which state machines can retain log entries as part of their state, and logs can relocate
-    /// these entries.
+    /// The first version in which state machines can retain log entries as part of their state. The storage layer can
+    /// also move such entries to another place in the log.
     pub const KEEPING: Self = Self::new(8);
     /// The first version in which groups can be restored from backups, and operators can end sessions.
     pub const RESTORING: Self = Self::new(9);
-    /// The first version in which principals (authenticated identities) have roles and own their sessions, and the
-    /// metadata group keeps an audit trail.
+    /// The first version with access control. Principals (authenticated identities) have roles, and own their sessions.
+    /// The metadata group keeps an audit trail.
     pub const ACCESS: Self = Self::new(10);
-    /// The first version in which network frames have checksums, a node's moves to another address are counted, and
-    /// leaders can pause their appends for a consistent backup.
+    /// The first version with these features, among others:
+    ///
+    /// * Network frames have checksums.
+    /// * The cluster counts how often each node has changed its address.
+    /// * Leaders can pause their appends for a consistent backup.
     pub const TRUST: Self = Self::new(11);
-    /// The first version with digests of commands, with version 2 of the state machine `lock`, and with version 4 of
-    /// `kv`, which gives leases a grace period.
+    /// The first version with these features:
+    ///
+    /// * A session stores a digest of each command next to the command's cached output.
+    /// * The built-in state machine `lock` has its version 2.
+    /// * The built-in state machine `kv` has its version 4, which gives leases a grace period.
     pub const GRACE: Self = Self::new(12);
     /// The first version in which the default number of replicas grows with the cluster, and the metadata group can
     /// name a group's preferred leader.
@@ -131,14 +139,14 @@ number! {
 }
 
 number! {
-    /// A generation number that distinguishes groups with the same id. After a forced recovery of the metadata group,
-    /// an id may be assigned a second time. The stamp is 0 for groups that were created before [`Rules::HEALING`].
+    /// A value that distinguishes groups with the same id. After a forced recovery of the metadata group (a restart
+    /// without its quorum), a group id may be assigned a second time. The stamp is 0 for groups that were created
+    /// before [`Rules::HEALING`].
     Stamp: u64
 }
 
 number! {
-    /// A boot id: a random number that a process chooses at startup, which distinguishes one run of a node from the
-    /// next.
+    /// The id of one run of a node's process (a boot id). The process chooses it at random when it starts.
     ProcessLife: u64
 }
 number! {
@@ -191,9 +199,11 @@ impl Index {
 }
 
 impl GroupId {
-    /// The metadata group (group 0), which stores the nodes, the keyspaces, and the desired state of every group.
+    /// The metadata group (group 0). It stores the cluster's nodes, its keyspaces (named sets of groups), and the
+    /// desired state of every group.
     pub const SYSTEM: Self = Self(0);
-    /// A reserved id for log records that belong to the log itself, and not to a group. No group may have this id.
+    /// A reserved id, which no group may have. The groups of a shard share one log on disk, and this id marks the
+    /// records in that log that belong to no group.
     pub const LOG: Self = Self(u32::MAX);
 }
 

@@ -1,15 +1,16 @@
 //! Defines the policy for a session whose client cannot keep up with the events that the state machine sends to it.
 
-/// The policy for a session whose pending events are too many, too large, or older than the session's timeout. An event
-/// is pending until the client has acknowledged it.
+/// The policy for a session whose pending events exceed a limit: they are too many, too large, or older than the
+/// session's timeout. An event is pending until the client has acknowledged it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Overflow {
     /// The oldest events are dropped, and the client is notified which events it has missed.
     #[default]
     LoseOldest = 0,
-    /// The session ends if an event is dropped that its client has not received. Before the cluster version
-    /// [`Rules::READERS`](crate::Rules::READERS), the session expires as soon as any event is dropped.
+    /// The oldest events are dropped, and the session ends if the client has not received one of them. In cluster
+    /// versions before [`Rules::READERS`](crate::Rules::READERS), the session ends as soon as any event is dropped,
+    /// even one that the client has received.
     EndSession = 1,
 }
 

@@ -1,7 +1,8 @@
 //! Selects the *mutant* (the deliberate bug) that is active in this process, and checks that tests detect mutants.
 //!
-//! A test that passes even when the behaviour that it covers is broken proves nothing. So `demand_noticed` runs a test
-//! in a child process with a mutant active, and requires it to fail.
+//! A test proves nothing if it still passes when the code that it covers is broken. To check a test, `demand_noticed`
+//! runs it in a child process with a mutant active, and asserts that it fails. A mutant is *noticed* if a test fails
+//! because of it.
 
 use super::Mutant;
 use core::sync::atomic::{AtomicU8, Ordering};
@@ -10,11 +11,12 @@ use std::fs::File;
 use std::io::Write;
 use std::process::Command;
 
-/// The value of `CHOSEN` before a mutant has been chosen, or `MARGAY_MUTANT` has been read.
+/// The value of `CHOSEN` until `choose` is called or `MARGAY_MUTANT` is read.
 const UNINITIALIZED: u8 = u8::MAX;
 /// The value of `CHOSEN` when no mutant is active.
 const NONE: u8 = u8::MAX - 1;
 
+/// The discriminant of the active mutant, or `NONE`, or `UNINITIALIZED`.
 static CHOSEN: AtomicU8 = AtomicU8::new(UNINITIALIZED);
 
 /// Activates `mutant` for the whole process, replacing any earlier choice. `None` deactivates all mutants.
@@ -23,11 +25,11 @@ pub fn choose(mutant: Option<Mutant>) {
     CHOSEN.store(number, Ordering::Relaxed);
 }
 
-/// Returns whether this mutant is active. Unless `choose` was called, the environment variable `MARGAY_MUTANT` decides.
+/// Returns whether this mutant is active. Unless `choose` was called, the environment variable `MARGAY_MUTANT` names
+/// the active mutant.
 ///
 /// # Panics
-/// Panics if `MARGAY_MUTANT` is not the name of a mutant. A run that injects no bug because of a typo would prove
-/// nothing.
+/// Panics if `MARGAY_MUTANT` is read and is not the name of a mutant. Otherwise a typo would silently inject no bug.
 #[must_use]
 #[inline]
 pub fn is(mutant: Mutant) -> bool {
@@ -37,10 +39,10 @@ pub fn is(mutant: Mutant) -> bool {
     }
 }
 
-/// Checks that each guard's test detects its mutant.
+/// Asserts for each `Guard` (a pair of a mutant and a test) that the test detects the mutant.
 ///
-/// The test belongs to the calling test binary, and runs twice in a child process. It must pass without a mutant, and
-/// fail with the mutant active. The guard's `script` is passed to the test as `MARGAY_SCRIPT`.
+/// The test must belong to the calling test binary. It runs twice, each time in a child process. It must pass without a
+/// mutant, and fail with the mutant active.
 ///
 /// # Panics
 /// Panics if a test passes with its mutant active, or fails without it.
@@ -61,8 +63,8 @@ pub fn demand_noticed<'a>(guards: impl IntoIterator<Item = Guard<'a>>) {
     }
 }
 
-/// Records that the test named in `by` failed because of this mutant. The line is printed to stderr. If
-/// `MARGAY_NOTICED` is set, the line is also appended to that file, which `.ci/mutants` reads.
+/// Records that the test named in `by` failed because of this mutant, by printing a line to stderr. If `MARGAY_NOTICED`
+/// names a file, the line is also appended to that file, which `.ci/mutants` reads.
 ///
 /// # Panics
 /// Panics if that file cannot be written.
@@ -76,14 +78,15 @@ pub fn noticed(mutant: Mutant, by: &str) {
     }
 }
 
-/// A mutant, and a test that must fail when that mutant is active.
+/// A mutant, paired with a test that must fail when that mutant is active.
 #[derive(Clone, Copy, Debug)]
 pub struct Guard<'a> {
     /// The deliberate bug that the test must detect.
     pub mutant: Mutant,
     /// The full name of the test, including its module path.
     pub test: &'a str,
-    /// The script that the test should run, or empty if the test has no scripts.
+    /// For a test that runs several scripted scenarios, the name of the scenario to run. It is passed to the test as
+    /// `MARGAY_SCRIPT`. Empty for other tests.
     pub script: &'a str,
 }
 
@@ -98,6 +101,7 @@ impl Guard<'_> {
         }
     }
 
+    /// Runs the test in a child process with the given mutant active, and returns whether the test passed.
     fn passes(&self, broken: Option<Mutant>) -> bool {
         let program = env::current_exe().expect("a test knows its own file");
         let mut command = Command::new(program);

@@ -63,7 +63,9 @@ impl Leader {
     /// Completes the writes among the effects.
     fn write_all(&mut self) {
         let writes = self.effects.iter().filter_map(|effect| {
-            if let Effect::SaveHardState { write, .. } | Effect::StoreOwn { write, .. } = effect {
+            if let Effect::SaveHardState { write, .. } | Effect::StoreInternal { write, .. } =
+                effect
+            {
                 Some(*write)
             } else {
                 None
@@ -83,7 +85,7 @@ impl Leader {
             },
             round: Round(0),
             sticky_ticks: Options::default().election_ticks_min,
-            applies: true,
+            is_applying: true,
             fenced: false,
         };
         self.replica.flush(&mut self.effects);

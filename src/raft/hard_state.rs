@@ -6,7 +6,7 @@
 //!
 //! The hard state also has a *standing*, which says whether the replica counts towards quorums. An operator can force
 //! an excluded replica to count again, under a new configuration. Until that configuration is appended, the old
-//! standing (`stored_standing`) is saved instead of the current one, so that the replica is still excluded after a
+//! standing (`standing_to_save`) is saved instead of the current one, so that the replica is still excluded after a
 //! crash.
 
 use crate::interface::effects::Effect;
@@ -19,7 +19,7 @@ impl Replica {
     /// Emits a write of the hard state if the state has changed since it was last saved.
     #[inline]
     pub(crate) fn save_hard_state(&mut self, effects: &mut Vec<Effect>) {
-        if self.hard_state != self.saved {
+        if self.hard_state != self.saved_hard_state {
             self.write_hard_state(effects);
         }
     }
@@ -28,18 +28,21 @@ impl Replica {
     #[cold]
     #[inline(never)]
     fn write_hard_state(&mut self, effects: &mut Vec<Effect>) {
-        let (now, before) = (self.hard_state, self.saved);
-        let keeps_vote = before.voted_for.is_none() || now.voted_for == before.voted_for;
-        let may_vote = now.term > before.term || keeps_vote;
+        let (current, previous) = (self.hard_state, self.saved_hard_state);
+        let keeps_vote = previous.voted_for.is_none() || current.voted_for == previous.voted_for;
+        let is_vote_valid = current.term > previous.term || keeps_vote;
         assert!(
-            now.term >= before.term && may_vote,
-            "{before:?} is followed by {now:?}"
+            current.term >= previous.term && is_vote_valid,
+            "{previous:?} is followed by {current:?}"
         );
         let write = self.durability.issue();
-        self.saved = self.hard_state;
-        self.saved_by = write;
-        let standing = self.memory.stored_standing.unwrap_or(now.standing);
-        let hard_state = HardState { standing, ..now };
+        self.saved_hard_state = self.hard_state;
+        self.hard_state_write = write;
+        let standing = self.memory.standing_to_save.unwrap_or(current.standing);
+        let hard_state = HardState {
+            standing,
+            ..current
+        };
         effects.push(Effect::SaveHardState { write, hard_state });
     }
 
@@ -48,29 +51,33 @@ impl Replica {
     /// The value names the member that was sent a snapshot whose state a majority had not confirmed. Raft only stores
     /// it for the caller. No message waits for this write, because the term and the vote do not change.
     pub fn save_copied_to(&mut self, copied_to: Option<ReplicaNumber>, effects: &mut Vec<Effect>) {
-        (self.hard_state.copied_to, self.saved.copied_to) = (copied_to, copied_to);
-        let standing = self.memory.stored_standing.unwrap_or(self.saved.standing);
+        (self.hard_state.copied_to, self.saved_hard_state.copied_to) = (copied_to, copied_to);
+        let standing = self
+            .memory
+            .standing_to_save
+            .unwrap_or(self.saved_hard_state.standing);
         let (write, hard_state) = (
             self.durability.issue(),
             HardState {
                 standing,
-                ..self.saved
+                ..self.saved_hard_state
             },
         );
-        self.copied_to_saved_by = write;
+        self.copied_to_write = write;
         effects.push(Effect::SaveHardState { write, hard_state });
     }
 
     /// Returns [`HardState::copied_to`] if its latest value is on disk, and `None` while that value is being written.
     #[must_use]
     pub fn durable_copied_to(&self) -> Option<ReplicaNumber> {
-        self.saved
+        self.saved_hard_state
             .copied_to
-            .filter(|_| self.durability.is_durable(self.copied_to_saved_by))
+            .filter(|_| self.durability.is_durable(self.copied_to_write))
     }
 
     /// Returns whether the current hard state, including the term and the vote, is on disk.
     pub(crate) fn is_hard_state_durable(&self) -> bool {
-        self.hard_state == self.saved && self.durability.is_durable(self.saved_by)
+        self.hard_state == self.saved_hard_state
+            && self.durability.is_durable(self.hard_state_write)
     }
 }

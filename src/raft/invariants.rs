@@ -17,7 +17,7 @@ impl Replica {
         self.durability.check(self.log.last_index());
         self.check_indexes();
         self.check_configurations();
-        self.check_held();
+        self.check_held_messages();
         match &self.role {
             RoleState::Leader(leader) => self.check_leader(leader),
             RoleState::Follower(follower) => assert!(
@@ -64,7 +64,7 @@ impl Replica {
     /// Also checks that the flags cached from this list are up to date.
     fn check_configurations(&self) {
         assert_eq!(
-            (self.alone, self.all_vote),
+            (self.is_sole_voter, self.has_only_voters),
             self.voter_flags(),
             "who votes was not noted"
         );
@@ -88,7 +88,7 @@ impl Replica {
     }
 
     /// Checks the outgoing messages that are held back until a write is durable.
-    fn check_held(&self) {
+    fn check_held_messages(&self) {
         assert!(
             self.held.iter().is_sorted_by_key(|held| held.write),
             "messages wait out of the order of their writes"

@@ -118,16 +118,16 @@ impl core::error::Error for ProposeError {}
 pub struct Replica {
     pub(crate) number: ReplicaNumber,
     /// Whether the local state machine is still applying entries.
-    pub(crate) applies: ApplyStatus,
+    pub(crate) apply_status: ApplyStatus,
     /// Whether the caller wants a checkpoint (a snapshot), for example to free log space. Each heartbeat response
     /// reports this to the leader.
     pub(crate) wants_checkpoint: bool,
     /// Whether this replica is the only voter, and no configuration is uncommitted. Cached, because every tick checks
     /// it.
-    pub(crate) alone: bool,
+    pub(crate) is_sole_voter: bool,
     /// Whether all members including this replica are voters, and the configuration is committed and not joint. Cached,
     /// because a leader checks it for every response.
-    pub(crate) all_vote: bool,
+    pub(crate) has_only_voters: bool,
     /// Whether the caller would prefer another voter to be the leader.
     pub(crate) is_reluctant: bool,
     /// Whether the log begins after an initial snapshot. See [`Replica::begin_with_snapshot`].
@@ -146,11 +146,11 @@ pub struct Replica {
     pub(crate) election_timeout_ticks: u32,
     pub(crate) hard_state: HardState,
     /// The hard state that was last emitted for writing.
-    pub(crate) saved: HardState,
-    /// The id of the write that makes the term and the vote in `saved` durable.
-    pub(crate) saved_by: WriteId,
+    pub(crate) saved_hard_state: HardState,
+    /// The id of the write that makes the term and the vote in `saved_hard_state` durable.
+    pub(crate) hard_state_write: WriteId,
     /// The id of the write that saves the latest [`HardState::copied_to`].
-    pub(crate) copied_to_saved_by: WriteId,
+    pub(crate) copied_to_write: WriteId,
     pub(crate) commit_index: Index,
     /// The index up to which the log is durable on all members. Passive learners, which the group never waits for, are
     /// not counted. A newly added member may also still lack these entries.
@@ -231,13 +231,13 @@ impl Replica {
             commit_index,
             stable_index: Index::ZERO,
             configurations,
-            alone: false,
-            all_vote: false,
+            is_sole_voter: false,
+            has_only_voters: false,
             role: RoleState::Follower(Follower::new(commit_index)),
             hard_state,
-            saved: hard_state,
-            saved_by: WriteId(0),
-            copied_to_saved_by: WriteId(0),
+            saved_hard_state: hard_state,
+            hard_state_write: WriteId(0),
+            copied_to_write: WriteId(0),
             held: HeldMessages::new(),
             random: Random::new(seed),
             age_ticks: 0,
@@ -246,7 +246,7 @@ impl Replica {
             election_ticks: 0,
             election_timeout_ticks: 0,
             preferred: None,
-            applies: ApplyStatus::Running,
+            apply_status: ApplyStatus::Running,
             wants_checkpoint: false,
             is_reluctant: false,
             begins_with_snapshot: false,
@@ -375,8 +375,8 @@ impl Replica {
     }
 
     /// Sets whether the local state machine is still applying entries. The next response reports this to the leader.
-    pub fn set_applies(&mut self, applies: ApplyStatus) {
-        self.applies = applies;
+    pub fn set_apply_status(&mut self, apply_status: ApplyStatus) {
+        self.apply_status = apply_status;
     }
 
     /// Sets whether this replica wants a checkpoint (a snapshot), for example to free log space. The next heartbeat
@@ -407,7 +407,7 @@ impl Replica {
     }
 
     /// Appends an entry of the leader's term to the in-memory log, but does not write it to disk. The caller writes a
-    /// proposed entry itself. An entry that Raft created is written through `Effect::StoreOwn`.
+    /// proposed entry itself. An entry that Raft created is written through `Effect::StoreInternal`.
     #[inline(always)]
     pub(crate) fn append_as_leader(&mut self, size_bytes: u32) -> ProposedEntry {
         debug_assert!(self.is_leader(), "only a leader appends");
@@ -422,7 +422,7 @@ impl Replica {
     /// write.
     pub(crate) fn send(&mut self, to: ReplicaNumber, message: Message, effects: &mut Vec<Effect>) {
         self.save_hard_state(effects);
-        let write = self.saved_by;
+        let write = self.hard_state_write;
         self.send_once_durable(HeldMessage { write, to, message }, effects);
     }
 

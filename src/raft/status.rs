@@ -20,7 +20,7 @@ impl Replica {
     /// Returns the current role.
     #[must_use]
     pub fn role(&self) -> Role {
-        self.role.name()
+        self.role.kind()
     }
 
     /// Returns whether this replica is the leader.
@@ -32,7 +32,7 @@ impl Replica {
     /// Returns whether the voters for which `is_true_of` returns `true` form a quorum of the configuration in force.
     #[must_use]
     pub fn is_true_of_quorum(&self, is_true_of: impl Fn(ReplicaNumber) -> bool) -> bool {
-        quorum::holds(self.configuration(), is_true_of)
+        quorum::is_quorum(self.configuration(), is_true_of)
     }
 
     /// Returns the latest term that this replica has seen.

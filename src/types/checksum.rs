@@ -21,8 +21,8 @@ pub fn crc32c(bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
 pub fn crc32c_append(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
     #[cfg(target_arch = "x86_64")]
     if bytes.as_ref().len() < PARALLEL_BYTES_MIN && std::is_x86_feature_detected!("sse4.2") {
-        // SAFETY: The CPU supports SSE 4.2, which is the only requirement of `in_one_stream`.
-        return unsafe { in_one_stream(before, bytes) };
+        // SAFETY: The CPU supports SSE 4.2, which is the only requirement of `crc32c_sse42`.
+        return unsafe { crc32c_sse42(before, bytes) };
     }
     crc32c::crc32c_append(before, bytes.as_ref())
 }
@@ -33,7 +33,7 @@ const PARALLEL_BYTES_MIN: usize = 768;
 
 #[cfg(target_arch = "x86_64")]
 #[target_feature(enable = "sse4.2")]
-fn in_one_stream(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
+fn crc32c_sse42(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
     use core::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u16, _mm_crc32_u32, _mm_crc32_u64};
 
     let add = |sum: u64, bytes: &[u8]| {
@@ -44,21 +44,21 @@ fn in_one_stream(before: u32, bytes: &(impl AsRef<[u8]> + ?Sized)) -> u32 {
     };
     // Process whole 64-byte blocks first. Then take 32, 16, 8, 4, 2 and 1 bytes from the rest, each at most once. A
     // loop over the rest would spend more instructions on counting than on the checksum.
-    let (lines, mut rest) = bytes.as_ref().as_chunks::<64>();
-    let mut wide = lines
+    let (blocks, mut rest) = bytes.as_ref().as_chunks::<64>();
+    let mut sum64 = blocks
         .iter()
-        .fold(u64::from(!before), |sum, line| add(sum, line));
+        .fold(u64::from(!before), |sum, block| add(sum, block));
     if let Some((part, remainder)) = rest.split_first_chunk::<32>() {
-        (wide, rest) = (add(wide, part), remainder);
+        (sum64, rest) = (add(sum64, part), remainder);
     }
     if let Some((part, remainder)) = rest.split_first_chunk::<16>() {
-        (wide, rest) = (add(wide, part), remainder);
+        (sum64, rest) = (add(sum64, part), remainder);
     }
     if let Some((part, remainder)) = rest.split_first_chunk::<8>() {
-        (wide, rest) = (add(wide, part), remainder);
+        (sum64, rest) = (add(sum64, part), remainder);
     }
     #[expect(clippy::cast_possible_truncation, reason = "the upper half is zero")]
-    let mut sum = wide as u32;
+    let mut sum = sum64 as u32;
     if rest.is_empty() {
         return !sum;
     }
@@ -78,7 +78,7 @@ mod tests {
     use alloc::vec::Vec;
 
     #[test]
-    fn every_length_at_every_alignment_has_the_checksum_of_the_library() {
+    fn matches_the_crc32c_crate_for_all_lengths_and_alignments() {
         assert_eq!(crc32c(b"123456789"), 0xe306_9283);
         let mut random = Random::new(1);
         let words = (0..256).map(|_| random.between(0, u32::MAX - 1));

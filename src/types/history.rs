@@ -73,7 +73,7 @@ impl Ballot {
     }
 
     /// Returns the recovery number of a history whose last recovery has this ballot.
-    const fn history_number(self) -> u32 {
+    const fn recovery_number(self) -> u32 {
         let [first, second, third, fourth, ..] = self.0.to_le_bytes();
         u32::from_le_bytes([first, second, third, fourth]) | RECOVERED
     }
@@ -144,7 +144,9 @@ impl History {
     /// for the empty history. Otherwise it is the lowest 31 bits of the last ballot, with the highest bit set.
     #[must_use]
     pub fn number(&self) -> u32 {
-        self.0.last().map_or(0, |last| last.ballot.history_number())
+        self.0
+            .last()
+            .map_or(0, |last| last.ballot.recovery_number())
     }
 
     /// Normalises a stored recovery number, so that it can be compared with the result of `number`.
@@ -167,7 +169,7 @@ impl History {
             return Some(&self.0);
         }
         let mut recoveries = self.0.iter();
-        let last = recoveries.rposition(|it| it.ballot.history_number() == number)?;
+        let last = recoveries.rposition(|it| it.ballot.recovery_number() == number)?;
         self.0.get(last + 1..)
     }
 
@@ -273,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_wins_over_its_prefixes_only() {
+    fn a_history_is_greater_than_its_prefixes_only() {
         assert!(history(&[]) < history(&[7]) && history(&[7]) < history(&[7, 9]));
         assert_eq!(history(&[8]).partial_cmp(&history(&[7, 9])), None);
         let at = |ballots, index| Revision::new(history(ballots), Index::new(index));
@@ -283,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_is_read_as_it_was_written() {
+    fn a_history_round_trips() {
         let mut bytes = Vec::new();
         history(&[7, 9]).encode(&mut bytes);
         assert!((0..bytes.len()).all(|cut| History::decode(&bytes[..cut]).is_none()));
@@ -292,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_finds_its_prefix() {
+    fn a_recovery_number_identifies_a_prefix() {
         let since = |prefix| {
             Some(
                 history(&[7, 9])
@@ -312,19 +314,19 @@ mod tests {
     }
 
     #[test]
-    fn a_ballot_of_the_next_round_is_greater_whatever_is_drawn() {
+    fn the_next_ballot_is_greater_for_any_random_bits() {
         let first = Ballot::default().next(u64::MAX);
         assert!(Ballot::default() < first && first < first.next(0));
     }
 
     #[test]
-    fn the_keeper_changes_neither_the_round_nor_the_history_of_a_ballot() {
+    fn the_keeper_changes_neither_round_nor_recovery_number() {
         let ballot = Ballot::default().next(u64::MAX);
         let kept = ballot.kept_by(NodeId::new(258));
         assert_eq!(kept.keeper(), NodeId::new(258));
         assert_eq!(
-            (kept.next(0), kept.history_number()),
-            (ballot.next(0), ballot.history_number())
+            (kept.next(0), kept.recovery_number()),
+            (ballot.next(0), ballot.recovery_number())
         );
     }
 }

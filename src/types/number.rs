@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn since_counts_the_entries_between_and_never_wraps() {
+    fn since_counts_entries_and_saturates_at_zero() {
         assert_eq!(Index::new(7).since(Index::new(4)), 3);
         assert_eq!(Index::new(4).since(Index::new(7)), 0);
         assert_eq!(LogTime::new(4).since_ns(LogTime::new(7)), 0);

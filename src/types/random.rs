@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_seed_is_one_sequence() {
+    fn the_same_seed_gives_the_same_sequence() {
         let draw = |seed| {
             let mut random = Random::new(seed);
             [(); 8].map(|()| random.next_number())
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_lie_within_their_range_and_an_empty_one_gives_its_start() {
+    fn numbers_are_in_range_and_an_empty_range_gives_its_start() {
         let mut random = Random::new(7);
         for _ in 0..1000 {
             let drawn = random.between(30, 60);

@@ -136,8 +136,8 @@ mod tests {
             for bit in 0..good.len() * 8 {
                 let mut bytes = good.clone();
                 bytes[bit / 8] ^= 1 << (bit % 8);
-                let (taken, is_broken) = split(&bytes, piece_bytes);
-                assert!(is_broken && bodies[..2].starts_with(&taken), "bit {bit}");
+                let (accepted, is_broken) = split(&bytes, piece_bytes);
+                assert!(is_broken && bodies[..2].starts_with(&accepted), "bit {bit}");
             }
         }
     }
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_and_records_leave_as_they_are() {
+    fn the_handshake_and_log_records_are_sent_unchanged() {
         let (head, next) = (
             5 + HEADER_BYTES + APPEND_HEAD_BYTES,
             frame(AnyKind::PeerRoom, b"room"),

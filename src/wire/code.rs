@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_number_comes_back_as_its_code_and_numbers_ascend() {
+    fn codes_round_trip_and_their_numbers_ascend() {
         for code in Code::ALL {
             assert_eq!(Code::from_number(code.number()), Ok(*code));
         }

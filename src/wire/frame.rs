@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_comes_back_from_its_number() {
+    fn every_kind_round_trips_through_its_number() {
         for kind in FrameKind::ALL {
             assert_eq!(FrameKind::from_number(kind.number()), Some(*kind));
         }

@@ -35,7 +35,7 @@ pub const SHARDS_MAX: u16 = 256;
 /// The maximum length of a `host:port` address. A host name has at most 253 bytes.
 pub const ADDRESS_BYTES_MAX: usize = 260;
 
-const WHAT: &str = "genesis";
+const FORMAT_NAME: &str = "genesis";
 const MAGIC: [u8; 8] = *b"MGGENES\0";
 /// The version of the encoding. It is unrelated to the cluster version.
 const VERSION: u16 = 2;
@@ -202,9 +202,9 @@ impl Genesis {
     /// Fails if the bytes are not a genesis, have an unknown encoding version or cluster version, are not canonical, or
     /// exceed a limit.
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
-        let (head, rest) = layout::take::<Head>(WHAT, bytes)?;
+        let (head, rest) = layout::take::<Head>(FORMAT_NAME, bytes)?;
         if head.magic != MAGIC {
-            return Err(WireError::NotThisFormat { what: WHAT });
+            return Err(WireError::NotThisFormat { what: FORMAT_NAME });
         }
         if head.version.get() != VERSION {
             let number = u64::from(head.version.get());
@@ -236,7 +236,7 @@ impl Genesis {
             });
             rest = remainder;
         }
-        layout::end(WHAT, rest)?;
+        layout::end(FORMAT_NAME, rest)?;
         let genesis = Self { name, rules, nodes };
         genesis.check()?;
         Ok(genesis)
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn under_older_rules_the_order_typed_does_not_matter() {
+    fn under_older_rules_the_order_of_the_nodes_does_not_matter() {
         let nodes = vec![node(5, "b:7400"), node(1, "a:7400"), node(9, "c:7400")];
         let other = Genesis::new("prod".to_owned(), nodes).expect("a legal genesis");
         assert_eq!(other.cluster_id(), genesis().cluster_id());
@@ -387,17 +387,17 @@ mod tests {
     }
 
     #[test]
-    fn under_newer_rules_the_order_gives_the_numbers_and_is_part_of_the_id() {
+    fn under_newer_rules_the_order_determines_node_ids_and_cluster_id() {
         let listed = |bytes: [u8; 3], rules| {
             let nodes = bytes.map(|byte| node(byte, "a:1")).to_vec();
             Genesis::listed("prod".to_owned(), nodes, rules)
         };
-        let typed = listed([9, 1, 5], Rules::MEMBERS).expect("legal");
-        let first = typed.member(Incarnation::new([9; 16]));
+        let unsorted = listed([9, 1, 5], Rules::MEMBERS).expect("legal");
+        let first = unsorted.member(Incarnation::new([9; 16]));
         assert_eq!(first.map(|it| it.node), Some(NodeId::new(1)));
-        assert_eq!(Genesis::decode(&typed.encode()).as_ref(), Ok(&typed));
+        assert_eq!(Genesis::decode(&unsorted.encode()).as_ref(), Ok(&unsorted));
         let sorted = listed([1, 5, 9], Rules::MEMBERS).expect("legal");
-        assert_ne!(typed.cluster_id(), sorted.cluster_id());
+        assert_ne!(unsorted.cluster_id(), sorted.cluster_id());
         assert_eq!(
             listed([9, 1, 5], Rules::EVENTS),
             listed([1, 5, 9], Rules::EVENTS)
@@ -405,11 +405,11 @@ mod tests {
         assert!(listed([9, 1, 9], Rules::MEMBERS).is_err());
         assert!(listed([9, 0, 5], Rules::MEMBERS).is_err());
         let rules = Rules::EVENTS;
-        assert!(Genesis::decode(&Genesis { rules, ..typed }.encode()).is_err());
+        assert!(Genesis::decode(&Genesis { rules, ..unsorted }.encode()).is_err());
     }
 
     #[test]
-    fn another_address_or_name_is_another_cluster() {
+    fn a_different_address_or_name_changes_the_cluster_id() {
         let nodes = vec![node(9, "c:7400"), node(1, "a:7400"), node(5, "b:7401")];
         let other = Genesis::new("prod".to_owned(), nodes).expect("a legal genesis");
         assert_ne!(other.cluster_id(), genesis().cluster_id());
@@ -417,7 +417,7 @@ mod tests {
 
     /// Existing data directories identify their cluster by this hash, so it must never change.
     #[test]
-    fn the_bytes_and_their_hash_stay_what_they_are() {
+    fn the_encoding_and_its_hash_never_change() {
         let genesis = Genesis::new("one".to_owned(), vec![node(1, "a:1")]).expect("legal");
         let mut bytes = b"MGGENES\0\x02\0\x01\0\x03\0\0\0one".to_vec();
         bytes.extend_from_slice(&[1; 16]);
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_canonical_is_refused() {
+    fn a_non_canonical_genesis_is_refused() {
         let twice = vec![node(1, "a:1"), node(1, "b:1")];
         assert!(Genesis::new("x".to_owned(), twice).is_err());
         assert!(Genesis::new("x".to_owned(), vec![]).is_err());

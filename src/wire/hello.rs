@@ -49,7 +49,7 @@ pub const PROTOCOL_MIN: u16 = 1;
 /// level that the nodes have agreed on.
 pub const PROTOCOL_MAX: u16 = Rules::NEWEST.number();
 
-const WHAT: &str = "hello";
+const FORMAT_NAME: &str = "hello";
 
 const _: () = assert!(
     HELLO_BYTES == 96,
@@ -232,7 +232,7 @@ impl Hello {
     /// Fails if the bytes have a different format or are damaged, if the kind is unknown, or if the refusal code is in
     /// no range.
     pub fn decode(bytes: &[u8; HELLO_BYTES]) -> Result<Self, WireError> {
-        let layout: &Layout = layout::exactly(WHAT, bytes)?;
+        let layout: &Layout = layout::view_exact(FORMAT_NAME, bytes)?;
         let (stored, computed) = (layout.crc.get(), layout.checksum());
         // A wrong magic means either another format or damage in transit. It is damage if the stored checksum fits the
         // bytes with the correct magic. That case is reported as a checksum error below.
@@ -245,15 +245,15 @@ impl Hello {
             let version = u16::from_be_bytes([high, low]);
             return Err(match MAGIC.starts_with(&name) {
                 true => WireError::OtherVersion {
-                    what: WHAT,
+                    what: FORMAT_NAME,
                     version,
                 },
-                false => WireError::NotThisFormat { what: WHAT },
+                false => WireError::NotThisFormat { what: FORMAT_NAME },
             });
         }
         if stored != computed {
             return Err(WireError::BadChecksum {
-                what: WHAT,
+                what: FORMAT_NAME,
                 stored,
                 computed,
             });
@@ -395,35 +395,38 @@ mod tests {
 
     #[test]
     fn the_newest_version_in_common_is_taken() {
-        let of = |protocol_min, protocol_max| Hello {
+        let with_versions = |protocol_min, protocol_max| Hello {
             protocol_min,
             protocol_max,
             ..hello()
         };
-        assert_eq!(of(1, 1).common_version(), Some(1));
-        assert_eq!(of(1, PROTOCOL_MAX + 1).common_version(), Some(PROTOCOL_MAX));
+        assert_eq!(with_versions(1, 1).common_version(), Some(1));
+        assert_eq!(
+            with_versions(1, PROTOCOL_MAX + 1).common_version(),
+            Some(PROTOCOL_MAX)
+        );
         let newer = PROTOCOL_MAX + 1;
-        assert_eq!(of(newer, newer).common_version(), None);
+        assert_eq!(with_versions(newer, newer).common_version(), None);
     }
 
     /// A later format may use another checksum, but its magic still identifies it as a Margay hello.
     #[test]
-    fn another_version_of_the_hello_is_told_from_what_is_not_ours() {
+    fn another_hello_version_is_distinguished_from_a_foreign_format() {
         let mut bytes = hello().encode();
         bytes[6..8].copy_from_slice(&[1, 2]);
         bytes[HELLO_BYTES - 1] ^= 1;
         let other = WireError::OtherVersion {
-            what: WHAT,
+            what: FORMAT_NAME,
             version: 0x0102,
         };
         assert_eq!(Hello::decode(&bytes), Err(other));
         bytes[5] = b'y';
-        let stranger = WireError::NotThisFormat { what: WHAT };
-        assert_eq!(Hello::decode(&bytes), Err(stranger));
+        let foreign_format = WireError::NotThisFormat { what: FORMAT_NAME };
+        assert_eq!(Hello::decode(&bytes), Err(foreign_format));
     }
 
     #[test]
-    fn an_answer_speaks_for_the_answerer_to_the_asker() {
+    fn a_response_identifies_the_responder_and_addresses_the_sender() {
         let answerer = Hello {
             sender: Incarnation::new([9; 16]),
             ..hello()

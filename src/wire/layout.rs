@@ -20,7 +20,7 @@ where
 }
 
 /// Views `bytes` as a `T`. Fails unless the length is exactly the size of `T`.
-pub(crate) fn exactly<'a, T>(what: &'static str, bytes: &'a [u8]) -> Result<&'a T, WireError>
+pub(crate) fn view_exact<'a, T>(what: &'static str, bytes: &'a [u8]) -> Result<&'a T, WireError>
 where
     T: FromBytes + KnownLayout + Immutable + Unaligned,
 {
@@ -42,7 +42,7 @@ pub(crate) fn end(what: &'static str, remainder: &[u8]) -> Result<(), WireError>
 }
 
 /// Fails unless all of these reserved bytes are zero.
-pub(crate) fn zeros(what: &'static str, bytes: &[u8]) -> Result<(), WireError> {
+pub(crate) fn check_zeros(what: &'static str, bytes: &[u8]) -> Result<(), WireError> {
     match bytes.iter().find(|byte| **byte != 0) {
         None => Ok(()),
         Some(byte) => Err(WireError::BadNumber {
@@ -53,7 +53,7 @@ pub(crate) fn zeros(what: &'static str, bytes: &[u8]) -> Result<(), WireError> {
 }
 
 /// Decodes a boolean. Fails unless the byte is 0 or 1.
-pub(crate) fn flag(what: &'static str, byte: u8) -> Result<bool, WireError> {
+pub(crate) fn read_flag(what: &'static str, byte: u8) -> Result<bool, WireError> {
     match byte {
         0 => Ok(false),
         1 => Ok(true),

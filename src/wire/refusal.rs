@@ -360,7 +360,7 @@ impl Refusal {
                 bytes_max: number(detail)?,
             },
             Code::NextIs => {
-                let sequence: &U64 = layout::exactly("next sequence", detail)?;
+                let sequence: &U64 = layout::view_exact("next sequence", detail)?;
                 Self::NextIs {
                     sequence: SequenceNumber::new(sequence.get()),
                 }
@@ -412,16 +412,16 @@ impl Refusal {
 
 /// Decodes a `LeaderDetail`.
 fn leader(detail: &[u8]) -> Result<Option<NodeId>, WireError> {
-    let detail: &LeaderDetail = layout::exactly("leader hint", detail)?;
-    layout::zeros("leader hint", &detail.zero)?;
+    let detail: &LeaderDetail = layout::view_exact("leader hint", detail)?;
+    layout::check_zeros("leader hint", &detail.zero)?;
     let leader = detail.leader.get();
     Ok((leader != 0).then(|| NodeId::new(leader)))
 }
 
 /// Decodes a `NumberDetail`.
 fn number(detail: &[u8]) -> Result<u32, WireError> {
-    let detail: &NumberDetail = layout::exactly("refusal detail", detail)?;
-    layout::zeros("refusal detail", detail.zero.as_bytes())?;
+    let detail: &NumberDetail = layout::view_exact("refusal detail", detail)?;
+    layout::check_zeros("refusal detail", detail.zero.as_bytes())?;
     Ok(detail.number.get())
 }
 
@@ -493,21 +493,21 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_refused_at_the_door_is_known_not_applied() {
+    fn is_known_not_applied_excludes_possibly_applied_commands() {
         let known: Vec<_> = all()
             .into_iter()
             .filter(Refusal::is_known_not_applied)
             .map(|r| r.code())
             .collect();
         assert!(known.contains(&Code::Overloaded) && known.contains(&Code::Skipped));
-        for open in [
+        for maybe_applied in [
             Code::LeadershipLost,
             Code::StoppedMachine,
             Code::SessionExpired,
             Code::OutputGone,
             Code::OutputTooLarge,
         ] {
-            assert!(!known.contains(&open), "{open:?}");
+            assert!(!known.contains(&maybe_applied), "{maybe_applied:?}");
         }
     }
 }

@@ -202,7 +202,8 @@ impl Splitter {
             self.reassemble(&mut rest)
         };
         Frames {
-            first: first.map(|done| done.map(|checked| (checked, self.completed.as_slice()))),
+            first: first
+                .map(|done| done.map(|valid_header| (valid_header, self.completed.as_slice()))),
             rest,
             partial: &mut self.partial,
             frame_bytes_max: self.frame_bytes_max,
@@ -234,27 +235,28 @@ impl Splitter {
     ) -> Option<Result<ValidHeader<K>, FrameError>> {
         fill(&mut self.partial, HEADER_BYTES, rest);
         let (header, _) = Header::ref_from_prefix(&self.partial).ok()?;
-        let checked = match ValidHeader::new(header, self.frame_bytes_max) {
-            Ok(checked) => checked,
+        let valid_header = match ValidHeader::new(header, self.frame_bytes_max) {
+            Ok(valid_header) => valid_header,
             Err(fault) => return Some(Err(FrameError { at: self.at, fault })),
         };
         if self.is_trusted {
-            self.partial.reserve(checked.length - self.partial.len());
+            self.partial
+                .reserve(valid_header.length - self.partial.len());
         }
-        fill(&mut self.partial, checked.length, rest);
-        if self.partial.len() < checked.length {
+        fill(&mut self.partial, valid_header.length, rest);
+        if self.partial.len() < valid_header.length {
             return None;
         }
         core::mem::swap(&mut self.partial, &mut self.completed);
-        Some(Ok(checked))
+        Some(Ok(valid_header))
     }
 }
 
-/// Moves bytes from `rest` to `kept`, until `kept` has `want` bytes or `rest` is empty.
-fn fill(kept: &mut Vec<u8>, want: usize, rest: &mut &[u8]) {
-    let missing = want.saturating_sub(kept.len()).min(rest.len());
-    let (taken, remainder) = rest.split_at(missing);
-    kept.extend_from_slice(taken);
+/// Moves bytes from `rest` to `buffer`, until `buffer` has `target_len` bytes or `rest` is empty.
+fn fill(buffer: &mut Vec<u8>, target_len: usize, rest: &mut &[u8]) {
+    let count = target_len.saturating_sub(buffer.len()).min(rest.len());
+    let (taken, remainder) = rest.split_at(count);
+    buffer.extend_from_slice(taken);
     *rest = remainder;
 }
 
@@ -282,12 +284,12 @@ impl<'a, K: TryFrom<u16>> Frames<'a, K> {
     #[inline(always)]
     fn take_frame(
         &mut self,
-        checked: ValidHeader<K>,
+        valid_header: ValidHeader<K>,
         bytes: &'a [u8],
     ) -> Result<Frame<'a, K>, FrameError> {
         let at = *self.at;
-        *self.at += checked.length as u64;
-        let frame = checked.frame(bytes.get(HEADER_BYTES..).unwrap_or_default());
+        *self.at += valid_header.length as u64;
+        let frame = valid_header.frame(bytes.get(HEADER_BYTES..).unwrap_or_default());
         frame.map_err(|fault| self.fail(FrameError { at, fault }))
     }
 
@@ -309,7 +311,7 @@ impl<'a, K: TryFrom<u16>> Iterator for Frames<'a, K> {
             return None;
         }
         match self.first.take() {
-            Some(Ok((checked, bytes))) => return Some(self.take_frame(checked, bytes)),
+            Some(Ok((valid_header, bytes))) => return Some(self.take_frame(valid_header, bytes)),
             Some(Err(error)) => return Some(Err(self.fail(error))),
             None => {}
         }
@@ -318,8 +320,8 @@ impl<'a, K: TryFrom<u16>> Iterator for Frames<'a, K> {
                 .extend_from_slice(core::mem::take(&mut self.rest));
             return None;
         };
-        let checked = match ValidHeader::new(header, self.frame_bytes_max) {
-            Ok(checked) => checked,
+        let valid_header = match ValidHeader::new(header, self.frame_bytes_max) {
+            Ok(valid_header) => valid_header,
             Err(fault) => {
                 return Some(Err(self.fail(FrameError {
                     at: *self.at,
@@ -327,13 +329,13 @@ impl<'a, K: TryFrom<u16>> Iterator for Frames<'a, K> {
                 })));
             }
         };
-        let Some((bytes, remainder)) = self.rest.split_at_checked(checked.length) else {
+        let Some((bytes, remainder)) = self.rest.split_at_checked(valid_header.length) else {
             self.partial
                 .extend_from_slice(core::mem::take(&mut self.rest));
             return None;
         };
         self.rest = remainder;
-        Some(self.take_frame(checked, bytes))
+        Some(self.take_frame(valid_header, bytes))
     }
 }
 

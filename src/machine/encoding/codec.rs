@@ -178,9 +178,9 @@ mod through_serde {
 
         fn try_take_n(&mut self, count: usize) -> postcard::Result<&'de [u8]> {
             let bytes = self.try_take_n_temp(count)?.to_vec();
-            let (kept, next) = self.arena.keep(bytes);
+            let (stored, next) = self.arena.keep(bytes);
             self.arena = next;
-            Ok(kept)
+            Ok(stored)
         }
 
         fn try_take_n_temp<'a>(&'a mut self, count: usize) -> postcard::Result<&'a [u8]>
@@ -211,7 +211,7 @@ mod through_serde {
     /// `pop` to read a variant index, a length or an option tag.
     struct DepthLimitFlavor<'de> {
         bytes: de_flavors::Slice<'de>,
-        stack_top: usize,
+        stack_start: usize,
     }
 
     /// Returns the address of a local variable, as an approximation of the stack pointer.
@@ -225,7 +225,7 @@ mod through_serde {
         type Source = ();
 
         fn pop(&mut self) -> postcard::Result<u8> {
-            match self.stack_top.abs_diff(stack_address()) <= NESTING_STACK_BYTES_MAX {
+            match self.stack_start.abs_diff(stack_address()) <= NESTING_STACK_BYTES_MAX {
                 true => self.bytes.pop(),
                 false => Err(postcard::Error::DeserializeBadEncoding),
             }
@@ -240,25 +240,26 @@ mod through_serde {
         }
     }
 
-    const UNWRITABLE_TYPE: &str =
+    const UNWRITABLE_TYPE_MESSAGE: &str =
         "postcard cannot write this type: `serde(flatten)`, for one, has no known length";
 
     impl<T: serde::Serialize> Encode for T {
         fn encode(&self, out: &mut Vec<u8>) {
-            postcard::serialize_with_flavor(self, AppendFlavor(out)).expect(UNWRITABLE_TYPE);
+            postcard::serialize_with_flavor(self, AppendFlavor(out))
+                .expect(UNWRITABLE_TYPE_MESSAGE);
         }
 
         fn encode_to(&self, sink: &mut dyn Sink) {
             let buffer = Vec::with_capacity(BUFFER_BYTES);
             postcard::serialize_with_flavor(self, SinkFlavor { sink, buffer })
-                .expect(UNWRITABLE_TYPE);
+                .expect(UNWRITABLE_TYPE_MESSAGE);
             // Panic if the bytes could decode as a different value. This check comes after the encoding, because the
             // sink may abort a large state early.
             //
             // The first walk decides. It tolerates skipped fields at the very end of the value, which are harmless. If
             // it fails, a strict second walk finds the flaw for the panic message. `trial::run` lets a custom
             // `Serialize` recognize the first walk, through `is_on_trial`.
-            if trial::run(|| self.retrace(&mut Trace::allowing_short_end())).is_err()
+            if trial::run(|| self.retrace(&mut Trace::allowing_skipped_tail())).is_err()
                 && let Err(flaw) = self.retrace(&mut Trace::default())
             {
                 panic!("{flaw}");
@@ -280,8 +281,8 @@ mod through_serde {
         }
 
         fn decode_from(stream: &'a mut Stream, arena: &'a Arena) -> Result<Self, DecodeError> {
-            let pieces = StreamFlavor { stream, arena };
-            let mut deserializer = postcard::Deserializer::from_flavor(pieces);
+            let flavor = StreamFlavor { stream, arena };
+            let mut deserializer = postcard::Deserializer::from_flavor(flavor);
             let value = T::deserialize(&mut deserializer).map_err(|_| DecodeError)?;
             deserializer.finalize().map_err(|_| DecodeError)?;
             Ok(value)
@@ -294,7 +295,7 @@ mod through_serde {
         fn is_shallow(bytes: &'a [u8]) -> bool {
             let flavor = DepthLimitFlavor {
                 bytes: de_flavors::Slice::new(bytes),
-                stack_top: stack_address(),
+                stack_start: stack_address(),
             };
             T::deserialize(&mut postcard::Deserializer::from_flavor(flavor)).is_ok()
         }

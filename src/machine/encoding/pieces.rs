@@ -60,7 +60,7 @@ pub struct Stream {
     source: Box<dyn Source>,
     piece: Vec<u8>,
     /// The offset of the first unread byte in `piece`.
-    at: usize,
+    offset: usize,
     /// The buffer in which `take` assembles bytes that span several pieces.
     spanning: Vec<u8>,
 }
@@ -71,7 +71,7 @@ impl Stream {
         Self {
             source: Box::new(source),
             piece: Vec::new(),
-            at: 0,
+            offset: 0,
             spanning: Vec::new(),
         }
     }
@@ -84,12 +84,12 @@ impl Stream {
 
     /// Makes sure that `piece` has an unread byte, by loading further pieces if necessary. Returns `false` at the end
     /// of the stream.
-    fn advance(&mut self) -> bool {
-        while self.at == self.piece.len() {
+    fn refill(&mut self) -> bool {
+        while self.offset == self.piece.len() {
             let Some(piece) = self.source.next_piece() else {
                 return false;
             };
-            (self.piece, self.at) = (piece, 0);
+            (self.piece, self.offset) = (piece, 0);
         }
         true
     }
@@ -100,11 +100,11 @@ impl Stream {
     /// Fails at the end of the stream.
     #[inline]
     pub fn byte(&mut self) -> Result<u8, DecodeError> {
-        if self.at == self.piece.len() && !self.advance() {
+        if self.offset == self.piece.len() && !self.refill() {
             return Err(DecodeError);
         }
-        let byte = self.piece[self.at];
-        self.at += 1;
+        let byte = self.piece[self.offset];
+        self.offset += 1;
         Ok(byte)
     }
 
@@ -113,21 +113,22 @@ impl Stream {
     /// # Errors
     /// Fails if fewer bytes are left.
     pub fn take(&mut self, length: usize) -> Result<&[u8], DecodeError> {
-        let end = self.at.checked_add(length).ok_or(DecodeError)?;
+        let end = self.offset.checked_add(length).ok_or(DecodeError)?;
         if end <= self.piece.len() {
-            let taken = &self.piece[self.at..end];
-            self.at = end;
+            let taken = &self.piece[self.offset..end];
+            self.offset = end;
             return Ok(taken);
         }
         self.spanning.clear();
         while self.spanning.len() < length {
-            if !self.advance() {
+            if !self.refill() {
                 return Err(DecodeError);
             }
             let missing = length - self.spanning.len();
-            let end = self.piece.len().min(self.at + missing);
-            self.spanning.extend_from_slice(&self.piece[self.at..end]);
-            self.at = end;
+            let end = self.piece.len().min(self.offset + missing);
+            self.spanning
+                .extend_from_slice(&self.piece[self.offset..end]);
+            self.offset = end;
         }
         Ok(&self.spanning)
     }
@@ -135,14 +136,14 @@ impl Stream {
     /// Reads all remaining bytes into one buffer.
     pub fn rest(&mut self) -> Vec<u8> {
         let mut rest = Vec::new();
-        while self.advance() {
-            if rest.is_empty() && self.at == 0 {
+        while self.refill() {
+            if rest.is_empty() && self.offset == 0 {
                 rest = core::mem::take(&mut self.piece);
             } else {
-                rest.extend_from_slice(&self.piece[self.at..]);
+                rest.extend_from_slice(&self.piece[self.offset..]);
                 self.piece.clear();
             }
-            self.at = 0;
+            self.offset = 0;
         }
         rest
     }
@@ -150,22 +151,22 @@ impl Stream {
     /// Reads all unread bytes of the current piece. If there are none, reads the next piece that is not empty. Returns
     /// `None` at the end of the stream.
     pub fn take_some(&mut self) -> Option<&[u8]> {
-        self.advance().then(|| {
-            let from = core::mem::replace(&mut self.at, self.piece.len());
+        self.refill().then(|| {
+            let from = core::mem::replace(&mut self.offset, self.piece.len());
             &self.piece[from..]
         })
     }
 
     /// Reads and discards all remaining bytes.
     pub fn skip_rest(&mut self) {
-        while self.advance() {
-            self.at = self.piece.len();
+        while self.refill() {
+            self.offset = self.piece.len();
         }
     }
 
     /// Returns whether all bytes have been read.
     pub fn is_at_end(&mut self) -> bool {
-        !self.advance()
+        !self.refill()
     }
 
     /// Reads the next `N` bytes as an array.
@@ -210,8 +211,8 @@ impl Arena {
     pub fn keep(&self, bytes: Vec<u8>) -> (&[u8], &Self) {
         assert!(self.0.get().is_none(), "a place is taken twice");
         let next = Self::default();
-        let kept = self.0.get_or_init(|| Box::new(ArenaNode { bytes, next }));
-        (&kept.bytes, &kept.next)
+        let stored = self.0.get_or_init(|| Box::new(ArenaNode { bytes, next }));
+        (&stored.bytes, &stored.next)
     }
 }
 
@@ -219,8 +220,8 @@ impl Arena {
 impl Drop for Arena {
     fn drop(&mut self) {
         let mut next = self.0.take();
-        while let Some(mut kept) = next {
-            next = kept.next.0.take();
+        while let Some(mut stored) = next {
+            next = stored.next.0.take();
         }
     }
 }
@@ -246,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_is_all_that_was_not_read() {
+    fn rest_returns_all_unread_bytes() {
         let mut stream = stream();
         assert_eq!(stream.take(2), Ok(&[1, 2][..]));
         assert_eq!(stream.rest(), [3, 4, 5, 6, 7, 8, 9]);
@@ -256,7 +257,7 @@ mod tests {
 
     /// A huge length in the input must cause an error, and not a huge allocation.
     #[test]
-    fn an_announced_length_is_not_believed() {
+    fn an_announced_length_is_not_trusted() {
         let mut bytes = u64::MAX.to_le_bytes().to_vec();
         bytes.extend_from_slice(b"short");
         assert_eq!(Stream::of(bytes.clone()).bytes(), Err(DecodeError));
@@ -265,13 +266,13 @@ mod tests {
     }
 
     #[test]
-    fn more_is_kept_than_a_stack_has_room_for() {
+    fn dropping_a_long_arena_does_not_overflow_the_stack() {
         let arena = Arena::default();
-        let mut place = &arena;
+        let mut tail = &arena;
         for number in 0..1_000_000_u32 {
-            let (kept, next) = place.keep(number.to_le_bytes().to_vec());
-            assert_eq!(kept, number.to_le_bytes());
-            place = next;
+            let (stored, next) = tail.keep(number.to_le_bytes().to_vec());
+            assert_eq!(stored, number.to_le_bytes());
+            tail = next;
         }
     }
 }

@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_says_what_was_written() {
+    fn a_header_decodes_to_the_encoded_values() {
         let mut payload = header()
             .linearizable()
             .with_events_received()
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_stand_where_decided() {
+    fn fields_have_their_documented_offsets() {
         let bytes: Vec<u8> = header().bytes().to_vec();
         assert_eq!(bytes[0..8], 7_u64.to_le_bytes());
         assert_eq!(bytes[8..16], 5_u64.to_le_bytes());
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledgement_never_reaches_below_the_first_number() {
+    fn an_acknowledgement_below_one_is_refused() {
         let mut payload = header().bytes().to_vec();
         payload[16] = 5;
         assert_eq!(CommandView::decode(&payload), Err(HeaderError::Numbers));

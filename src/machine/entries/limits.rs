@@ -146,10 +146,10 @@ impl Limits {
     /// must fit the largest output, and the group's cache must be at least as large as a session's.
     #[must_use]
     pub fn is_legal(&self) -> bool {
-        let largest = u64::from(self.output_bytes_max) + OUTPUT_OVERHEAD_BYTES;
+        let largest_output_bytes = u64::from(self.output_bytes_max) + OUTPUT_OVERHEAD_BYTES;
         self.window > 0
             && self.sessions_max > 0
-            && self.session_cache_bytes_max >= largest
+            && self.session_cache_bytes_max >= largest_output_bytes
             && self.group_cache_bytes_max >= self.session_cache_bytes_max
     }
 }

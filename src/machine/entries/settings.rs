@@ -105,20 +105,21 @@ impl<'a> Settings<'a> {
     /// Decodes settings. Returns `None` if the bytes are truncated or invalid.
     #[must_use]
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
-        let (head, rest) = SettingsHeader::ref_from_prefix(bytes).ok()?;
-        let outputs = usize::from(head.outputs.get());
+        let (header, rest) = SettingsHeader::ref_from_prefix(bytes).ok()?;
+        let outputs = usize::from(header.outputs.get());
         let (outputs, options) = <[OutputLimit]>::ref_from_prefix_with_elems(rest, outputs).ok()?;
-        let (listed, shaped) = split_off_shape(outputs);
-        let are_sorted = listed.is_sorted_by(|a, b| a.operation() < b.operation());
-        let is_complete = shaped
+        let (before_shape, shape_part) = split_off_shape(outputs);
+        let are_sorted = before_shape.is_sorted_by(|a, b| a.operation() < b.operation());
+        let is_shape_complete = shape_part
             .split_first()
             .is_none_or(|(size, chunks)| size.bytes_max() <= size_of_val(chunks));
-        let are_legal = is_complete && listed.iter().all(|output| output.zero == U16::ZERO);
+        let are_legal =
+            is_shape_complete && before_shape.iter().all(|output| output.zero == U16::ZERO);
         (are_sorted && are_legal).then_some(())?;
         Some(Self {
-            rules: Rules::new(head.rules.get()),
-            limits: head.limits.limits()?,
-            machine_version: head.machine_version.get(),
+            rules: Rules::new(header.rules.get()),
+            limits: header.limits.limits()?,
+            machine_version: header.machine_version.get(),
             outputs,
             options,
         })
@@ -161,18 +162,18 @@ impl<'a> Settings<'a> {
             .chain(split_off_shape(self.outputs).1)
             .copied()
             .collect();
-        let later = Settings {
+        let with_era = Settings {
             rules: self.rules.max(Rules::READERS),
             outputs: &outputs,
             ..*self
         };
-        later.write()
+        with_era.write()
     }
 
     /// Returns the output limits of the commands, without the elements that hold the era and the shape.
     pub(crate) fn outputs_of_commands(&self) -> &'a [OutputLimit] {
-        let (listed, _) = split_off_shape(self.outputs);
-        &listed[..listed.partition_point(|it| it.operation() < ERA)]
+        let (before_shape, _) = split_off_shape(self.outputs);
+        &before_shape[..before_shape.partition_point(|it| it.operation() < ERA)]
     }
 
     /// Returns the shape of the state machine's types, if these settings contain one.
@@ -200,13 +201,13 @@ impl<'a> Settings<'a> {
     /// Encodes the settings without checking the number of commands against `OUTPUTS_MAX`.
     fn write(&self) -> Vec<u8> {
         let outputs = u16::try_from(self.outputs.len()).expect("commands and shapes have limits");
-        let head = SettingsHeader {
+        let header = SettingsHeader {
             limits: self.limits.into(),
             rules: self.rules.number().into(),
             outputs: outputs.into(),
             machine_version: self.machine_version.into(),
         };
-        let mut bytes = head.as_bytes().to_vec();
+        let mut bytes = header.as_bytes().to_vec();
         bytes.extend_from_slice(self.outputs.as_bytes());
         bytes.extend_from_slice(self.options);
         bytes
@@ -240,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_say_what_was_written() {
+    fn settings_survive_a_round_trip() {
         let output = |operation, bytes| OutputLimit::new(OperationId::new(operation), bytes);
         let bytes = settings(&[output(1, 4096), output(9, 24)]);
         let read = Settings::decode(&bytes).expect("as written");
@@ -257,20 +258,22 @@ mod tests {
     }
 
     #[test]
-    fn a_shape_stays_beside_the_outputs_and_the_era() {
+    fn shape_era_and_output_limits_coexist() {
         let plain = settings(&[OutputLimit::new(OperationId::new(1), 8)]);
-        let shaped = Settings::decode(&plain)
+        let shape_part = Settings::decode(&plain)
             .unwrap()
             .encode_with_shape(Some(b"\x01\xffeleven..."));
-        let later = Settings::decode(&shaped).unwrap().encode_in_era(4);
-        let read = Settings::decode(&later).unwrap();
+        let with_era = Settings::decode(&shape_part).unwrap().encode_in_era(4);
+        let read = Settings::decode(&with_era).unwrap();
         assert_eq!(
             (read.shape(), read.era(), read.options),
             (Some(&b"\x01\xffeleven..."[..]), 4, &b"options"[..])
         );
         assert_eq!(read.outputs_of_commands().len(), 1);
         assert_eq!(
-            Settings::decode(&shaped).unwrap().encode_with_shape(None),
+            Settings::decode(&shape_part)
+                .unwrap()
+                .encode_with_shape(None),
             plain
         );
     }

@@ -78,15 +78,15 @@ impl Host {
         }
         let mut result = None;
         let guarded = (self.guard)(&mut || {
-            let (out, effects) = effects.parts_mut();
+            let (out, effects) = effects.split_mut();
             let scope = CallbackScope {
                 index: entry.index,
                 serial_base: self.serial_base,
                 time: entry.time,
                 rules: self.rules,
                 version: self.version,
-                callback: callback.number(),
-                periods: match cause {
+                callback_number: callback.number(),
+                elapsed_periods: match cause {
                     CallbackCause::Timer(_, periods) => periods,
                     CallbackCause::Command(_) | CallbackCause::Session(..) => 0,
                 },
@@ -105,7 +105,7 @@ impl Host {
         if let Err(message) = guarded {
             return Err(self.fail(callback, cause, message));
         }
-        if effects.side.is_used {
+        if effects.side.may_be_nonempty {
             self.deliver_events(entry, &mut effects.side);
         }
         if effects.side.is_paused {
@@ -137,8 +137,8 @@ impl Host {
     /// Adds the events that a callback has published to the queues of their sessions. An event is listed once for each
     /// receiver, in adjacent elements with the same `ordinal`.
     fn deliver_events(&mut self, entry: Entry, effects: &mut SideEffects) {
-        let mut waiting = core::mem::take(&mut effects.publications.queued);
-        for receivers in waiting.chunk_by(|one, next| one.ordinal == next.ordinal) {
+        let mut queued = core::mem::take(&mut effects.publications.queued);
+        for receivers in queued.chunk_by(|one, next| one.ordinal == next.ordinal) {
             let bytes = &effects.events[receivers[0].payload.clone()];
             let event = Event {
                 index: entry.index,
@@ -150,16 +150,16 @@ impl Host {
             let shared = is_shared.then(|| Arc::from(bytes));
             for &QueuedEvent { session, slot, .. } in receivers {
                 let number = self.sessions.publish(slot, &event, shared.as_ref());
-                effects.publications.delivered.push((session, number));
-                if !self.sessions.try_bound_events(slot, entry.time)
+                effects.publications.added.push((session, number));
+                if !self.sessions.try_trim_events(slot, entry.time)
                     && self.ends_overflowed_sessions()
                 {
                     effects.publications.note_overflow(session);
                 }
             }
         }
-        waiting.clear();
-        effects.publications.queued = waiting;
+        queued.clear();
+        effects.publications.queued = queued;
     }
 
     /// Returns whether the host is responsible for enforcing `Overflow::EndSession`, the policy that ends a session
@@ -174,10 +174,10 @@ impl Host {
     /// Trims a session's unacknowledged events to their limits. If the session must end because of the overflow,
     /// records it in `effects`. The session is then ended after the rest of the entry is applied.
     pub(crate) fn trim_events(&mut self, entry: Entry, slot: Slot, effects: &mut SideEffects) {
-        if !self.sessions.try_bound_events(slot, entry.time) && self.ends_overflowed_sessions() {
+        if !self.sessions.try_trim_events(slot, entry.time) && self.ends_overflowed_sessions() {
             let session = self.sessions.id_at(slot);
             effects.publications.note_overflow(session);
-            effects.is_used = true;
+            effects.may_be_nonempty = true;
         }
     }
 
@@ -197,10 +197,10 @@ impl Host {
             let numbers = [key.0, key.1, timer.deadline.number(), periods];
             effects.side.note_timer(TimerChange::Fired, numbers);
             let cause = CallbackCause::Timer(key, periods);
-            let called = self.call(entry, cause, effects, |machine, scope, _| {
+            let result = self.call(entry, cause, effects, |machine, scope, _| {
                 machine.on_timer(key, scope)
             })?;
-            if let (None, Some(timers)) = (called, &mut self.timers) {
+            if let (None, Some(timers)) = (result, &mut self.timers) {
                 timers.cancel(key);
             }
         }

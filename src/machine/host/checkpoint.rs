@@ -37,7 +37,7 @@ use crate::entries::limits::{Limits, LimitsLayout};
 use crate::host::host::Host;
 use crate::host::registry::Registry;
 use crate::host::stopped::{StopReason, Stopped};
-use crate::host::supplement::{self, KnownEvents, Supplement};
+use crate::host::supplement::{self, EventCodec, Supplement};
 use crate::interface::operations::Frozen;
 use crate::kept::live_set::LiveSet;
 use crate::sessions::session_table::SessionTable;
@@ -68,12 +68,12 @@ pub(super) const FORMAT_5: u16 = 5;
 pub struct FrozenHost {
     name: Arc<str>,
     /// The group's settings at this index.
-    in_force: StoredSettings,
+    stored_settings: StoredSettings,
     position: Position,
     /// The effect chain, which is the running hash of the results of all entries.
     chain: [u8; 16],
     /// Earlier values of the effect chain.
-    history: VecDeque<(Index, [u8; 16])>,
+    chain_history: VecDeque<(Index, [u8; 16])>,
     /// The indexes of the entries that were skipped. An index stays here until the later entry that orders the skip is
     /// applied.
     skipped: shared::Map<u64, ()>,
@@ -91,7 +91,7 @@ pub struct FrozenHost {
 
 /// The group's settings, either as the separate fields of format 1 or as the encoded `Settings` of later formats.
 pub(super) enum StoredSettings {
-    First {
+    Format1 {
         version: u32,
         options: Arc<[u8]>,
         limits: Limits,
@@ -151,8 +151,8 @@ impl Host {
             }
         })?;
         self.check_readable("`freeze`")?;
-        let in_force = if self.rules == Rules::FIRST {
-            StoredSettings::First {
+        let stored_settings = if self.rules == Rules::FIRST {
+            StoredSettings::Format1 {
                 version: self.version,
                 options: self.options.clone(),
                 limits: self.limits,
@@ -162,14 +162,14 @@ impl Host {
         };
         Ok(FrozenHost {
             name: self.name.clone(),
-            in_force,
+            stored_settings,
             position: Position {
                 index: self.applied_index,
                 term: self.term,
                 time: self.log_time,
             },
             chain: self.chain.value(),
-            history: self.chain.history().clone(),
+            chain_history: self.chain.history().clone(),
             skipped: self.skipped.clone(),
             sessions: self.sessions.clone(),
             supplement: (self.rules >= Rules::EVENTS).then(|| Supplement {
@@ -203,8 +203,8 @@ impl FrozenHost {
     /// twice: once to measure its length, and once to write it.
     pub fn encode_to(&self, sink: &mut dyn Sink) {
         sink.put(&MAGIC);
-        match &self.in_force {
-            StoredSettings::First {
+        match &self.stored_settings {
+            StoredSettings::Format1 {
                 version,
                 options,
                 limits,
@@ -231,8 +231,8 @@ impl FrozenHost {
             live.write(sink);
         }
         sink.put(&self.chain);
-        put_count(sink, self.history.len());
-        for (index, value) in &self.history {
+        put_count(sink, self.chain_history.len());
+        for (index, value) in &self.chain_history {
             put_u64(sink, index.number());
             sink.put(value);
         }
@@ -240,7 +240,7 @@ impl FrozenHost {
         for (index, ()) in self.skipped.iter() {
             put_u64(sink, *index);
         }
-        let events = self.supplement.as_ref().map(|_| KnownEvents::default());
+        let events = self.supplement.as_ref().map(|_| EventCodec::default());
         encode_sessions(&self.sessions, events, sink);
         if let Some(supplement) = &self.supplement {
             supplement.write(sink);
@@ -249,7 +249,7 @@ impl FrozenHost {
             put_u64(sink, self.sessions.floors().extended.number());
             put_u64(sink, serial_base);
         }
-        if let StoredSettings::First { .. } = self.in_force {
+        if let StoredSettings::Format1 { .. } = self.stored_settings {
             let mut length = CountingSink::default();
             self.residual.write_to(&mut length);
             put_u64(sink, length.0);
@@ -275,7 +275,7 @@ pub(super) fn put_bytes(sink: &mut dyn Sink, bytes: &[u8]) {
 
 /// Writes the ended and the open sessions. `events` writes each session's pending events, and is `None` before format
 /// 3.
-fn encode_sessions(sessions: &SessionTable, mut events: Option<KnownEvents>, sink: &mut dyn Sink) {
+fn encode_sessions(sessions: &SessionTable, mut events: Option<EventCodec>, sink: &mut dyn Sink) {
     put_u64(sink, sessions.floors().refreshed.number());
     put_count(sink, sessions.ended_count());
     for ended in sessions.ended() {
@@ -290,7 +290,7 @@ fn encode_sessions(sessions: &SessionTable, mut events: Option<KnownEvents>, sin
         sink.put(&session.client.bytes());
         put_u64(sink, session.attempt);
         put_u64(sink, session.timeout_ns);
-        put_u64(sink, session.refreshed.number());
+        put_u64(sink, session.active_at.number());
         put_u64(sink, session.events_received);
         put_u64(sink, session.event_counter);
         put_u64(sink, session.acknowledged_below().number());
@@ -305,7 +305,7 @@ fn encode_sessions(sessions: &SessionTable, mut events: Option<KnownEvents>, sin
             }
         }
         if let Some(events) = &mut events {
-            events.write(session, sessions.owners.of(session.id), sink);
+            events.write(session, sessions.owners.owner_of(session.id), sink);
         }
     }
 }

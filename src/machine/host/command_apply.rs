@@ -38,8 +38,8 @@ impl Host {
         command: &CommandView<'_>,
         answers: &mut Answers,
     ) -> Result<Code, Stopped> {
-        let largest = self.largest_output(command.operation);
-        let output_bytes_max = largest.min(self.limits.output_bytes_max as usize);
+        let declared_bytes_max = self.largest_output(command.operation);
+        let output_bytes_max = declared_bytes_max.min(self.limits.output_bytes_max as usize);
         let Some(session) = command.session else {
             return self.apply_without_session(entry, (command, output_bytes_max), answers);
         };
@@ -48,11 +48,11 @@ impl Host {
             sequence: command.sequence,
         };
         let Some(slot) = self.sessions.find_unrevoked(session) else {
-            let code = self.sessions.why_missing(session);
+            let code = self.sessions.why_unusable(session);
             refuse(entry, recipient, code, answers);
             return Ok(code);
         };
-        self.sessions.on_heard(
+        self.sessions.on_activity(
             slot,
             entry.time,
             command.acknowledged_below,
@@ -66,7 +66,7 @@ impl Host {
                 let event_counter = self.sessions.at(slot).event_counter;
                 let code =
                     self.execute(entry, (command, output_bytes_max), &mut answers.effects)?;
-                answers.push_applied(recipient, entry.index, event_counter, code);
+                answers.push_with_current_output(recipient, entry.index, event_counter, code);
                 Ok(code)
             }
             SequenceStatus::Duplicate => Ok(self.answer_duplicate(entry, slot, command, answers)),
@@ -97,8 +97,8 @@ impl Host {
         answers: &mut Answers,
     ) -> Result<Code, Stopped> {
         let (sequence, session) = (command.sequence, self.sessions.id_at(slot));
-        let known = self.sessions.at(slot);
-        let (event_counter, applied) = (known.event_counter, known.applied());
+        let session_state = self.sessions.at(slot);
+        let (event_counter, applied) = (session_state.event_counter, session_state.applied());
         assert!(
             sequence == applied.next(),
             "command {sequence} of session {session} is applied behind {applied}"
@@ -109,14 +109,14 @@ impl Host {
             return Ok(code);
         }
         let recipient = Recipient::Command { session, sequence };
-        answers.push_applied(recipient, entry.index, event_counter, code);
+        answers.push_with_current_output(recipient, entry.index, event_counter, code);
         let mut cached =
             CachedOutput::new(entry.index, event_counter, code, answers.effects.output());
         if self.rules >= Rules::GRACE {
             cached.digest = CommandDigest::of(command);
         }
         if command.level == Level::Linearizable && answers.events().len() > timer_event_count {
-            cached = cached.awaiting(events_to_await(
+            cached = cached.with_awaited(events_to_await(
                 entry,
                 &answers.events()[timer_event_count..],
             ));
@@ -140,7 +140,7 @@ impl Host {
         );
         let code = self.execute(entry, (command, output_bytes_max), &mut answers.effects)?;
         if self.pause.is_none() {
-            answers.push_applied(Recipient::WithoutSession, entry.index, 0, code);
+            answers.push_with_current_output(Recipient::WithoutSession, entry.index, 0, code);
         }
         Ok(code)
     }
@@ -169,13 +169,13 @@ impl Host {
             place: entry.place(command.session),
         };
         let cause = CallbackCause::Command(command.operation);
-        let called = match self.kept_state {
+        let result = match self.kept_state {
             None => self.call(entry, cause, effects, |machine, scope, out| {
                 machine.apply(call, scope, out)
             }),
             Some(_) => self.call_keeping(entry, call, effects),
         };
-        match called? {
+        match result? {
             Some(Ok(())) => {}
             Some(Err(Unfit::Unknown | Unfit::Undecodable)) => {
                 let operation = Some(command.operation);
@@ -300,17 +300,17 @@ fn refuse(entry: Entry, recipient: Recipient, code: Code, answers: &mut Answers)
         code.number() >= Code::NotNext.number(),
         "{recipient:?} is refused with {code:?}, which says that it was decided"
     );
-    answers.push_applied(recipient, entry.index, 0, code);
+    answers.push_with_current_output(recipient, entry.index, 0, code);
 }
 
 /// Returns the events for which the answer to a linearizable command must wait. `events` lists the command's events as
 /// pairs of receiver and event number. The result has the last event of each receiver.
 #[inline(never)]
 fn events_to_await(entry: Entry, events: &[(SessionId, u64)]) -> Awaited {
-    let mut last = BTreeMap::new();
-    last.extend(events.iter().copied());
+    let mut last_by_session = BTreeMap::new();
+    last_by_session.extend(events.iter().copied());
     Awaited {
         time: entry.time,
-        receivers: last.into_iter().collect(),
+        receivers: last_by_session.into_iter().collect(),
     }
 }

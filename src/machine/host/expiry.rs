@@ -18,7 +18,7 @@ impl Host {
     /// entry first. Returns `None` if no timer is set.
     #[must_use]
     pub fn tick_due(&self) -> Option<LogTime> {
-        let next = self.timers.as_ref()?.next_at()?;
+        let next = self.timers.as_ref()?.next_deadline()?;
         Some(next.min(self.log_time.plus_ns(TICK_INTERVAL_NS_MAX)))
     }
 
@@ -37,7 +37,7 @@ impl Host {
     ) {
         due.clear();
         while due.len() < count_max {
-            let Some(session) = self.expiry.take_next_due(now, &self.sessions) else {
+            let Some(session) = self.expiry.next_timed_out(now, &self.sessions) else {
                 return;
             };
             if !heard.contains(session) {

@@ -30,9 +30,9 @@ pub(crate) struct KeptState {
     pub(super) changes: Rc<HandleChanges>,
     pub(super) live: LiveSet,
     /// The entry that is being applied, if the machine may keep it.
-    pub(super) offered: Option<LiveEntry>,
+    pub(super) keepable_entry: Option<LiveEntry>,
     /// The next entry to reinstate, or `None` if the machine has all its entries.
-    pub(super) next: Option<LiveEntry>,
+    pub(super) next_to_reinstate: Option<LiveEntry>,
     /// The live parts of the entry that is being reinstated.
     pub(super) parts: Vec<u16>,
     /// The total size of the entries whose parts have all been released.
@@ -48,24 +48,24 @@ impl KeptState {
     /// reinstated.
     pub(crate) fn restored(live: LiveSet) -> Self {
         let mut kept_state = Self::default();
-        kept_state.next = live.from(Index::ZERO).next();
+        kept_state.next_to_reinstate = live.from(Index::ZERO).next();
         kept_state.live = live;
         kept_state
     }
 
-    /// Checks that the machine has dropped no handle in a read-only call. `context` is the name of the call that has
+    /// Checks that the machine has dropped no handle in a read-only call. `call_name` is the name of the call that has
     /// just run. Once this check has failed, it keeps failing with the same message.
-    pub(super) fn check_unchanged(&self, context: &'static str) -> Result<(), String> {
+    pub(super) fn check_no_handle_dropped(&self, call_name: &'static str) -> Result<(), String> {
         if self.misuse.get().is_none() && !self.changes.dropped.borrow().is_empty() {
-            self.misuse.set(Some(context));
+            self.misuse.set(Some(call_name));
         }
         self.check_no_misuse()
     }
 
     fn check_no_misuse(&self) -> Result<(), String> {
-        self.misuse.get().map_or(Ok(()), |context| {
+        self.misuse.get().map_or(Ok(()), |call_name| {
             Err(format!(
-                "a kept entry was dropped in {context}; only `apply`, `on_session` and `on_timer` may release"
+                "a kept entry was dropped in {call_name}; only `apply`, `on_session` and `on_timer` may release"
             ))
         })
     }
@@ -88,7 +88,7 @@ impl KeptState {
         effects: &mut SideEffects,
     ) -> Result<(), String> {
         self.check_no_misuse()?;
-        let offered = self.offered.take();
+        let keepable_entry = self.keepable_entry.take();
         let mut kept = self.changes.kept.borrow_mut();
         let mut dropped = self.changes.dropped.borrow_mut();
         if kept.is_empty() && dropped.is_empty() {
@@ -96,11 +96,11 @@ impl KeptState {
         }
         kept.sort_unstable();
         dropped.sort_unstable();
-        if let Some(twice) = kept.windows(2).find(|pair| pair[0] == pair[1]) {
-            return Err(format!("part {} is kept twice", twice[0].part()));
+        if let Some(duplicate) = kept.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(format!("part {} is kept twice", duplicate[0].part()));
         }
         effects.note_kept_and_released(&kept, &dropped);
-        if let Some(entry) = offered.filter(|_| !kept.is_empty()) {
+        if let Some(entry) = keepable_entry.filter(|_| !kept.is_empty()) {
             self.live.keep(entry, &kept, version);
         }
         kept.clear();
@@ -137,7 +137,7 @@ impl KeptState {
 
     /// Selects the first live entry after `index` as the next one to reinstate.
     pub(super) fn advance_past(&mut self, index: Index) {
-        self.next = self.live.from(index.next()).next();
+        self.next_to_reinstate = self.live.from(index.next()).next();
     }
 }
 
@@ -160,16 +160,16 @@ pub struct Remains {
 impl Remains {
     /// Drops up to `count` values. Returns whether any may be left.
     pub fn drop_some(&mut self, count: usize) -> bool {
-        let mut left = count;
-        while left > 0
+        let mut budget = count;
+        while budget > 0
             && let Some(mut leftover) = self.leftovers.pop()
         {
             let mut dropped = 0;
-            let _ = (self.guard)(&mut || dropped = leftover.by_ref().take(left).count());
-            if dropped == left {
+            let _ = (self.guard)(&mut || dropped = leftover.by_ref().take(budget).count());
+            if dropped == budget {
                 self.leftovers.push(leftover);
             }
-            left -= dropped;
+            budget -= dropped;
         }
         !self.leftovers.is_empty()
     }
@@ -179,8 +179,9 @@ impl SideEffects {
     /// Records the ids of the kept parts, a zero as a separator, and the ids of the released parts. They become part of
     /// the hash that replicas compare to detect divergence.
     fn note_kept_and_released(&mut self, kept: &[PartId], released: &[PartId]) {
-        self.is_used = true;
+        self.may_be_nonempty = true;
         let all = kept.iter().chain(&[PartId(0)]).chain(released);
-        self.releases.extend(all.flat_map(|id| id.0.to_le_bytes()));
+        self.kept_changes
+            .extend(all.flat_map(|id| id.0.to_le_bytes()));
     }
 }

@@ -90,10 +90,10 @@ pub struct Host {
     pub(crate) serial_base: u64,
     /// The index of the last entry that changed the rules or the machine's version. Zero if this host has applied no
     /// such entry.
-    pub(crate) raised_at: Index,
+    pub(crate) upgraded_at: Index,
     /// The lowest `serial_base` at which the group serves clients. It keeps a group that was restored from a backup
     /// closed until its serial numbers have moved to a new range.
-    pub(crate) opening_serial_base: u64,
+    pub(crate) serving_serial_base_min: u64,
     pub(crate) sessions: SessionTable,
     pub(crate) expiry: ExpiryQueue,
     /// The indexes of the entries that were passed to `apply_skipped`. An index is removed when the skip entry that
@@ -179,14 +179,14 @@ impl Host {
         if !limits.is_legal() {
             return Err(HostError::Limits);
         }
-        let mut made = None;
-        (registry.guard)(&mut || made = Some((machine_type.new)(version, options)))
+        let mut constructed = None;
+        (registry.guard)(&mut || constructed = Some((machine_type.new)(version, options)))
             .map_err(|message| HostError::Panicked { message })?;
-        let made = made
+        let constructed = constructed
             .expect("a guard calls what it is given")
             .map_err(|_| HostError::Options)?;
-        let mut host = Self::of_registered(registry, machine)?;
-        host.machine = Some(made);
+        let mut host = Self::for_registered_type(registry, machine)?;
+        host.machine = Some(constructed);
         host.version = version;
         host.options = Arc::from(options);
         host.limits = limits;
@@ -236,7 +236,7 @@ impl Host {
     }
 
     /// Creates a host for the registered machine type `name`, but does not create the machine itself.
-    pub(crate) fn of_registered(registry: &Registry, name: &str) -> Result<Self, HostError> {
+    pub(crate) fn for_registered_type(registry: &Registry, name: &str) -> Result<Self, HostError> {
         let mut host = Self::without_machine(name, registry.lookup(name)?, registry.guard);
         host.type_state = TypeState::new(registry.types(name).cloned());
         Ok(host)
@@ -260,8 +260,8 @@ impl Host {
             pause: None,
             skips: None,
             serial_base: 0,
-            raised_at: Index::ZERO,
-            opening_serial_base: 0,
+            upgraded_at: Index::ZERO,
+            serving_serial_base_min: 0,
             sessions: SessionTable::default(),
             expiry: ExpiryQueue::default(),
             chain: EffectChain::new(),
@@ -379,13 +379,13 @@ impl Host {
         let code = if let Input::Command(command) = &input {
             self.apply_command(entry, command, answers)?
         } else {
-            self.apply_other(entry, input, answers)?
+            self.apply_non_command(entry, input, answers)?
         };
         if self.pause.is_some() {
             return Ok(());
         }
         let origin = (self.rules >= Rules::HEALING).then(|| entry.origin(&input));
-        if answers.effects.side.is_used {
+        if answers.effects.side.may_be_nonempty {
             self.end_overflowed(entry, answers)?;
         }
         if self.kept_state.is_some() {
@@ -409,7 +409,7 @@ impl Host {
     /// Applies an entry that is not a command. Returns `Code::Output` for plain success, even if there is no output.
     #[cold]
     #[inline(never)]
-    fn apply_other(
+    fn apply_non_command(
         &mut self,
         entry: Entry,
         input: Input<'_>,
@@ -436,7 +436,7 @@ impl Host {
                 self.limits = limits;
                 Code::Output
             }
-            Input::Raise(settings) => self.apply_raise(entry, &settings, answers)?,
+            Input::Raise(settings) => self.apply_settings(entry, &settings, answers)?,
             Input::Skip(skipped) => self.apply_skip(entry, skipped)?,
             Input::SkipCallback(callback) => self.apply_callback_skip(entry, callback)?,
             Input::Configuration | Input::Tick | Input::Checkpoint => Code::Output,

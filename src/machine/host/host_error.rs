@@ -26,7 +26,7 @@ pub enum HostError {
     ///
     /// The group may be using that version now. Or its state may include a log entry that was applied by that version,
     /// and that this binary cannot restore.
-    #[error("{}", lacking_version(*checkpoint, *binary))]
+    #[error("{}", missing_version_message(*checkpoint, *binary))]
     Version {
         /// The version of the state machine that the group needs.
         checkpoint: u32,
@@ -66,18 +66,19 @@ fn panic_prefix(message: &str) -> &'static str {
 }
 
 impl HostError {
-    /// Creates the error for data types that are incompatible with the stored data. `breaks` describes the differences.
-    pub(crate) fn of_type_mismatch(machine: &str, breaks: &[String]) -> Self {
-        let named = breaks[..breaks.len().min(DIFFERENCES_LISTED_MAX)].join("; ");
+    /// Creates the error for data types that are incompatible with the stored data. `differences` describes the
+    /// differences.
+    pub(crate) fn of_type_mismatch(machine: &str, differences: &[String]) -> Self {
+        let listed = differences[..differences.len().min(DIFFERENCES_LISTED_MAX)].join("; ");
         let message =
-            alloc::format!("{TYPE_MISMATCH_PREFIX}{machine} are not those of its data: {named}");
+            alloc::format!("{TYPE_MISMATCH_PREFIX}{machine} are not those of its data: {listed}");
         Self::Panicked { message }
     }
 }
 
 /// Returns the text of [`HostError::Version`]. `checkpoint` is the version that the group needs, and `binary` is the
 /// newest version in this binary. They are equal if the machine's code was changed without raising its version.
-fn lacking_version(checkpoint: u32, binary: u32) -> String {
+fn missing_version_message(checkpoint: u32, binary: u32) -> String {
     match checkpoint.cmp(&binary) {
         Ordering::Less => alloc::format!(
             "the group needs version {checkpoint} of the machine, this binary has {binary}: the older one is in force, \

@@ -33,11 +33,11 @@ impl Host {
         for session in self.sessions.iter() {
             self.check_session(session);
         }
-        let reminded: BTreeSet<_> = self.expiry.reminded().collect();
-        let forgotten = self.sessions.ids().find(|id| !reminded.contains(id));
+        let in_expiry_queue: BTreeSet<_> = self.expiry.session_ids().collect();
+        let unscheduled = self.sessions.ids().find(|id| !in_expiry_queue.contains(id));
         assert!(
-            forgotten.is_none(),
-            "nobody will look whether session {forgotten:?} has expired"
+            unscheduled.is_none(),
+            "nobody will look whether session {unscheduled:?} has expired"
         );
     }
 
@@ -50,10 +50,10 @@ impl Host {
             self.applied_index
         );
         assert!(
-            session.refreshed <= self.log_time,
+            session.active_at <= self.log_time,
             "session {} was heard from at {}, behind {}",
             session.id,
-            session.refreshed,
+            session.active_at,
             self.log_time
         );
         let newest = session.outputs().last();

@@ -32,7 +32,7 @@ struct LastKeepAlive {
 /// entry.
 #[derive(Debug, Default)]
 pub struct KeepAlives {
-    waiting: BTreeMap<SessionId, LastKeepAlive>,
+    unlogged: BTreeMap<SessionId, LastKeepAlive>,
     due_at: Option<LogTime>,
 }
 
@@ -41,7 +41,7 @@ impl KeepAlives {
     #[must_use]
     pub const fn new() -> Self {
         Self {
-            waiting: BTreeMap::new(),
+            unlogged: BTreeMap::new(),
             due_at: None,
         }
     }
@@ -57,7 +57,7 @@ impl KeepAlives {
     /// Treats a request that leaves no entry in the log as a keep-alive of `session`. Returns whether this newly added
     /// the session to the next refresh entry.
     pub fn on_heard(&mut self, host: &Host, session: SessionId, now: LogTime) -> bool {
-        if let Some(last) = self.waiting.get_mut(&session) {
+        if let Some(last) = self.unlogged.get_mut(&session) {
             last.at = now;
             return false;
         }
@@ -84,27 +84,27 @@ impl KeepAlives {
         received: u64,
         now: LogTime,
     ) -> bool {
-        let Some(known) = host
+        let Some(session_state) = host
             .sessions
             .find(session)
             .map(|slot| host.sessions.at(slot))
         else {
             return false;
         };
-        let ahead = received
-            .min(known.event_counter)
-            .saturating_sub(known.events_received);
-        if ahead == 0 {
+        let newly_received = received
+            .min(session_state.event_counter)
+            .saturating_sub(session_state.events_received);
+        if newly_received == 0 {
             return false;
         }
         self.record(
             host,
-            Refresh::new(session, known.acknowledged_below(), received),
+            Refresh::new(session, session_state.acknowledged_below(), received),
             now,
-            known.timeout_ns,
+            session_state.timeout_ns,
         );
-        let is_urgent = ahead >= PENDING_EVENTS_MAX as u64 / REFRESH_DIVISOR
-            || known.event_bytes() >= PENDING_EVENT_BYTES_MAX / REFRESH_DIVISOR
+        let is_urgent = newly_received >= PENDING_EVENTS_MAX as u64 / REFRESH_DIVISOR
+            || session_state.event_bytes() >= PENDING_EVENT_BYTES_MAX / REFRESH_DIVISOR
             || host.sessions.event_bytes() >= GROUP_EVENT_BYTES_MAX / REFRESH_DIVISOR;
         if is_urgent {
             self.due_at = Some(now);
@@ -114,16 +114,16 @@ impl KeepAlives {
 
     /// Merges `refresh` with the session's unlogged keep-alive, if any, and updates when the refresh entry is due.
     fn record(&mut self, host: &Host, refresh: Refresh, now: LogTime, timeout_ns: u64) {
-        let before = self
-            .waiting
+        let previous = self
+            .unlogged
             .get(&refresh.session())
             .map_or(refresh, |it| it.refresh);
         let refresh = Refresh::new(
             refresh.session(),
             refresh
                 .acknowledged_below()
-                .max(before.acknowledged_below()),
-            refresh.events_received().max(before.events_received()),
+                .max(previous.acknowledged_below()),
+            refresh.events_received().max(previous.events_received()),
         );
         let (sessions, slot) = (&host.sessions, host.sessions.find(refresh.session()));
         let due_at =
@@ -132,7 +132,7 @@ impl KeepAlives {
                 false => now.plus_ns(timeout_ns / REFRESH_DIVISOR),
             };
         self.due_at = Some(self.due_at.map_or(due_at, |earlier| earlier.min(due_at)));
-        self.waiting
+        self.unlogged
             .insert(refresh.session(), LastKeepAlive { refresh, at: now });
     }
 
@@ -144,13 +144,13 @@ impl KeepAlives {
     /// Returns whether `session` has a keep-alive that is not logged yet.
     #[must_use]
     pub fn contains(&self, session: SessionId) -> bool {
-        self.waiting.contains_key(&session)
+        self.unlogged.contains_key(&session)
     }
 
     /// Returns the time of the latest keep-alive of `session`, if that keep-alive is not logged yet.
     #[must_use]
     pub fn heard_at(&self, session: SessionId) -> Option<LogTime> {
-        self.waiting.get(&session).map(|last| last.at)
+        self.unlogged.get(&session).map(|last| last.at)
     }
 
     /// Returns the log time at which the next refresh entry is due, or `None` if none is pending.
@@ -173,7 +173,7 @@ impl KeepAlives {
             return;
         }
         while refreshes.len() < count_max {
-            let Some((id, last)) = self.waiting.pop_first() else {
+            let Some((id, last)) = self.unlogged.pop_first() else {
                 self.due_at = None;
                 return;
             };
@@ -192,7 +192,7 @@ impl KeepAlives {
     /// Discards all keep-alives. A replica that has lost leadership does not need them, because the clients will send
     /// new ones to the next leader.
     pub fn clear(&mut self) {
-        self.waiting.clear();
+        self.unlogged.clear();
         self.due_at = None;
     }
 }

@@ -61,7 +61,7 @@ impl Host {
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
         if let Some(kept_state) = &mut self.kept_state {
-            kept_state.offered = Some(LiveEntry {
+            kept_state.keepable_entry = Some(LiveEntry {
                 index: entry.index,
                 operation: entry.command.operation,
                 checksum: entry.checksum,
@@ -86,7 +86,10 @@ impl Host {
         call: Call<'_>,
         effects: &mut Effects,
     ) -> Result<Option<Result<(), Unfit>>, Stopped> {
-        let offered = self.kept_state.as_ref().filter(|it| it.offered.is_some());
+        let offered = self
+            .kept_state
+            .as_ref()
+            .filter(|it| it.keepable_entry.is_some());
         let changes = offered.map(|it| Rc::clone(&it.changes));
         let cause = CallbackCause::Command(call.operation);
         self.call(
@@ -115,24 +118,24 @@ impl Host {
             return Ok(());
         };
         assert!(
-            kept_state.next.is_none(),
+            kept_state.next_to_reinstate.is_none(),
             "entry {} is applied before {:?} is reinstated",
             entry.index,
-            kept_state.next
+            kept_state.next_to_reinstate
         );
-        let settled = kept_state.apply_changes(self.version, effects);
-        settled.map_err(|message| self.stop(entry.index, None, StopReason::Unkept, message))
+        let updated = kept_state.apply_changes(self.version, effects);
+        updated.map_err(|message| self.stop(entry.index, None, StopReason::Unkept, message))
     }
 
     /// Checks that the machine's state may be read. Fails if entries remain to be reinstated, or if the machine has
-    /// dropped a handle in a read-only call. `context` names the last read-only call, for the error message.
-    pub(crate) fn check_readable(&self, context: &'static str) -> Result<(), Stopped> {
+    /// dropped a handle in a read-only call. `call_name` names the last read-only call, for the error message.
+    pub(crate) fn check_readable(&self, call_name: &'static str) -> Result<(), Stopped> {
         let Some(kept_state) = &self.kept_state else {
             return Ok(());
         };
-        let checked = match kept_state.next {
+        let checked = match kept_state.next_to_reinstate {
             Some(next) => Err(format!("entry {} is not reinstated yet", next.index)),
-            None => kept_state.check_unchanged(context),
+            None => kept_state.check_no_handle_dropped(call_name),
         };
         checked.map_err(|message| Stopped {
             index: self.applied_index,
@@ -149,7 +152,7 @@ impl Host {
     pub fn next_to_reinstate(&self) -> Option<LiveEntry> {
         self.kept_state
             .as_ref()?
-            .next
+            .next_to_reinstate
             .filter(|_| self.stopped.is_none())
     }
 
@@ -185,11 +188,13 @@ impl Host {
             parts: &kept_state.parts,
             command: entry.command.bytes,
         };
-        let mut taken = Ok(());
+        let mut decoded = Ok(());
         let keep = || Keep::new(index, &kept_state.changes);
-        let guarded = (self.guard)(&mut || taken = machine.reinstate(operation, live, keep()));
-        let (reason, message) = match (guarded.and_then(|()| kept_state.check_reinstated()), taken)
-        {
+        let guarded = (self.guard)(&mut || decoded = machine.reinstate(operation, live, keep()));
+        let (reason, message) = match (
+            guarded.and_then(|()| kept_state.check_reinstated()),
+            decoded,
+        ) {
             (_, Err(_)) => (StopReason::Unfit, format!("command {operation} is kept")),
             (Err(message), Ok(())) => (StopReason::Panicked, message),
             (Ok(()), Ok(())) => {
@@ -205,7 +210,7 @@ impl Host {
     /// machine then differs from the replicas that have the entry.
     pub fn give_up_entry(&mut self) {
         if let (Some(lost), Some(kept_state)) = (self.next_to_reinstate(), &mut self.kept_state) {
-            kept_state.live.forget(lost.index);
+            kept_state.live.remove_with_parts(lost.index);
             kept_state.advance_past(lost.index);
         }
     }

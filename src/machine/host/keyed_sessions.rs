@@ -46,11 +46,11 @@ impl Host {
     /// session, or if there is capacity for another session and its output.
     #[must_use]
     pub fn has_place_for_key(&self, client: ClientId) -> bool {
-        let largest = u64::from(self.limits.output_bytes_max);
+        let output_bytes_max = u64::from(self.limits.output_bytes_max);
         self.sessions.of_client(client).is_some()
             || ((self.sessions.len() as u64)
                 < u64::from(self.limits.sessions_max / KEYED_LIMIT_DIVISOR)
-                && self.sessions.cached_bytes() + largest <= self.keyed_cache_bytes_max())
+                && self.sessions.cached_bytes() + output_bytes_max <= self.keyed_cache_bytes_max())
     }
 
     /// Decides the result of opening the session of an idempotency key. Ended sessions are ignored, so that their keys

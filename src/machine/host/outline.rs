@@ -54,7 +54,7 @@ impl Outline {
         let format = read_format(bytes)?;
         let machine = String::from_utf8(bytes.bytes()?.to_vec()).map_err(|_| DecodeError)?;
         let (rules, version, options) = match StoredSettings::read(format, bytes)? {
-            StoredSettings::First {
+            StoredSettings::Format1 {
                 version, options, ..
             } => (Rules::FIRST, version, options.to_vec()),
             StoredSettings::Settings(settings) => {
@@ -63,11 +63,11 @@ impl Outline {
             }
         };
         let parts = trial::run(|| CheckpointParts::decode(format, bytes))?;
-        let keepers = parts.live.operations().map(|it| it.oldest_version);
+        let kept_versions = parts.live.operations().map(|it| it.oldest_version);
         Ok(Self {
             machine,
             version,
-            version_oldest: keepers.fold(version, u32::min),
+            version_oldest: kept_versions.fold(version, u32::min),
             options,
             rules,
             index: parts.position.index,

@@ -21,7 +21,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
 pub struct Ownership {
-    zero: [u8; 16],
+    marker: [u8; 16],
     client: [u8; 16],
     owner: U64,
 }
@@ -32,7 +32,7 @@ impl Ownership {
     #[must_use]
     pub fn new(client: ClientId, owner: PrincipalId) -> Self {
         Self {
-            zero: [0; 16],
+            marker: [0; 16],
             client: client.bytes(),
             owner: owner.number().into(),
         }
@@ -43,7 +43,7 @@ impl Host {
     /// Returns the principal (the authenticated identity) that owns an open session, if the session has an owner.
     #[must_use]
     pub fn owner_of(&self, session: SessionId) -> Option<PrincipalId> {
-        self.sessions.owners.of(session)
+        self.sessions.owners.owner_of(session)
     }
 
     /// Returns the number of open sessions that a principal owns.
@@ -71,16 +71,18 @@ impl Host {
         list: &[SessionNumber],
         answers: &mut Answers,
     ) -> bool {
-        let read = Ownership::ref_from_bytes(list.as_bytes()).ok();
-        let Some(read) = read.filter(|it| it.zero == [0; 16] && self.rules >= Rules::ACCESS) else {
+        let ownership = Ownership::ref_from_bytes(list.as_bytes()).ok();
+        let Some(ownership) =
+            ownership.filter(|it| it.marker == [0; 16] && self.rules >= Rules::ACCESS)
+        else {
             return false;
         };
-        if let Some(session) = self.sessions.of_client(ClientId::new(read.client)) {
-            let owner = PrincipalId::new(read.owner.get());
+        if let Some(session) = self.sessions.of_client(ClientId::new(ownership.client)) {
+            let owner = PrincipalId::new(ownership.owner.get());
             self.sessions.owners.assign(session, owner);
-            let held = self.owner_of(session).unwrap_or(owner).number();
+            let actual_owner = self.owner_of(session).unwrap_or(owner).number();
             let output = answers.effects.output_mut();
-            output.extend_from_slice(&held.to_le_bytes());
+            output.extend_from_slice(&actual_owner.to_le_bytes());
         }
         true
     }

@@ -27,7 +27,7 @@ impl Host {
             0 => {
                 prefetch_ends(&self.chain);
                 prefetch_ends(&self.limits);
-                prefetch_ends(&self.opening_serial_base);
+                prefetch_ends(&self.serving_serial_base_min);
             }
             1 => {
                 if let Some(machine) = &self.machine {

@@ -8,7 +8,7 @@
 //! To *raise* means to upgrade the rules or the machine version. To *alter* means to change only the options.
 //!
 //! The settings affect the results of entries, so all replicas must change them at the same index. The leader therefore
-//! appends a *settings entry*, which each replica applies in `apply_raise`.
+//! appends a *settings entry*, which each replica applies in `apply_settings`.
 //!
 //! A version should be raised only when the binaries of all replicas support it. A replica whose binary does not
 //! support it stops at the settings entry, and reports the reason. With a suitable binary, it continues from there.
@@ -41,18 +41,18 @@ impl Host {
         settings: &Settings<'_>,
     ) -> Result<Self, HostError> {
         let machine_type = registry.lookup(machine)?;
-        let mut host = Self::of_registered(registry, machine)?;
+        let mut host = Self::for_registered_type(registry, machine)?;
         host.check_settings(settings)?;
-        let mut made = None;
-        let new = &mut || {
-            made = Some((machine_type.new)(
+        let mut created = None;
+        let create = &mut || {
+            created = Some((machine_type.new)(
                 settings.machine_version,
                 settings.options,
             ))
         };
-        (registry.guard)(new).map_err(|message| HostError::Panicked { message })?;
-        let made = made.expect("a guard calls what it is given");
-        host.machine = Some(made.map_err(|_| HostError::Options)?);
+        (registry.guard)(create).map_err(|message| HostError::Panicked { message })?;
+        let created = created.expect("a guard calls what it is given");
+        host.machine = Some(created.map_err(|_| HostError::Options)?);
         host.adopt_settings(settings);
         Ok(host)
     }
@@ -69,11 +69,11 @@ impl Host {
                 binary: self.machine_type.version,
             });
         }
-        let compared = settings
+        let comparison = settings
             .shape()
             .and_then(|it| self.type_state.compare(settings.machine_version, it));
-        match compared.filter(|it| !it.breaks.is_empty()) {
-            Some(compared) => Err(HostError::of_type_mismatch(&self.name, &compared.breaks)),
+        match comparison.filter(|it| !it.breaks.is_empty()) {
+            Some(comparison) => Err(HostError::of_type_mismatch(&self.name, &comparison.breaks)),
             None => Ok(()),
         }
     }
@@ -105,7 +105,7 @@ impl Host {
     /// of the last applied entry.
     #[must_use]
     pub fn was_raised_at(&self, index: Index) -> bool {
-        self.raised_at == index
+        self.upgraded_at == index
     }
 
     /// Returns the payload of a settings entry that upgrades the group to the given rules and version of its state
@@ -120,10 +120,10 @@ impl Host {
             limits: self.limits,
             machine_version: machine_version.max(self.version),
         };
-        let is_in_force = (wanted.rules, wanted.machine_version) == (self.rules, self.version);
-        let can_follow = wanted.rules <= Rules::NEWEST
+        let is_unchanged = (wanted.rules, wanted.machine_version) == (self.rules, self.version);
+        let is_supported = wanted.rules <= Rules::NEWEST
             && self.machine_type.supports_version(wanted.machine_version);
-        if is_in_force || !can_follow || self.stopped.is_some() {
+        if is_unchanged || !is_supported || self.stopped.is_some() {
             return None;
         }
         self.machine_type
@@ -151,13 +151,9 @@ impl Host {
             verdict = (self.machine_type.may_alter)(self.version, &self.options, options)
         })?;
         verdict?;
-        let in_force = self.settings();
-        let in_force = Settings::decode(&in_force).expect("they were written just now");
-        Ok(Settings {
-            options,
-            ..in_force
-        }
-        .encode())
+        let current = self.settings();
+        let current = Settings::decode(&current).expect("they were written just now");
+        Ok(Settings { options, ..current }.encode())
     }
 
     /// Returns the group's current settings, encoded.
@@ -185,7 +181,7 @@ impl Host {
     /// A settings entry also opens a group that was restored from a backup to clients (see `restoring.rs`). Such an
     /// entry raises `serial_base`, the start of the machine's serial numbers. It ends all sessions, which came from the
     /// backup.
-    pub(crate) fn apply_raise(
+    pub(crate) fn apply_settings(
         &mut self,
         entry: Entry,
         settings: &Settings<'_>,
@@ -221,7 +217,7 @@ impl Host {
             }
         }
         if is_raised || settings.rules != self.rules {
-            self.raised_at = entry.index;
+            self.upgraded_at = entry.index;
         }
         let base_before = self.serial_base;
         let options_before = Arc::clone(&self.options);
@@ -243,11 +239,11 @@ impl Host {
     /// returns the size that this binary declares.
     pub(crate) fn largest_output(&self, operation: OperationId) -> usize {
         let declared = || (self.machine_type.output_bytes_max)(operation).unwrap_or(0);
-        let in_force = self.output_limits.as_ref().and_then(|outputs| {
-            let at = outputs.binary_search_by_key(&operation, OutputLimit::operation);
-            at.ok().map(|at| outputs[at].bytes_max())
+        let current = self.output_limits.as_ref().and_then(|outputs| {
+            let position = outputs.binary_search_by_key(&operation, OutputLimit::operation);
+            position.ok().map(|position| outputs[position].bytes_max())
         });
-        in_force.unwrap_or_else(declared)
+        current.unwrap_or_else(declared)
     }
 
     /// Returns whether the command was added in a later version of the machine than the group uses. Other replicas may

@@ -229,8 +229,8 @@ impl Host {
     fn check_operation(&self, command: &CommandView<'_>) -> Result<usize, Refusal> {
         let operation = command.operation;
         if operation == SKIP {
-            let fits = command.bytes.is_empty() && command.session.is_some();
-            return if fits {
+            let is_valid = command.bytes.is_empty() && command.session.is_some();
+            return if is_valid {
                 Ok(0)
             } else {
                 Err(Refusal::Undecodable(operation))
@@ -281,7 +281,7 @@ impl Host {
             session,
         };
         self.check_readable("a query")?;
-        let before = out.len();
+        let length_before = out.len();
         let mut answered = Err(Unfit::Undecodable);
         let guarded = (self.guard)(&mut || {
             if self
@@ -300,7 +300,7 @@ impl Host {
         };
         let outcome = (self.check_readable("a query").map_err(QueryError::Stopped)).and(outcome);
         if outcome.is_err() {
-            out.truncate(before);
+            out.truncate(length_before);
         }
         outcome
     }
@@ -359,7 +359,7 @@ impl Host {
             cached_bytes: session.cached_bytes(),
             events_received: session.events_received,
             event_counter: session.event_counter,
-            refreshed: self.sessions.refreshed(session),
+            refreshed: self.sessions.timeout_start(session),
             timeout_ns: session.timeout_ns,
         }
     }
@@ -368,7 +368,7 @@ impl Host {
     #[must_use]
     pub fn outcome(&self, session: SessionId, sequence: SequenceNumber) -> Outcome<'_> {
         let Some(slot) = self.sessions.find(session) else {
-            return Outcome::NoSession(self.sessions.why_missing(session));
+            return Outcome::NoSession(self.sessions.why_unusable(session));
         };
         let session = self.sessions.at(slot);
         match session.sequence_status(sequence) {
@@ -401,9 +401,10 @@ impl Host {
             .find(session)
             .map(|slot| self.sessions.at(slot));
         let session = session.filter(|it| {
-            !(it.is_cut_off_at(number.max(it.events_received)) && self.ends_overflowed_sessions())
+            !(it.has_fatal_gap_after(number.max(it.events_received))
+                && self.ends_overflowed_sessions())
         });
-        session.map_or_else(PendingEventsIter::none, |it| it.events_after(number))
+        session.map_or_else(PendingEventsIter::empty, |it| it.events_after(number))
     }
 
     /// Returns the event deliveries that the answer to an applied `Linearizable` command must wait for, if there are
@@ -504,7 +505,7 @@ impl Host {
         self.sessions.digest(&mut digest);
         for timer in self.timers.iter().flat_map(|timers| timers.iter()) {
             timer
-                .numbers()
+                .as_array()
                 .into_iter()
                 .for_each(|number| digest.number(number));
         }

@@ -69,7 +69,7 @@ pub(crate) struct MachineType {
     pub(crate) try_state: fn(u32, &mut Stream) -> Result<(), DecodeError>,
     /// Converts options from the given version's encoding to the newest version's, and fills in all default values.
     /// Returns `None` if the options cannot be decoded or serialised.
-    pub(crate) full_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
+    pub(crate) explicit_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
     /// Checks whether the options may change. The arguments are the machine's version, the old encoded options, and the
     /// new ones.
     pub(crate) may_alter: fn(u32, &[u8], &[u8]) -> AlterVerdict,
@@ -107,10 +107,10 @@ impl MachineType {
                 Ok(Box::new(M::restore_thawed(version, options, residual)?))
             },
             try_state: M::try_state,
-            full_options: |version, bytes| {
-                let mut whole = Vec::new();
+            explicit_options: |version, bytes| {
+                let mut explicit = Vec::new();
                 let options = options::<M>(version, bytes).ok()?;
-                M::write_options(&options, &mut whole).then_some(whole)
+                M::write_options(&options, &mut explicit).then_some(explicit)
             },
             may_alter: |version, old, new| {
                 let read = |bytes| options::<M>(version, bytes).map_err(|_| INVALID_OPTIONS);
@@ -140,7 +140,7 @@ impl MachineType {
             thaw: |_, _| Err(DecodeError),
             restore: |_, _, _| Err(DecodeError),
             try_state: |_, _| Err(DecodeError),
-            full_options: |_, _| None,
+            explicit_options: |_, _| None,
             may_alter: |_, _, _| Err(INVALID_OPTIONS),
             check: |_, _| Err(Unfit::Unknown),
             output_bytes_max: |_| None,
@@ -153,38 +153,39 @@ impl MachineType {
     }
 
     /// Encodes the complete settings for a group that is to use `wanted`. The output sizes are those that this binary
-    /// declares. `options` is in the encoding of machine version `from`, and is converted if possible. Returns `None`
-    /// if the machine does not accept the options.
+    /// declares. `options` is in the encoding of machine version `options_version`, and is converted if possible.
+    /// Returns `None` if the machine does not accept the options.
     pub(crate) fn settings(
         &self,
         guard: Guard,
         wanted: WantedSettings,
-        from: u32,
+        options_version: u32,
         options: &[u8],
     ) -> Option<Vec<u8>> {
-        let mut made = None;
+        let mut validated = None;
         let work = &mut || {
-            let outputs = self.outputs_of(wanted.machine_version);
+            let outputs = self.output_limits_of(wanted.machine_version);
             // Validate the options by creating a machine with them, before and after the conversion.
-            let takes = |version, bytes: &[u8]| (self.new)(version, bytes).is_ok();
-            if takes(from, options) {
-                let whole = (self.full_options)(from, options);
-                let whole = whole.filter(|whole| takes(wanted.machine_version, whole));
+            let accepts = |version, bytes: &[u8]| (self.new)(version, bytes).is_ok();
+            if accepts(options_version, options) {
+                let explicit = (self.explicit_options)(options_version, options);
+                let explicit =
+                    explicit.filter(|explicit| accepts(wanted.machine_version, explicit));
                 // If the conversion has failed, the settings keep the old bytes. The wanted version must be able to
                 // read those, or the settings would stop every replica.
-                if whole.is_some() || takes(wanted.machine_version, options) {
-                    made = Some((outputs, whole));
+                if explicit.is_some() || accepts(wanted.machine_version, options) {
+                    validated = Some((outputs, explicit));
                 }
             }
         };
         guard(work).ok()?;
-        let (outputs, whole) = made?;
+        let (outputs, explicit) = validated?;
         let settings = Settings {
             rules: wanted.rules,
             limits: wanted.limits,
             machine_version: wanted.machine_version,
             outputs: &outputs,
-            options: whole.as_deref().unwrap_or(options),
+            options: explicit.as_deref().unwrap_or(options),
         };
         Some(settings.encode())
     }
@@ -192,7 +193,7 @@ impl MachineType {
     /// Returns whether the machine's default options have a non-empty encoding, which a group must store.
     fn has_defaults(&self, guard: Guard) -> bool {
         let mut defaults = None;
-        let work = &mut || defaults = (self.full_options)(self.version, &[]);
+        let work = &mut || defaults = (self.explicit_options)(self.version, &[]);
         guard(work).is_ok() && defaults.is_some_and(|defaults| !defaults.is_empty())
     }
 
@@ -207,7 +208,7 @@ impl MachineType {
     }
 
     /// Returns the maximum output sizes of the commands that exist in the given version of the machine.
-    fn outputs_of(&self, version: u32) -> Vec<OutputLimit> {
+    fn output_limits_of(&self, version: u32) -> Vec<OutputLimit> {
         let mut outputs = self.declared_outputs();
         outputs.retain(|output| (self.since)(output.operation()) <= version);
         outputs
@@ -219,10 +220,10 @@ impl MachineType {
     /// does if each later version is either the `SINCE` of some command, or listed in `VERSIONS_WITHOUT_COMMANDS`.
     fn can_begin_with(&self, version: u32) -> bool {
         let outputs = self.declared_outputs();
-        let came_with = |output: &OutputLimit| (self.since)(output.operation());
+        let added_in = |output: &OutputLimit| (self.since)(output.operation());
         (version + 1..=self.version).all(|later| {
             self.versions_without_commands.contains(&later)
-                || outputs.iter().any(|it| came_with(it) == later)
+                || outputs.iter().any(|it| added_in(it) == later)
         })
     }
 
@@ -422,17 +423,18 @@ impl Registry {
         };
         let settings = machine.settings(self.guard, wanted, machine_version, options);
         let settings = settings.filter(|bytes| {
-            let written = Settings::decode(bytes).map_or(0, |settings| settings.options.len());
-            written > 0 || !machine.has_defaults(self.guard)
+            let options_bytes =
+                Settings::decode(bytes).map_or(0, |settings| settings.options.len());
+            options_bytes > 0 || !machine.has_defaults(self.guard)
         });
         // Only the newest version gets a shape, because this binary does not know the types of older versions.
         let types = self.types(name).filter(|it| {
             rules >= Rules::TRUST && machine_version == machine.version && it.can_be_remembered()
         });
-        let shaped = types.zip(settings.as_deref().and_then(Settings::decode));
-        let shaped =
-            shaped.map(|(types, settings)| settings.encode_with_shape(Some(types.shape())));
-        Ok(shaped
+        let with_shape = types.zip(settings.as_deref().and_then(Settings::decode));
+        let with_shape =
+            with_shape.map(|(types, settings)| settings.encode_with_shape(Some(types.shape())));
+        Ok(with_shape
             .filter(|it| it.len() <= FIRST_SETTINGS_BYTES_MAX)
             .or(settings))
     }
@@ -462,9 +464,10 @@ impl Registry {
     /// Fails if this binary has no such machine. Invalid options result in `Ok(false)`.
     pub fn takes_options(&self, name: &str, bytes: &[u8]) -> Result<bool, UnknownMachine> {
         let machine = self.lookup(name)?;
-        let mut taken = false;
-        let outcome = (self.guard)(&mut || taken = (machine.new)(machine.version, bytes).is_ok());
-        Ok(outcome.is_ok() && taken)
+        let mut is_accepted = false;
+        let outcome =
+            (self.guard)(&mut || is_accepted = (machine.new)(machine.version, bytes).is_ok());
+        Ok(outcome.is_ok() && is_accepted)
     }
 
     /// Returns the encoded default options of the newest version of the named machine. The result is empty if they

@@ -71,7 +71,7 @@ impl Host {
     pub fn close_until(&mut self, era: u32) {
         let closed = era.saturating_sub(Self::CLOSED_ERAS);
         self.serial_base = self.serial_base.max(serial_base(closed.into()));
-        self.opening_serial_base = serial_base(era.into());
+        self.serving_serial_base_min = serial_base(era.into());
     }
 
     /// Returns whether the group was restored from a backup, and this host has not yet applied the entry that opens it
@@ -79,7 +79,7 @@ impl Host {
     #[inline]
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.serial_base < self.opening_serial_base
+        self.serial_base < self.serving_serial_base_min
     }
 
     /// Returns the payload of the settings entry that opens a restored group to clients. Returns `None` if the state
@@ -94,6 +94,6 @@ impl Host {
         let settings =
             self.machine_type
                 .settings(self.guard, wanted, self.version, &self.options)?;
-        Some(Settings::decode(&settings)?.encode_in_era(era_of(self.opening_serial_base)))
+        Some(Settings::decode(&settings)?.encode_in_era(era_of(self.serving_serial_base_min)))
     }
 }

@@ -62,7 +62,7 @@ impl Host {
         ListedSession {
             id: session.id,
             view: self.view(session),
-            heard: session.refreshed,
+            heard: session.active_at,
             is_revoked: session.is_revoked,
         }
     }

@@ -72,15 +72,15 @@ impl Host {
         };
         let (session, code) = match opened {
             OpenResult::New { replaced } => {
-                let lists_early = self.rules == Rules::FIRST;
-                if lists_early {
+                let inserts_early = self.rules == Rules::FIRST;
+                if inserts_early {
                     self.sessions.begin(id, open, entry.time);
                 }
                 if let Some(replaced) = replaced {
                     self.notify_machine(entry, replaced, SessionChange::Expired, answers)?;
                     self.report_ended(entry, replaced, Code::SessionReplaced, answers);
                 }
-                if !lists_early {
+                if !inserts_early {
                     self.sessions.begin(id, open, entry.time);
                 }
                 self.expiry
@@ -89,15 +89,16 @@ impl Host {
                 self.notify_machine(entry, id, SessionChange::Opened, answers)?;
                 (Some(id), Code::Output)
             }
-            OpenResult::Same(same) => {
-                assert!(same < id, "session {same} is opened again at {id}");
+            OpenResult::Same(existing) => {
+                assert!(existing < id, "session {existing} is opened again at {id}");
                 if self.rules > Rules::FIRST
-                    && let Some(slot) = self.sessions.find(same)
+                    && let Some(slot) = self.sessions.find(existing)
                 {
-                    let none = SequenceNumber::new(0);
-                    self.sessions.on_heard(slot, entry.time, none, None);
+                    let no_acknowledgement = SequenceNumber::new(0);
+                    self.sessions
+                        .on_activity(slot, entry.time, no_acknowledgement, None);
                 }
-                (Some(same), Code::Output)
+                (Some(existing), Code::Output)
             }
             OpenResult::Refused(code) => (None, code),
         };
@@ -126,7 +127,7 @@ impl Host {
         answers: &mut Answers,
     ) -> Result<Code, Stopped> {
         let Some(slot) = self.sessions.find(session) else {
-            let code = self.sessions.why_missing(session);
+            let code = self.sessions.why_unusable(session);
             self.report_ended(entry, session, code, answers);
             return Ok(code);
         };
@@ -198,7 +199,7 @@ impl Host {
     ) -> Code {
         for refresh in refreshes {
             if let Some(slot) = self.sessions.find_unrevoked(refresh.session()) {
-                self.sessions.on_refresh(slot, refresh, entry.time);
+                self.sessions.on_keep_alive(slot, refresh, entry.time);
                 self.trim_events(entry, slot, &mut answers.effects.side);
             }
         }
@@ -217,7 +218,7 @@ impl Host {
             position += 1;
             // Check again, because this entry may have acknowledged events after the overflow was noted.
             if let Some(slot) = self.sessions.find(session)
-                && !self.sessions.try_bound_events(slot, entry.time)
+                && !self.sessions.try_trim_events(slot, entry.time)
             {
                 self.end(entry, slot, End::Expired, answers)?;
             }

@@ -55,7 +55,7 @@ const OWNED: u64 = 1 << 33;
 /// Writes or reads the events of sessions. It remembers the events so far, by index and ordinal, because only the first
 /// occurrence of an event has its payload.
 #[derive(Default)]
-pub(super) struct KnownEvents {
+pub(super) struct EventCodec {
     written: BTreeSet<(Index, u64)>,
     read: BTreeMap<(Index, u64), ReadEvent>,
 }
@@ -63,7 +63,7 @@ pub(super) struct KnownEvents {
 /// The log time and the bytes of an event.
 type ReadEvent = (LogTime, Arc<[u8]>);
 
-impl KnownEvents {
+impl EventCodec {
     /// Writes the part that follows a session: its overflow policy, flags, owner and events.
     pub(super) fn write(
         &mut self,
@@ -73,14 +73,14 @@ impl KnownEvents {
     ) {
         let flags = owner.map_or(0, |_| OWNED) | if session.is_revoked { REVOKED } else { 0 };
         let count = session.events_after(0).count() as u64;
-        put(sink, [session.overflow as u64 | flags, count]);
+        put_u64s(sink, [session.overflow as u64 | flags, count]);
         if let Some(owner) = owner {
-            put(sink, [owner.number()]);
+            put_u64s(sink, [owner.number()]);
         }
         for (_, event) in session.events_after(0) {
-            put(sink, [event.index.number(), event.ordinal]);
+            put_u64s(sink, [event.index.number(), event.ordinal]);
             if self.written.insert((event.index, event.ordinal)) {
-                put(sink, [event.time.number(), event.bytes.len() as u64]);
+                put_u64s(sink, [event.time.number(), event.bytes.len() as u64]);
                 sink.put(event.bytes);
             }
         }
@@ -92,7 +92,7 @@ impl KnownEvents {
         session: &mut Session,
         bytes: &mut Stream,
     ) -> Result<Option<PrincipalId>, DecodeError> {
-        let [overflow, count] = take(bytes)?;
+        let [overflow, count] = take_u64s(bytes)?;
         let owner = (overflow & OWNED != 0).then(|| bytes.u64()).transpose()?;
         session.is_revoked = overflow & REVOKED != 0;
         let overflow = u32::try_from(overflow & !(REVOKED | OWNED))
@@ -109,12 +109,12 @@ impl KnownEvents {
                 Entry::Vacant(vacant) => {
                     let (time, payload) = (LogTime::new(bytes.u64()?), bytes.bytes()?);
                     // A *trial* only checks that the checkpoint can be decoded, so it discards the payload.
-                    let kept = if trial::is_active() {
+                    let stored = if trial::is_active() {
                         &payload[..0]
                     } else {
                         payload
                     };
-                    vacant.insert((time, Arc::from(kept)))
+                    vacant.insert((time, Arc::from(stored)))
                 }
             };
             if mutant::is(Mutant::EventsNotRestored) {
@@ -137,9 +137,9 @@ impl KnownEvents {
 pub(super) fn write_output_trailer(output: &CachedOutput, sink: &mut dyn Sink) {
     let digest = u64::from(output.digest.0) << 32;
     let Some(awaited) = output.awaited() else {
-        return put(sink, [digest]);
+        return put_u64s(sink, [digest]);
     };
-    put(
+    put_u64s(
         sink,
         [
             digest | awaited.receivers.len() as u64,
@@ -147,7 +147,7 @@ pub(super) fn write_output_trailer(output: &CachedOutput, sink: &mut dyn Sink) {
         ],
     );
     for (session, number) in &awaited.receivers {
-        put(sink, [session.number(), *number]);
+        put_u64s(sink, [session.number(), *number]);
     }
 }
 
@@ -165,7 +165,7 @@ pub(super) fn read_output_trailer(
     for _ in 0..count {
         receivers.push((SessionId::new(bytes.u64()?), bytes.u64()?));
     }
-    Ok(output.awaiting(Awaited {
+    Ok(output.with_awaited(Awaited {
         time,
         receivers: receivers.into(),
     }))
@@ -181,26 +181,31 @@ pub(super) struct Supplement {
 impl Supplement {
     pub(super) fn write(&self, sink: &mut dyn Sink) {
         let timers = self.timers.clone().unwrap_or_default();
-        put(sink, [timers.created, timers.len() as u64]);
-        timers.iter().for_each(|timer| put(sink, timer.numbers()));
+        put_u64s(sink, [timers.created_count, timers.len() as u64]);
+        timers
+            .iter()
+            .for_each(|timer| put_u64s(sink, timer.as_array()));
         let skipped = self.skips.clone().unwrap_or_default().skipped;
-        put(sink, [skipped.len() as u64]);
+        put_u64s(sink, [skipped.len() as u64]);
         for callback in skipped {
-            put(sink, [callback.index().number(), callback.number()]);
+            put_u64s(sink, [callback.index().number(), callback.number()]);
         }
     }
 
     /// Reads the timers and the skipped callbacks. The timers must be sorted by deadline and creation number.
     pub(super) fn read(bytes: &mut Stream) -> Result<Self, DecodeError> {
-        let (mut timers, mut last) = (Timers::default(), None);
-        timers.created = bytes.u64()?;
+        let (mut timers, mut previous_rank) = (Timers::default(), None);
+        timers.created_count = bytes.u64()?;
         for _ in 0..bytes.u64()? {
-            let timer = Timer::of_numbers(take(bytes)?);
+            let timer = Timer::from_array(take_u64s(bytes)?);
             let rank = Some((timer.deadline, timer.creation));
-            if rank <= last || timer.creation > timers.created || timers.contains(timer.key) {
+            if rank <= previous_rank
+                || timer.creation > timers.created_count
+                || timers.contains(timer.key)
+            {
                 return Err(DecodeError);
             }
-            last = rank;
+            previous_rank = rank;
             if mutant::is(Mutant::TimersNotRestored) {
                 continue;
             }
@@ -218,16 +223,16 @@ impl Supplement {
             let callback = Callback::new(Index::new(bytes.u64()?), bytes.u64()?);
             skips.get_or_insert_default().skipped.insert(callback);
         }
-        let timers = (timers.created > 0).then(|| Box::new(timers));
+        let timers = (timers.created_count > 0).then(|| Box::new(timers));
         Ok(Self { timers, skips })
     }
 }
 
-fn put<const N: usize>(sink: &mut dyn Sink, numbers: [u64; N]) {
+fn put_u64s<const N: usize>(sink: &mut dyn Sink, numbers: [u64; N]) {
     sink.put(numbers.map(u64::to_le_bytes).as_flattened());
 }
 
-fn take<const N: usize>(bytes: &mut Stream) -> Result<[u64; N], DecodeError> {
+fn take_u64s<const N: usize>(bytes: &mut Stream) -> Result<[u64; N], DecodeError> {
     let mut numbers = [0; N];
     for number in &mut numbers {
         *number = bytes.u64()?;

@@ -27,7 +27,7 @@ use crate::host::handles::KeptState;
 use crate::host::host::Host;
 use crate::host::host_error::HostError;
 use crate::host::registry::Registry;
-use crate::host::supplement::{self, KnownEvents, Supplement};
+use crate::host::supplement::{self, EventCodec, Supplement};
 use crate::interface::operations::Thawed;
 use crate::kept::live_set::LiveSet;
 use crate::results::code::Code;
@@ -45,7 +45,7 @@ use zerocopy::FromBytes;
 pub struct ThawedHost {
     name: Arc<str>,
     /// The group's settings at the checkpoint.
-    in_force: StoredSettings,
+    stored_settings: StoredSettings,
     rules: Rules,
     parts: CheckpointParts,
     residual: Thawed,
@@ -87,10 +87,10 @@ impl Host {
     /// Fails in the same cases as [`Self::restore`].
     pub fn try_checkpoint(registry: &Registry, bytes: &mut Stream) -> Result<(), HostError> {
         let (host, ..) = trial::run(|| CheckpointParts::read(registry, bytes))?;
-        let mut tried = Ok(());
-        let work = &mut || tried = (host.machine_type.try_state)(host.version, bytes);
+        let mut result = Ok(());
+        let work = &mut || result = (host.machine_type.try_state)(host.version, bytes);
         (registry.guard)(work).map_err(|message| HostError::Panicked { message })?;
-        tried.map_err(|DecodeError| HostError::Checkpoint)
+        result.map_err(|DecodeError| HostError::Checkpoint)
     }
 }
 
@@ -124,14 +124,14 @@ impl ThawedHost {
     /// # Errors
     /// Returns a [`HostError`] if the checkpoint is damaged, or this binary cannot run the group.
     pub fn read(registry: &Registry, bytes: &mut Stream) -> Result<Self, HostError> {
-        let (host, in_force, parts) = CheckpointParts::read(registry, bytes)?;
+        let (host, stored_settings, parts) = CheckpointParts::read(registry, bytes)?;
         let mut residual = None;
         let thaw = &mut || residual = Some((host.machine_type.thaw)(host.version, bytes));
         (registry.guard)(thaw).map_err(|message| HostError::Panicked { message })?;
         let residual = residual.expect("a guard calls what it is given");
         Ok(Self {
             name: host.name.clone(),
-            in_force,
+            stored_settings,
             rules: host.rules,
             parts,
             residual: residual.map_err(|DecodeError| HostError::Checkpoint)?,
@@ -163,12 +163,12 @@ impl ThawedHost {
     pub fn restore(self, registry: &Registry) -> Result<Host, HostError> {
         let Self {
             name,
-            in_force,
+            stored_settings,
             parts,
             residual,
             ..
         } = self;
-        let mut host = in_force.host(registry, &name)?;
+        let mut host = stored_settings.host(registry, &name)?;
         let (version, options) = (host.version, host.options.clone());
         let restore = host.machine_type.restore;
         let (mut residual, mut machine): (_, Option<MachineResult>) = (Some(residual), None);
@@ -208,7 +208,7 @@ impl StoredSettings {
         let options = Arc::from(bytes.bytes()?);
         let layout = bytes.take(size_of::<LimitsLayout>())?;
         let layout = LimitsLayout::read_from_bytes(layout).map_err(|_| DecodeError)?;
-        Ok(Self::First {
+        Ok(Self::Format1 {
             version,
             options,
             limits: layout.limits().ok_or(DecodeError)?,
@@ -217,9 +217,9 @@ impl StoredSettings {
 
     /// Creates a host that has these settings but no machine yet. Fails if this binary does not support the settings.
     fn host(&self, registry: &Registry, name: &str) -> Result<Host, HostError> {
-        let mut host = Host::of_registered(registry, name)?;
+        let mut host = Host::for_registered_type(registry, name)?;
         match self {
-            Self::First {
+            Self::Format1 {
                 version,
                 options,
                 limits,
@@ -275,16 +275,16 @@ impl CheckpointParts {
         let name = core::str::from_utf8(name).map_err(|_| HostError::Checkpoint)?;
         let name = name.to_string();
         registry.lookup(&name)?;
-        let in_force = StoredSettings::read(format, bytes).map_err(damaged)?;
-        let host = in_force.host(registry, &name)?;
+        let stored_settings = StoredSettings::read(format, bytes).map_err(damaged)?;
+        let host = stored_settings.host(registry, &name)?;
         let parts = Self::decode(format, bytes).map_err(damaged)?;
         let mut live = parts.live.operations();
         let machine_type = host.machine_type;
-        if let Some(unfit) = live.find(|it| {
+        if let Some(unsupported) = live.find(|it| {
             !machine_type.supports_version(it.oldest_version) || !(machine_type.keeps)(it.operation)
         }) {
             return Err(HostError::Version {
-                checkpoint: unfit.oldest_version,
+                checkpoint: unsupported.oldest_version,
                 binary: machine_type.version,
             });
         }
@@ -293,7 +293,7 @@ impl CheckpointParts {
             // Skip the length of the residual, which extends to the end of the checkpoint anyway.
             bytes.u64().map_err(damaged)?;
         }
-        Ok((host, in_force, parts))
+        Ok((host, stored_settings, parts))
     }
 
     /// Decodes the parts between the settings and the residual.
@@ -305,20 +305,20 @@ impl CheckpointParts {
         for _ in 0..bytes.u32()? {
             skipped.insert(bytes.u64()?, ());
         }
-        let events = (format >= FORMAT_3).then(KnownEvents::default);
+        let events = (format >= FORMAT_3).then(EventCodec::default);
         let (mut sessions, session_count) = decode_sessions(bytes, position, events)?;
         let supplement = match format >= FORMAT_3 {
             true => Supplement::read(bytes)?,
             false => Supplement::default(),
         };
-        let (extended, base) = match format >= FORMAT_4 {
+        let (extension_floor, base) = match format >= FORMAT_4 {
             true => (LogTime::new(bytes.u64()?), bytes.u64()?),
             false => (LogTime::ZERO, 0),
         };
-        if extended > position.time || base != serial_base(base / ERA_SERIALS) {
+        if extension_floor > position.time || base != serial_base(base / ERA_SERIALS) {
             return Err(DecodeError);
         }
-        sessions.floors_mut().extended = extended;
+        sessions.floors_mut().extended = extension_floor;
         Ok(Self {
             position,
             live,
@@ -370,7 +370,7 @@ fn decode_history(bytes: &mut Stream) -> Result<VecDeque<(Index, [u8; 16])>, Dec
 fn decode_sessions(
     bytes: &mut Stream,
     position: Position,
-    mut events: Option<KnownEvents>,
+    mut events: Option<EventCodec>,
 ) -> Result<(SessionTable, usize), DecodeError> {
     let refresh_floor = LogTime::new(bytes.u64()?);
     let mut table = SessionTable::default();
@@ -386,19 +386,19 @@ fn decode_sessions(
             attempt: bytes.u64()?,
             end: End::from_number(bytes.byte()?).ok_or(DecodeError)?,
         };
-        let is_ahead = ended.session.number() > position.index.number();
-        if is_ahead || table.why_missing(ended.session) != Code::UnknownSession {
+        let is_inconsistent = ended.session.number() > position.index.number();
+        if is_inconsistent || table.why_unusable(ended.session) != Code::UnknownSession {
             return Err(DecodeError);
         }
         table.restore_ended(ended);
     }
-    let (count, mut last) = (bytes.u32()?, None);
+    let (count, mut previous_id) = (bytes.u32()?, None);
     for _ in 0..count {
         let mut session = decode_session(bytes, position, events.is_some())?;
         let owner = events.as_mut().map(|it| it.read(&mut session, bytes));
         let owner = owner.transpose()?.flatten();
-        let is_in_order = last.replace(session.id) < Some(session.id);
-        let has_ended = table.why_missing(session.id) != Code::UnknownSession;
+        let is_in_order = previous_id.replace(session.id) < Some(session.id);
+        let has_ended = table.why_unusable(session.id) != Code::UnknownSession;
         if session.id.number() > position.index.number() || !is_in_order || has_ended {
             return Err(DecodeError);
         }
@@ -428,19 +428,20 @@ fn decode_session(
     session.event_counter = bytes.u64()?;
     let acknowledged_below = bytes.u64()?;
     let output_count = bytes.u32()?;
-    let applied_next = acknowledged_below.checked_add(u64::from(output_count));
-    let is_ahead = refreshed > position.time || session.events_received > session.event_counter;
-    if acknowledged_below == 0 || applied_next.is_none() || is_ahead {
+    let next_sequence = acknowledged_below.checked_add(u64::from(output_count));
+    let is_inconsistent =
+        refreshed > position.time || session.events_received > session.event_counter;
+    if acknowledged_below == 0 || next_sequence.is_none() || is_inconsistent {
         return Err(DecodeError);
     }
     let mut session = session.starting_at(SequenceNumber::new(acknowledged_below));
-    let mut newest = Index::ZERO;
+    let mut previous_index = Index::ZERO;
     for _ in 0..output_count {
         let (index, event_counter) = (Index::new(bytes.u64()?), bytes.u64()?);
-        if index <= newest || index > position.index {
+        if index <= previous_index || index > position.index {
             return Err(DecodeError);
         }
-        newest = index;
+        previous_index = index;
         let code = Code::from_number(bytes.u16()?).ok_or(DecodeError)?;
         let output = CachedOutput::new(index, event_counter, code, bytes.bytes()?);
         session.cache_output(match has_events {

@@ -83,13 +83,16 @@ impl TypeState {
     /// it. This runs code of the state machine, which may panic.
     #[inline]
     pub(crate) fn admits(&self, role: Role, bytes: &[u8]) -> bool {
-        !self.needs_checks || self.own().is_none_or(|own| self.passes(own, role, bytes))
+        !self.needs_checks
+            || self
+                .own()
+                .is_none_or(|own| self.passes_gate(own, role, bytes))
     }
 
     /// The slow path of `admits`. Refuses a command that is new or uses a new enum variant. Also runs the operation's
     /// *gate*, which guards against values that are nested too deeply or would not decode correctly.
     #[inline(never)]
-    fn passes(&self, own: &Types, role: Role, bytes: &[u8]) -> bool {
+    fn passes_gate(&self, own: &Types, role: Role, bytes: &[u8]) -> bool {
         let Some(gate) = own.gates.iter().find(|it| it.role == role) else {
             return true;
         };
@@ -100,7 +103,7 @@ impl TypeState {
             (Role::Command(_), Some(difference)) => &difference.new_variants,
             _ => &[],
         };
-        let is_plain = !gate.is_risky() && new_variants.is_empty();
-        is_plain || (gate.vet)(bytes, gate, new_variants)
+        let needs_no_gate = !gate.always_needs_validation() && new_variants.is_empty();
+        needs_no_gate || (gate.vet)(bytes, gate, new_variants)
     }
 }

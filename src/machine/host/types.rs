@@ -82,7 +82,7 @@ impl Types {
 
     /// Returns whether some command or query always needs checks, because its type is flawed or may be recursive.
     pub(super) fn has_risky_gate(&self) -> bool {
-        self.gates.iter().any(Gate::is_risky)
+        self.gates.iter().any(Gate::always_needs_validation)
     }
 
     /// Returns the encoded shape, which describes how the types are serialised.

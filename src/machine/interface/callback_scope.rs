@@ -58,10 +58,10 @@ pub(crate) struct CallbackScope<'a> {
     /// The version of the state machine that the group uses.
     pub(crate) version: u32,
     /// The position of this callback among the callbacks of its log entry, counted from 1.
-    pub(crate) callback: u64,
+    pub(crate) callback_number: u64,
     /// In a timer's callback, the number of the timer's deadlines that have passed, which is at least 1. In other
     /// callbacks, 0.
-    pub(crate) periods: u64,
+    pub(crate) elapsed_periods: u64,
     /// Whether the callback may pause, which means that it returns early and is called again for the same entry.
     pub(crate) may_pause: bool,
     /// The count of random numbers that this callback has drawn.
@@ -89,18 +89,18 @@ impl CallbackScope<'_> {
         let SideEffects {
             events,
             publications,
-            encoded,
+            scratch,
             ..
         } = self.effects;
-        events.extend_from_slice(&(encoded.len() as u64).to_le_bytes());
+        events.extend_from_slice(&(scratch.len() as u64).to_le_bytes());
         publications.count += 1;
-        let payload = events.len()..events.len() + encoded.len();
-        events.extend_from_slice(encoded);
-        let mut published = Ok(());
+        let payload = events.len()..events.len() + scratch.len();
+        events.extend_from_slice(scratch);
+        let mut result = Ok(());
         for session in sessions {
             let Some(slot) = self.sessions.find(session) else {
-                publications.missed = Some(session);
-                published = Err(PublishError::NotOpen(session));
+                publications.missing_receiver = Some(session);
+                result = Err(PublishError::NotOpen(session));
                 continue;
             };
             events.extend_from_slice(&session.number().to_le_bytes());
@@ -112,27 +112,27 @@ impl CallbackScope<'_> {
             });
         }
         events.extend_from_slice(&[0; 8]);
-        published
+        result
     }
 
-    /// Encodes an event into `effects.encoded`. Fails if the event is too large, or the cluster version has no events.
+    /// Encodes an event into `effects.scratch`. Fails if the event is too large, or the cluster version has no events.
     fn encode(&mut self, event: &impl Encode) -> Result<(), PublishError> {
         if self.rules < Rules::EVENTS {
             return Err(PublishError::NotInForce);
         }
-        let encoded = &mut self.effects.encoded;
+        let encoded = &mut self.effects.scratch;
         encoded.clear();
         event.encode(encoded);
         if encoded.len() > EVENT_BYTES_MAX {
             return Err(PublishError::TooLarge(core::mem::take(encoded).len()));
         }
-        self.effects.is_used = true;
+        self.effects.may_be_nonempty = true;
         Ok(())
     }
 
     /// Sets the timer `key` to fire after the delay `after`, and then with the period `repeat`, if one is given. The
     /// period is raised to at least `TIMER_NS_MIN`. Within a timer's callback, so is the delay.
-    pub(crate) fn schedule(
+    pub(crate) fn set_timer(
         &mut self,
         key: TimerKey,
         after: Duration,
@@ -141,7 +141,11 @@ impl CallbackScope<'_> {
         if self.rules < Rules::EVENTS {
             return Err(TimerError::NotInForce);
         }
-        let after_ns_min = if self.periods > 0 { TIMER_NS_MIN } else { 0 };
+        let after_ns_min = if self.elapsed_periods > 0 {
+            TIMER_NS_MIN
+        } else {
+            0
+        };
         let deadline = self.time.plus_ns(nanoseconds(after)?.max(after_ns_min));
         let period_ns = repeat.map(nanoseconds).transpose()?;
         let period_ns = period_ns.map_or(0, |period_ns| period_ns.max(TIMER_NS_MIN));
@@ -155,7 +159,7 @@ impl CallbackScope<'_> {
         Ok(())
     }
 
-    pub(crate) fn cancel(&mut self, key: TimerKey) -> bool {
+    pub(crate) fn cancel_timer(&mut self, key: TimerKey) -> bool {
         let was_set = self.timers.as_mut().is_some_and(|it| it.cancel(key));
         if was_set {
             self.effects
@@ -167,7 +171,8 @@ impl CallbackScope<'_> {
     /// Returns a pseudo-random number that is the same on every replica.
     pub(crate) fn next_random(&mut self) -> u64 {
         self.random_count += 1;
-        let input = [self.index.number(), self.callback, self.random_count].map(u64::to_le_bytes);
+        let input =
+            [self.index.number(), self.callback_number, self.random_count].map(u64::to_le_bytes);
         let seed = xxh3_64_with_seed(self.chain, self.time.number());
         xxh3_64_with_seed(input.as_bytes(), seed)
     }

@@ -171,19 +171,19 @@ impl<'a, M> Context<'a, M> {
         after: Duration,
         repeat: Option<Duration>,
     ) -> Result<(), TimerError> {
-        self.scope.schedule(key, after, repeat)
+        self.scope.set_timer(key, after, repeat)
     }
 
     /// Cancels a timer. Returns whether it was set.
     pub fn cancel(&mut self, key: TimerKey) -> bool {
-        self.scope.cancel(key)
+        self.scope.cancel_timer(key)
     }
 
     /// In `on_timer`, returns how many of the timer's deadlines have passed since it was set or last fired. The number
     /// is 1, unless a repeating timer has missed periods. Returns 0 in other callbacks.
     #[must_use]
     pub fn periods(&self) -> u64 {
-        self.scope.periods
+        self.scope.elapsed_periods
     }
 
     /// Asks to split a long callback into steps, so that heartbeats and other groups are not held up. If this returns

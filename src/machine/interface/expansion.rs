@@ -180,7 +180,7 @@ pub fn restore_thawed<M: Residual>(
     thawed: Thawed,
 ) -> Result<M, DecodeError> {
     match thawed.downcast::<UndecodedResidual>() {
-        Ok(unread) => M::restore_old(version, options, &unread.0),
+        Ok(undecoded) => M::restore_old(version, options, &undecoded.0),
         Err(thawed) => Ok(M::restore(
             options,
             *thawed.downcast().map_err(|_| DecodeError)?,
@@ -305,14 +305,14 @@ impl<T> ByNothing for &Written<'_, T> {
 pub const fn demand_own_numbers(operations: &[(u8, u16)]) {
     let mut at = 0;
     while at < operations.len() {
-        let mut before = 0;
-        while before < at {
-            let ((kind, id), (other_kind, other_id)) = (operations[at], operations[before]);
+        let mut earlier = 0;
+        while earlier < at {
+            let ((kind, id), (other_kind, other_id)) = (operations[at], operations[earlier]);
             assert!(
                 kind != other_kind || id != other_id,
                 "two commands, or two queries, of this machine have one number"
             );
-            before += 1;
+            earlier += 1;
         }
         at += 1;
     }
@@ -323,13 +323,13 @@ mod tests {
     use super::demand_own_numbers;
 
     #[test]
-    fn a_command_and_a_query_may_have_one_number() {
+    fn a_command_and_a_query_may_share_an_id() {
         demand_own_numbers(&[(b'c', 1), (b'q', 1), (b'c', 2)]);
     }
 
     #[test]
     #[should_panic(expected = "have one number")]
-    fn two_commands_with_one_number_do_not_compile() {
+    fn duplicate_command_ids_panic() {
         demand_own_numbers(&[(b'c', 1), (b'q', 2), (b'c', 1)]);
     }
 }

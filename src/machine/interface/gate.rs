@@ -31,7 +31,7 @@ pub struct Gate {
 impl Gate {
     /// Returns whether the type always needs validation. Other types need it only while an upgrade has added enum
     /// variants.
-    pub(crate) const fn is_risky(&self) -> bool {
+    pub(crate) const fn always_needs_validation(&self) -> bool {
         self.may_recurse || self.is_flawed
     }
 }
@@ -56,23 +56,23 @@ pub fn vet<'a, T: Encode + Decode<'a>>(
     let Ok(value) = T::decode(bytes) else {
         return false;
     };
-    let has_only_old = |trace: Trace| {
-        let is_new = |(name, number, _): &(&str, usize, &str)| {
+    let has_no_new_variant = |trace: Trace| {
+        let is_new = |(name, variant_index, _): &(&str, usize, &str)| {
             new_variants
                 .iter()
-                .any(|it| it.0 == *name && it.1 <= *number)
+                .any(|it| it.0 == *name && it.1 <= *variant_index)
         };
         !trace.enums.iter().any(is_new)
     };
-    trace_of(&value).is_ok_and(has_only_old) && (!gate.is_flawed || is_written_as(&value, bytes))
+    trace_of(&value).is_ok_and(has_no_new_variant) && (!gate.is_flawed || encodes_to(&value, bytes))
 }
 
 /// Returns whether `value` encodes to the bytes in `sent`. The order of the bytes is ignored, because a hash map may
 /// write its entries in a different order.
-fn is_written_as(value: &impl Encode, sent: &[u8]) -> bool {
-    let (mut sent, mut again) = (sent.to_vec(), Vec::new());
-    value.encode(&mut again);
+fn encodes_to(value: &impl Encode, sent: &[u8]) -> bool {
+    let (mut sent, mut encoded) = (sent.to_vec(), Vec::new());
+    value.encode(&mut encoded);
     sent.sort_unstable();
-    again.sort_unstable();
-    sent == again
+    encoded.sort_unstable();
+    sent == encoded
 }

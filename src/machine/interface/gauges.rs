@@ -6,7 +6,7 @@ use margay_types::LogTime;
 /// The maximum number of gauges in one set, and thus of one keyspace. Once a set is full, gauges with new names are
 /// ignored.
 ///
-/// Test: `a_machine_has_only_so_many_gauges`.
+/// Test: `gauges_beyond_the_maximum_are_ignored`.
 pub const GAUGES_MAX: usize = 16;
 
 /// Collects the gauges of a machine: see [`Machine::gauges`](crate::Machine::gauges). Each becomes a series of the
@@ -91,8 +91,8 @@ impl Gauges {
     fn put(&mut self, gauge: Gauge) {
         let has_capacity = self.all.len() < GAUGES_MAX;
         match self.all.iter_mut().find(|it| it.name == gauge.name) {
-            Some(known) if known.is_sum => known.value += gauge.value,
-            Some(known) => known.value = known.value.max(gauge.value),
+            Some(existing) if existing.is_sum => existing.value += gauge.value,
+            Some(existing) => existing.value = existing.value.max(gauge.value),
             None if has_capacity => self.all.push(gauge),
             None => {}
         }
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_has_only_so_many_gauges() {
+    fn gauges_beyond_the_maximum_are_ignored() {
         let (mut gauges, names) = (Gauges::default(), "abcdefghijklmnopq");
         (0..names.len()).for_each(|at| gauges.max(&names[at..=at], 2.0));
         gauges.merge(&gauges.clone());

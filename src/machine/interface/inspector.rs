@@ -92,7 +92,7 @@ impl<'a> Inspector<'a> {
     pub fn value<T: Encode + Decode<'a>>(&mut self, role: Role) -> bool {
         self.explore(role, type_name::<T>(), &|inspector| {
             if let Some(value) = T::sample(&mut inspector.sampler)? {
-                inspector.write_and_read(&value);
+                inspector.check_round_trip(&value);
             }
             Ok(())
         })
@@ -104,17 +104,17 @@ impl<'a> Inspector<'a> {
         self.value::<M::Frozen>(Role::State);
         self.state_since = M::FROZEN_SINCE;
         for version in (M::VERSION_OLDEST..M::FROZEN_SINCE).rev() {
-            let (mut old, mut is_read) = (OldState::default(), true);
+            let (mut old, mut decodes) = (OldStateSink::default(), true);
             // The guard catches panics. A panic is not a flaw, because the machine may simply be unable to start with
             // its default options.
             let _ = (self.guard)(&mut || {
                 M::write_old(version, &M::new(M::Options::default()).freeze(), &mut old);
-                is_read = M::restore_old(version, M::Options::default(), &old.bytes).is_ok();
+                decodes = M::restore_old(version, M::Options::default(), &old.bytes).is_ok();
             });
             if old.has_current_format {
                 self.state_since = version;
             }
-            if !is_read {
+            if !decodes {
                 let flaw = Flaw::new(type_name::<M::Frozen>(), FlawCause::OldState { version });
                 self.flaws.push(Flaw {
                     role: Some(Role::State),
@@ -173,12 +173,12 @@ impl<'a> Inspector<'a> {
         name: &'static str,
         sample: &dyn Fn(&mut Self) -> Result<(), Stop>,
     ) {
-        for is_full in [false, true] {
+        for is_non_empty in [false, true] {
             loop {
-                self.sampler.begin(route, is_full, name);
-                let (guard, mut is_made) = (self.guard, false);
-                let _ = guard(&mut || is_made = sample(self).is_ok());
-                if is_made || !self.sampler.has_new_choice() {
+                self.sampler.begin_run(route, is_non_empty, name);
+                let (guard, mut is_built) = (self.guard, false);
+                let _ = guard(&mut || is_built = sample(self).is_ok());
+                if is_built || !self.sampler.has_new_choice() {
                     break;
                 }
             }
@@ -186,7 +186,7 @@ impl<'a> Inspector<'a> {
     }
 
     /// Encodes a sample, decodes it and encodes it again. Records a flaw if this round trip fails or changes the bytes.
-    fn write_and_read<T: Encode + Decode<'a>>(&mut self, value: &T) {
+    fn check_round_trip<T: Encode + Decode<'a>>(&mut self, value: &T) {
         let trace = match trace_of(value) {
             Ok(trace) => trace,
             // This is not a flaw. A variant may be meant only for decoding, for example if only older clients send it.
@@ -194,14 +194,16 @@ impl<'a> Inspector<'a> {
                 cause: FlawCause::Unwritable(_),
                 ..
             }) => return,
-            Err(flaw) => return self.sampler.note(flaw),
+            Err(flaw) => return self.sampler.record_flaw(flaw),
         };
-        let (mut first, mut second) = (Vec::new(), Vec::new());
-        value.encode(&mut first);
-        let (first, next) = self.arena.keep(first);
+        let (mut encoded, mut reencoded) = (Vec::new(), Vec::new());
+        value.encode(&mut encoded);
+        let (encoded, next) = self.arena.keep(encoded);
         self.arena = next;
-        let is_read = T::decode(first).map(|it| it.encode(&mut second)).is_ok();
-        self.diagnose_round_trip(&trace, is_read && first == second, type_name::<T>());
+        let decodes = T::decode(encoded)
+            .map(|it| it.encode(&mut reencoded))
+            .is_ok();
+        self.diagnose_round_trip(&trace, decodes && encoded == reencoded, type_name::<T>());
     }
 
     /// Records the names of the enum variants that the last sample wrote as expected. `trace` lists the enums and
@@ -209,14 +211,14 @@ impl<'a> Inspector<'a> {
     ///
     /// If the sample failed its round trip, also records the likely cause as a flaw, unless a known flaw explains the
     /// failure. The cause is found by comparing `trace` with the variants and fields that the sample was built from.
-    fn diagnose_round_trip(&mut self, trace: &Trace, is_read_back: bool, root: &'static str) {
+    fn diagnose_round_trip(&mut self, trace: &Trace, is_round_trip_ok: bool, root: &'static str) {
         let sampler = &mut self.sampler;
-        let agreeing = sampler
+        let matching_count = sampler
             .enums()
             .zip(&trace.enums)
-            .take_while(|(made, written)| *made == (written.0, written.1))
+            .take_while(|(built, written)| *built == (written.0, written.1))
             .count();
-        for (position, (_, _, variant)) in trace.enums[..agreeing].iter().enumerate() {
+        for (position, (_, _, variant)) in trace.enums[..matching_count].iter().enumerate() {
             sampler.name_variant(position, variant);
         }
         let is_explained = sampler
@@ -224,19 +226,19 @@ impl<'a> Inspector<'a> {
             .flaws
             .iter()
             .any(|it| it.cause != FlawCause::Unordered);
-        if is_read_back || is_explained {
+        if is_round_trip_ok || is_explained {
             return;
         }
         // If a variant was written under another index than it was built from, serde skips a variant of its enum.
-        let shifted = sampler
+        let skipped_variant = sampler
             .enums()
             .zip(&trace.enums)
-            .nth(agreeing)
-            .filter(|(made, written)| made.0 == written.0);
-        let shifted = shifted
+            .nth(matching_count)
+            .filter(|(built, written)| built.0 == written.0);
+        let skipped_variant = skipped_variant
             .map(|(_, (name, _, before))| Flaw::new(name, FlawCause::SkippedVariant { before }));
         // If a struct was written with another number of fields than it was built from, serde skips a field.
-        let has_fields = |(name, count): &&(&str, usize)| {
+        let has_all_fields = |(name, count): &&(&str, usize)| {
             let nodes = sampler
                 .exploration
                 .routes
@@ -247,14 +249,14 @@ impl<'a> Inspector<'a> {
                 .peekable();
             named.peek().is_none() || named.any(|it| it.variants[0].fields.len() == *count)
         };
-        let uneven = trace
+        let skipped_field = trace
             .structs
             .iter()
-            .find(|it| !has_fields(it))
+            .find(|it| !has_all_fields(it))
             .map(|it| Flaw::new(it.0, FlawCause::SkippedField));
-        sampler.note(
-            shifted
-                .or(uneven)
+        sampler.record_flaw(
+            skipped_variant
+                .or(skipped_field)
                 .unwrap_or(Flaw::new(root, FlawCause::RoundTripMismatch)),
         );
     }
@@ -262,13 +264,13 @@ impl<'a> Inspector<'a> {
 
 /// A sink that collects the output of `write_old`.
 #[derive(Default)]
-struct OldState {
+struct OldStateSink {
     bytes: Vec<u8>,
     /// Whether the state was written in the current format, because `write_old` has its default implementation.
     has_current_format: bool,
 }
 
-impl Sink for OldState {
+impl Sink for OldStateSink {
     fn put(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }

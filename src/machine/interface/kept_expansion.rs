@@ -25,7 +25,7 @@ where
     C: Decode<'a>,
 {
     let command = C::decode(call.bytes)?;
-    let keep = keep.of_parts(M::parts(&command));
+    let keep = keep.with_part_count(M::parts(&command));
     let commit = Commit {
         index: call.place.index,
         time: call.place.time,
@@ -48,8 +48,8 @@ where
     C: Decode<'a>,
 {
     let command = C::decode(live.command)?;
-    let keep = keep.of_parts(M::parts(&command));
-    machine.reinstate(live.with(command), keep);
+    let keep = keep.with_part_count(M::parts(&command));
+    machine.reinstate(live.with_command(command), keep);
     Ok(())
 }
 
@@ -88,18 +88,18 @@ pub const fn since<M: ApplyKept<C>, C>() -> u32 {
     M::SINCE
 }
 
-/// Upgrades a machine to a later version. `keeps` says whether the machine has kept commands.
+/// Upgrades a machine to a later version. `has_kept_commands` says whether the machine has kept commands.
 ///
 /// If it has none, `recreate` builds a new machine from it. Otherwise the machine stays in place and its `on_raise` is
 /// called. Recreating it would drop its handles, and so release their entries.
 pub fn raise<M: Machine>(
-    (mut machine, keeps): (M, bool),
+    (mut machine, has_kept_commands): (M, bool),
     options: M::Options,
     recreate: impl FnOnce(M, M::Options) -> M,
 ) -> M {
     // A mutant is a deliberate bug that tests switch on. In production, `mutant::is` returns false.
-    let keeps = keeps && !mutant::is(Mutant::RaiseDropsHandles);
-    if !keeps {
+    let has_kept_commands = has_kept_commands && !mutant::is(Mutant::RaiseDropsHandles);
+    if !has_kept_commands {
         return recreate(machine, options);
     }
     machine.on_raise(options);

@@ -12,7 +12,7 @@ use margay_types::mutant::{self, Mutant};
 pub type TimerKey = (u64, u64);
 
 /// The sort key of a timer: its deadline and its creation number.
-type Rank = (LogTime, u64);
+type SortKey = (LogTime, u64);
 
 /// A pending timer.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ pub(crate) struct Timer {
 
 impl Timer {
     /// Returns all fields, in the order in which a checkpoint stores them.
-    pub(crate) fn numbers(&self) -> [u64; 5] {
+    pub(crate) fn as_array(&self) -> [u64; 5] {
         [
             self.key.0,
             self.key.1,
@@ -37,8 +37,8 @@ impl Timer {
         ]
     }
 
-    /// Creates a timer from the array that `numbers` returns.
-    pub(crate) fn of_numbers([kind, number, deadline, period_ns, creation]: [u64; 5]) -> Self {
+    /// Creates a timer from the array that `as_array` returns.
+    pub(crate) fn from_array([kind, number, deadline, period_ns, creation]: [u64; 5]) -> Self {
         Self {
             key: (kind, number),
             deadline: LogTime::new(deadline),
@@ -51,59 +51,59 @@ impl Timer {
 /// All timers of a group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Timers {
-    by_rank: shared::Map<Rank, Timer>,
-    rank_by_key: shared::Map<TimerKey, Rank>,
+    by_deadline: shared::Map<SortKey, Timer>,
+    sort_keys: shared::Map<TimerKey, SortKey>,
     /// The number of timers that were ever set, which is the creation number of the newest timer.
-    pub(crate) created: u64,
+    pub(crate) created_count: u64,
 }
 
 impl Timers {
     pub(crate) fn len(&self) -> usize {
-        self.by_rank.len()
+        self.by_deadline.len()
     }
 
     /// Returns all timers, in the order in which they fire.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Timer> {
-        self.by_rank.iter().map(|(_, timer)| timer)
+        self.by_deadline.iter().map(|(_, timer)| timer)
     }
 
     pub(crate) fn contains(&self, key: TimerKey) -> bool {
-        self.rank_by_key.contains_key(&key)
+        self.sort_keys.contains_key(&key)
     }
 
     /// Returns the earliest deadline.
-    pub(crate) fn next_at(&self) -> Option<LogTime> {
-        self.by_rank.first().map(|(_, timer)| timer.deadline)
+    pub(crate) fn next_deadline(&self) -> Option<LogTime> {
+        self.by_deadline.first().map(|(_, timer)| timer.deadline)
     }
 
     /// Sets a timer, replacing any timer with the same key.
     pub(crate) fn set(&mut self, key: TimerKey, deadline: LogTime, period_ns: u64) {
         self.cancel(key);
-        self.created += 1;
+        self.created_count += 1;
         self.put(Timer {
             key,
             deadline,
             period_ns,
-            creation: self.created,
+            creation: self.created_count,
         });
     }
 
-    /// Inserts a timer that already has a creation number. No other timer may have the same key or the same `Rank`.
+    /// Inserts a timer that already has a creation number. No other timer may have the same key or the same `SortKey`.
     pub(crate) fn put(&mut self, timer: Timer) {
-        let rank = (timer.deadline, timer.creation);
-        self.rank_by_key.insert(timer.key, rank);
-        self.by_rank.insert(rank, timer);
+        let sort_key = (timer.deadline, timer.creation);
+        self.sort_keys.insert(timer.key, sort_key);
+        self.by_deadline.insert(sort_key, timer);
         assert_eq!(
-            self.rank_by_key.len(),
-            self.by_rank.len(),
+            self.sort_keys.len(),
+            self.by_deadline.len(),
             "{timer:?} is there twice"
         );
     }
 
     /// Cancels a timer. Returns whether it was set.
     pub(crate) fn cancel(&mut self, key: TimerKey) -> bool {
-        let rank = self.rank_by_key.take(&key);
-        rank.is_some_and(|rank| self.by_rank.remove(&rank))
+        let sort_key = self.sort_keys.take(&key);
+        sort_key.is_some_and(|sort_key| self.by_deadline.remove(&sort_key))
     }
 
     /// Removes and returns the next timer that is due. Also returns how many of its deadlines have passed, which is 1
@@ -116,10 +116,13 @@ impl Timers {
             true => now.plus_ns(20_000_000),
             false => now,
         };
-        let (&rank, &timer) = self.by_rank.first().filter(|(_, it)| it.deadline <= now)?;
-        self.by_rank.remove(&rank);
+        let (&sort_key, &timer) = self
+            .by_deadline
+            .first()
+            .filter(|(_, it)| it.deadline <= now)?;
+        self.by_deadline.remove(&sort_key);
         let Some(missed) = now.since_ns(timer.deadline).checked_div(timer.period_ns) else {
-            self.rank_by_key.remove(&timer.key);
+            self.sort_keys.remove(&timer.key);
             return Some((timer, 1));
         };
         let periods = missed + 1;

@@ -70,7 +70,7 @@ pub struct Live<'a, C> {
 
 impl<'a, C> Live<'a, C> {
     /// Replaces the command, for example an encoded command with the decoded one.
-    pub(crate) fn with<D>(self, command: D) -> Live<'a, D> {
+    pub(crate) fn with_command<D>(self, command: D) -> Live<'a, D> {
         Live {
             index: self.index,
             time: self.time,

@@ -102,7 +102,7 @@ impl<'a> Keep<'a> {
     }
 
     /// Sets the number of parts that the command has.
-    pub(crate) fn of_parts(self, parts: u16) -> Self {
+    pub(crate) fn with_part_count(self, parts: u16) -> Self {
         Self { parts, ..self }
     }
 

@@ -63,9 +63,9 @@ pub struct LiveOperation {
 /// field, so keys sort like indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed(2))]
-struct Key(u16, u32);
+struct PackedIndex(u16, u32);
 
-impl Key {
+impl PackedIndex {
     fn of(index: Index) -> Self {
         let [a, b, c, d, e, f, ..] = index.number().min(PartId::INDEX_MAX).to_le_bytes();
         Self(u16::from_le_bytes([e, f]), u32::from_le_bytes([a, b, c, d]))
@@ -76,26 +76,26 @@ impl Key {
     }
 }
 
-const _: () = assert!(size_of::<(Key, Item)>() == 14);
+const _: () = assert!(size_of::<(PackedIndex, EntryInfo)>() == 14);
 
 /// The data that the set stores for each entry, apart from its index.
 #[derive(Clone, Copy, Debug)]
 #[repr(C, packed(2))]
-struct Item {
+struct EntryInfo {
     checksum: u32,
     /// The size of the entry's record, shifted left by one bit. The lowest bit is set if the entry's parts are listed
     /// in `LiveSet::parts`.
-    size: u32,
+    size_and_flag: u32,
 }
 
-impl Item {
+impl EntryInfo {
     fn bytes(self) -> u32 {
-        self.size >> 1
+        self.size_and_flag >> 1
     }
 
     /// Returns whether the entry's parts are listed in `LiveSet::parts`. If not, the entry has only part 0.
-    fn has_parts(self) -> bool {
-        self.size & 1 == 1
+    fn has_part_list(self) -> bool {
+        self.size_and_flag & 1 == 1
     }
 }
 
@@ -103,7 +103,7 @@ impl Item {
 #[derive(Clone, Debug)]
 struct OperationEntries {
     operation: OperationId,
-    entries: shared::Map<Key, Item>,
+    entries: shared::Map<PackedIndex, EntryInfo>,
     bytes: u64,
 }
 
@@ -151,13 +151,13 @@ impl LiveSet {
     #[must_use]
     pub fn get(&self, index: Index) -> Option<LiveEntry> {
         let mut operations = self.operations.iter();
-        operations.find_map(|it| Some(it.entry(index, *it.entries.get(&Key::of(index))?)))
+        operations.find_map(|it| Some(it.entry(index, *it.entries.get(&PackedIndex::of(index))?)))
     }
 
     /// Returns the kept entries from the index `first` on, in the order of the log.
     pub fn from(&self, first: Index) -> impl Iterator<Item = LiveEntry> {
         let lists = self.operations.iter().map(|it| {
-            let entries = it.entries.range(Key::of(first)..);
+            let entries = it.entries.range(PackedIndex::of(first)..);
             entries
                 .map(|(at, item)| it.entry(at.index(), *item))
                 .peekable()
@@ -187,7 +187,7 @@ impl LiveSet {
             } else {
                 Index::ZERO
             };
-            let entries = it.entries.range(Key::of(first)..);
+            let entries = it.entries.range(PackedIndex::of(first)..);
             entries.map(|(at, item)| it.entry(at.index(), *item))
         })
     }
@@ -195,8 +195,8 @@ impl LiveSet {
     /// Returns the unreleased parts of the kept entry at `index`, in ascending order.
     pub fn parts(&self, index: Index) -> impl Iterator<Item = u16> {
         let mut listed = self.listed_parts(index).peekable();
-        let whole = listed.peek().is_none().then_some(0);
-        listed.chain(whole)
+        let implicit_part = listed.peek().is_none().then_some(0);
+        listed.chain(implicit_part)
     }
 
     /// Returns the parts of the entry that are stored in `self.parts`. There are none if it was kept with only part 0.
@@ -212,8 +212,8 @@ impl LiveSet {
 
     /// Returns the version of the machine that applied the kept entry at `index`.
     pub(crate) fn version_at(&self, index: Index) -> u32 {
-        let run = self.versions.iter().rfind(|(first, _)| *first <= index);
-        run.map_or(0, |(_, version)| *version)
+        let found = self.versions.iter().rfind(|(first, _)| *first <= index);
+        found.map_or(0, |(_, version)| *version)
     }
 
     /// Adds an entry that is newer than all others in the set. `parts` must not be empty.
@@ -225,15 +225,15 @@ impl LiveSet {
         if has_parts {
             parts.iter().for_each(|id| self.parts.insert(*id, ()));
         }
-        let item = Item {
+        let item = EntryInfo {
             checksum: entry.checksum,
-            size: entry.bytes << 1 | u32::from(has_parts),
+            size_and_flag: entry.bytes << 1 | u32::from(has_parts),
         };
         self.add(entry.operation, entry.index, item);
     }
 
     /// Inserts an entry into the map of its command type, and creates that map if necessary.
-    fn add(&mut self, operation: OperationId, index: Index, item: Item) {
+    fn add(&mut self, operation: OperationId, index: Index, item: EntryInfo) {
         let operations = &mut self.operations;
         let at = operations.partition_point(|it| it.operation < operation);
         if operations
@@ -247,7 +247,7 @@ impl LiveSet {
             };
             operations.insert(at, new);
         }
-        operations[at].entries.insert(Key::of(index), item);
+        operations[at].entries.insert(PackedIndex::of(index), item);
         operations[at].bytes += u64::from(item.bytes());
     }
 
@@ -260,7 +260,7 @@ impl LiveSet {
     }
 
     /// Removes an entry with all its parts.
-    pub(crate) fn forget(&mut self, index: Index) {
+    pub(crate) fn remove_with_parts(&mut self, index: Index) {
         for part in self.listed_parts(index).collect::<Vec<u16>>() {
             self.parts.remove(&PartId::new(index, part));
         }
@@ -271,7 +271,7 @@ impl LiveSet {
     /// or 0 if it was not in the set.
     fn remove(&mut self, index: Index) -> u32 {
         let removed = self.operations.iter_mut().find_map(|it| {
-            let bytes = it.entries.take(&Key::of(index))?.bytes();
+            let bytes = it.entries.take(&PackedIndex::of(index))?.bytes();
             it.bytes -= u64::from(bytes);
             Some(bytes)
         });
@@ -284,18 +284,18 @@ impl LiveSet {
             put_varint(sink, first.number());
             put_varint(sink, u64::from(*version));
         }
-        let used = || self.operations.iter().filter(|it| !it.entries.is_empty());
-        put_varint(sink, used().count() as u64);
-        for list in used() {
+        let non_empty = || self.operations.iter().filter(|it| !it.entries.is_empty());
+        put_varint(sink, non_empty().count() as u64);
+        for list in non_empty() {
             put_varint(sink, u64::from(list.operation.number()));
             put_varint(sink, list.entries.len() as u64);
             let mut previous = Index::ZERO;
             for (key, item) in list.entries.iter() {
                 let index = key.index();
                 put_varint(sink, index.since(core::mem::replace(&mut previous, index)));
-                put_varint(sink, u64::from(item.size));
+                put_varint(sink, u64::from(item.size_and_flag));
                 sink.put(&item.checksum.to_le_bytes());
-                if item.has_parts() {
+                if item.has_part_list() {
                     self.write_parts(index, sink);
                 }
             }
@@ -322,7 +322,7 @@ impl LiveSet {
                 .push((Index::new(take_varint(bytes)?), take_varint(bytes)?));
         }
         let index_max = at.number().min(PartId::INDEX_MAX);
-        let keeps_all = !trial::is_active();
+        let stores_all = !trial::is_active();
         for _ in 0..take_varint::<u64>(bytes)? {
             let (operation, mut previous) = (OperationId::new(take_varint(bytes)?), 0_u64);
             for position in 0..take_varint::<u64>(bytes)? {
@@ -331,15 +331,18 @@ impl LiveSet {
                     return Err(DecodeError);
                 }
                 previous = index;
-                let (size, checksum) = (take_varint(bytes)?, bytes.u32()?);
-                let item = Item { checksum, size };
-                let is_kept = keeps_all || position == 0;
-                if is_kept {
+                let (size_and_flag, checksum) = (take_varint(bytes)?, bytes.u32()?);
+                let item = EntryInfo {
+                    checksum,
+                    size_and_flag,
+                };
+                let is_stored = stores_all || position == 0;
+                if is_stored {
                     set.add(operation, Index::new(index), item);
                 }
-                if item.has_parts() {
+                if item.has_part_list() {
                     read_parts(bytes, |part| {
-                        if is_kept {
+                        if is_stored {
                             set.parts.insert(PartId::new(Index::new(index), part), ());
                         }
                     })?;
@@ -371,8 +374,11 @@ pub(crate) fn copy(
         let (operation, mut index) = (OperationId::new(copy_varint(bytes, sink)?), 0_u64);
         for _ in 0..copy_varint::<u64>(bytes, sink)? {
             index = index.saturating_add(copy_varint(bytes, sink)?);
-            let (size, checksum) = (copy_varint(bytes, sink)?, bytes.u32()?);
-            let item = Item { checksum, size };
+            let (size_and_flag, checksum) = (copy_varint(bytes, sink)?, bytes.u32()?);
+            let item = EntryInfo {
+                checksum,
+                size_and_flag,
+            };
             let entry = LiveEntry {
                 index: Index::new(index),
                 operation,
@@ -380,7 +386,7 @@ pub(crate) fn copy(
                 bytes: item.bytes(),
             };
             sink.put(&checksum_of(entry).ok_or(DecodeError)?.to_le_bytes());
-            if item.has_parts() {
+            if item.has_part_list() {
                 for _ in 0..copy_varint::<u16>(bytes, sink)? {
                     copy_varint::<u16>(bytes, sink)?;
                 }
@@ -400,7 +406,7 @@ fn read_parts(bytes: &mut Stream, mut on_part: impl FnMut(u16)) -> Result<(), De
 }
 
 impl OperationEntries {
-    fn entry(&self, index: Index, item: Item) -> LiveEntry {
+    fn entry(&self, index: Index, item: EntryInfo) -> LiveEntry {
         LiveEntry {
             index,
             operation: self.operation,
@@ -436,7 +442,7 @@ mod tests {
     use alloc::collections::{BTreeMap, BTreeSet};
     use proptest::prelude::*;
 
-    fn written(set: &LiveSet) -> Vec<u8> {
+    fn encoded(set: &LiveSet) -> Vec<u8> {
         let mut bytes = Vec::new();
         set.write(&mut bytes);
         bytes
@@ -457,20 +463,20 @@ mod tests {
             set.keep(entry, &[PartId::new(index, 2)], 1);
         }
         let read = |bytes| trial::run(|| LiveSet::read(&mut Stream::of(bytes), Index::new(10)));
-        let mut bytes = written(&set);
-        let tried = read(bytes.clone()).unwrap();
-        let kept: Vec<u64> = tried
+        let mut bytes = encoded(&set);
+        let validated = read(bytes.clone()).unwrap();
+        let kept: Vec<u64> = validated
             .from(Index::ZERO)
             .map(|it| it.index.number())
             .collect();
-        assert_eq!((kept, tried.parts.len()), (alloc::vec![1, 5], 2));
+        assert_eq!((kept, validated.parts.len()), (alloc::vec![1, 5], 2));
         bytes.pop();
         assert!(read(bytes).is_err());
     }
 
     proptest! {
         #[test]
-        fn it_lists_what_was_kept_and_not_released_and_reads_back(
+        fn a_decoded_set_lists_the_unreleased_parts(
             steps in prop::collection::vec(
                 (1..4_u16, prop::collection::btree_set(0..4_u16, 1..4), any::<prop::sample::Index>()),
                 0..80,
@@ -483,21 +489,21 @@ mod tests {
                 let operation = OperationId::new(operation);
                 set.keep(LiveEntry { index, operation, checksum: 7, bytes: 200 }, &parts, 1);
                 model.extend(parts);
-                let gone: PartId = *model.iter().nth(victim.index(model.len())).unwrap();
-                model.remove(&gone);
-                set.release(gone);
+                let released: PartId = *model.iter().nth(victim.index(model.len())).unwrap();
+                model.remove(&released);
+                set.release(released);
             }
             let mut expected: BTreeMap<Index, Vec<u16>> = BTreeMap::new();
             model.iter().for_each(|it| expected.entry(it.index()).or_default().push(it.part()));
-            let read = LiveSet::read(&mut Stream::of(written(&set)), Index::new(9_999)).unwrap();
-            prop_assert_eq!(written(&read), written(&set));
+            let read = LiveSet::read(&mut Stream::of(encoded(&set)), Index::new(9_999)).unwrap();
+            prop_assert_eq!(encoded(&read), encoded(&set));
             let listed = read.from(Index::ZERO).map(|it| (it.index, read.parts(it.index).collect()));
             prop_assert_eq!(read.bytes(), 200 * expected.len() as u64);
             prop_assert_eq!(listed.collect::<Vec<_>>(), expected.into_iter().collect::<Vec<_>>());
         }
 
         #[test]
-        fn no_bytes_make_reading_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
+        fn reading_arbitrary_bytes_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
             let _ = LiveSet::read(&mut Stream::of(bytes), Index::new(u64::MAX));
         }
     }

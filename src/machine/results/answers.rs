@@ -102,7 +102,7 @@ impl Answers {
     /// number of the event in that session.
     #[must_use]
     pub fn events(&self) -> &[(SessionId, u64)] {
-        &self.effects.side.publications.delivered
+        &self.effects.side.publications.added
     }
 
     /// Returns whether the last applied entry set, cancelled or fired a timer.
@@ -134,7 +134,7 @@ impl Answers {
     }
 
     /// Adds an answer with the output that the current entry has produced.
-    pub(crate) fn push_applied(
+    pub(crate) fn push_with_current_output(
         &mut self,
         recipient: Recipient,
         index: Index,

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_is_behind_its_number() {
+    fn every_code_round_trips_through_its_number() {
         for code in Code::ALL {
             assert_eq!(Code::from_number(code.number()), Some(code));
         }

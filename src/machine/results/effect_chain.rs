@@ -102,9 +102,9 @@ impl EffectChain {
     ) {
         self.value = xxh3_128(effects.finish(code, origin)).to_le_bytes();
         if index.number().is_multiple_of(RECENT_STRIDE) {
-            remember(&mut self.recent, (index, self.value));
+            push_sample(&mut self.recent, (index, self.value));
             if index.number().is_multiple_of(CHAIN_HISTORY_STRIDE) {
-                remember(&mut self.history, (index, self.value));
+                push_sample(&mut self.history, (index, self.value));
             }
         }
     }
@@ -112,7 +112,7 @@ impl EffectChain {
 
 /// Appends a sample. If there are already `CHAIN_HISTORY_COUNT` samples, first drops the oldest.
 #[cold]
-fn remember(samples: &mut VecDeque<(Index, [u8; 16])>, sample: (Index, [u8; 16])) {
+fn push_sample(samples: &mut VecDeque<(Index, [u8; 16])>, sample: (Index, [u8; 16])) {
     if samples.len() == CHAIN_HISTORY_COUNT {
         samples.pop_front();
     }
@@ -123,7 +123,7 @@ fn remember(samples: &mut VecDeque<(Index, [u8; 16])>, sample: (Index, [u8; 16])
 mod tests {
     use super::*;
 
-    fn link(chain: &mut EffectChain, index: u64, output: &[u8]) -> [u8; 16] {
+    fn hash_entry(chain: &mut EffectChain, index: u64, output: &[u8]) -> [u8; 16] {
         let mut effects = Effects::new();
         chain.begin(Index::new(index), &mut effects);
         effects.output_mut().extend_from_slice(output);
@@ -134,12 +134,18 @@ mod tests {
     #[test]
     fn a_different_output_changes_all_that_follows() {
         let (mut one, mut other) = (EffectChain::new(), EffectChain::new());
-        assert_ne!(link(&mut one, 1, b"a"), link(&mut other, 1, b"b"));
-        assert_ne!(link(&mut one, 2, b"c"), link(&mut other, 2, b"c"));
+        assert_ne!(
+            hash_entry(&mut one, 1, b"a"),
+            hash_entry(&mut other, 1, b"b")
+        );
+        assert_ne!(
+            hash_entry(&mut one, 2, b"c"),
+            hash_entry(&mut other, 2, b"c")
+        );
     }
 
     #[test]
-    fn a_link_is_hashed_over_the_decided_bytes() {
+    fn an_entry_is_hashed_in_the_documented_format() {
         let mut chain = EffectChain::new();
         let mut bytes = [0; 16].to_vec();
         bytes.extend_from_slice(&1_u64.to_le_bytes());
@@ -147,14 +153,17 @@ mod tests {
         bytes.extend_from_slice(&[0, 0]);
         bytes.extend_from_slice(b"abc");
         bytes.extend_from_slice(&[0; 12]);
-        assert_eq!(link(&mut chain, 1, b"abc"), xxh3_128(&bytes).to_le_bytes());
+        assert_eq!(
+            hash_entry(&mut chain, 1, b"abc"),
+            xxh3_128(&bytes).to_le_bytes()
+        );
     }
 
     #[test]
-    fn the_last_sixteen_multiples_are_remembered() {
+    fn the_history_keeps_the_last_sixteen_samples() {
         let mut chain = EffectChain::new();
         for index in 1..=20 * CHAIN_HISTORY_STRIDE {
-            link(&mut chain, index, b"");
+            hash_entry(&mut chain, index, b"");
         }
         assert_eq!(chain.history().len(), CHAIN_HISTORY_COUNT);
         assert_eq!(chain.history()[0].0, Index::new(5 * CHAIN_HISTORY_STRIDE));

@@ -47,25 +47,25 @@ pub(crate) struct Effects {
 pub(crate) struct SideEffects {
     /// Whether the entry may have side effects. Most entries have none, and the lists below then need not be cleared or
     /// read.
-    pub(crate) is_used: bool,
+    pub(crate) may_be_nonempty: bool,
     /// Whether the last call into the state machine has paused before finishing its work, and so must be repeated.
     pub(crate) is_paused: bool,
     /// The published events, in the format that the chain hashes.
     pub(crate) events: Vec<u8>,
     /// The parts of log entries that were newly kept or released, in the format that the chain hashes.
-    pub(crate) releases: Vec<u8>,
+    pub(crate) kept_changes: Vec<u8>,
     /// The timer changes, in the format that the chain hashes.
     pub(crate) timers: Vec<u8>,
     pub(crate) publications: Publications,
     /// A scratch buffer for encoding an event.
-    pub(crate) encoded: Vec<u8>,
+    pub(crate) scratch: Vec<u8>,
 }
 
 impl SideEffects {
     /// Records that a timer was set, cancelled or fired. `numbers` are the two halves of the timer's key, followed by
     /// two values that depend on `change`.
     pub(crate) fn note_timer(&mut self, change: TimerChange, numbers: [u64; 4]) {
-        self.is_used = true;
+        self.may_be_nonempty = true;
         self.timers.push(change as u8);
         self.timers
             .extend(numbers.into_iter().flat_map(u64::to_le_bytes));
@@ -90,22 +90,22 @@ impl Effects {
             bytes: Vec::new(),
             callback_count: 0,
             side: SideEffects {
-                is_used: false,
+                may_be_nonempty: false,
                 is_paused: false,
                 events: Vec::new(),
-                releases: Vec::new(),
+                kept_changes: Vec::new(),
                 timers: Vec::new(),
                 publications: Publications::new(),
-                encoded: Vec::new(),
+                scratch: Vec::new(),
             },
         }
     }
 
-    /// Resets the buffer for the entry at `index`. `before` is the chain value after the previous entry.
-    pub(crate) fn begin(&mut self, before: [u8; 16], index: Index) {
-        if core::mem::take(&mut self.side.is_used) {
+    /// Resets the buffer for the entry at `index`. `previous_chain` is the chain value after the previous entry.
+    pub(crate) fn begin(&mut self, previous_chain: [u8; 16], index: Index) {
+        if core::mem::take(&mut self.side.may_be_nonempty) {
             self.side.events.clear();
-            self.side.releases.clear();
+            self.side.kept_changes.clear();
             self.side.timers.clear();
             self.side.publications.clear();
         }
@@ -113,17 +113,18 @@ impl Effects {
         self.side.is_paused = false;
         self.callback_count = 0;
         self.bytes.clear();
-        self.bytes.extend_from_slice(&before);
+        self.bytes.extend_from_slice(&previous_chain);
         self.bytes.extend_from_slice(&index.number().to_le_bytes());
         self.bytes.extend_from_slice(&[0; OUTPUT_AT - LENGTH_AT]);
     }
 
     /// Returns whether the header that `begin` wrote is unchanged. Outputs are appended to the same buffer, so a faulty
     /// `Encode` implementation could overwrite the header.
-    pub(crate) fn is_header_intact(&self, before: [u8; 16], index: Index) -> bool {
-        let head = self.bytes.first_chunk::<OUTPUT_AT>();
-        head.is_some_and(|head| {
-            head[..INDEX_AT] == before && head[INDEX_AT..LENGTH_AT] == index.number().to_le_bytes()
+    pub(crate) fn is_header_intact(&self, previous_chain: [u8; 16], index: Index) -> bool {
+        let header = self.bytes.first_chunk::<OUTPUT_AT>();
+        header.is_some_and(|header| {
+            header[..INDEX_AT] == previous_chain
+                && header[INDEX_AT..LENGTH_AT] == index.number().to_le_bytes()
         })
     }
 
@@ -133,7 +134,7 @@ impl Effects {
     }
 
     /// Returns the buffer to which the output is appended, together with the side effects.
-    pub(crate) fn parts_mut(&mut self) -> (&mut Vec<u8>, &mut SideEffects) {
+    pub(crate) fn split_mut(&mut self) -> (&mut Vec<u8>, &mut SideEffects) {
         (&mut self.bytes, &mut self.side)
     }
 
@@ -154,8 +155,12 @@ impl Effects {
             u32::try_from(self.bytes.len() - CODE_AT).expect("an output is at most 64 KiB");
         self.bytes[LENGTH_AT..CODE_AT].copy_from_slice(&length.to_le_bytes());
         self.bytes[CODE_AT..OUTPUT_AT].copy_from_slice(&code.number().to_le_bytes());
-        if self.side.is_used {
-            for list in [&self.side.events, &self.side.releases, &self.side.timers] {
+        if self.side.may_be_nonempty {
+            for list in [
+                &self.side.events,
+                &self.side.kept_changes,
+                &self.side.timers,
+            ] {
                 let length = u32::try_from(list.len()).unwrap_or(u32::MAX);
                 self.bytes.extend_from_slice(&length.to_le_bytes());
                 self.bytes.extend_from_slice(list);

@@ -31,14 +31,14 @@ pub(crate) struct Publications {
     /// The number of events that this entry has published so far. An event for several sessions counts once.
     pub(crate) count: u64,
     /// For each event that was added to a session: the session, and the sequence number of the event in that session.
-    pub(crate) delivered: Vec<(SessionId, u64)>,
+    pub(crate) added: Vec<(SessionId, u64)>,
     /// The sessions whose unacknowledged events have exceeded their limits. They are checked again at the end of this
     /// entry, and are ended if the overflow remains. This list is used only before the cluster version
     /// `Rules::READERS`.
     pub(crate) overflowed: Vec<SessionId>,
     /// The last session that the machine tried to publish to although it was not open. The test helper `testing::check`
     /// reports this as a mistake of the machine.
-    pub(crate) missed: Option<SessionId>,
+    pub(crate) missing_receiver: Option<SessionId>,
 }
 
 impl Publications {
@@ -46,9 +46,9 @@ impl Publications {
         Self {
             queued: Vec::new(),
             count: 0,
-            delivered: Vec::new(),
+            added: Vec::new(),
             overflowed: Vec::new(),
-            missed: None,
+            missing_receiver: None,
         }
     }
 
@@ -68,8 +68,8 @@ impl Publications {
             self.queued.clear();
         }
         self.count = 0;
-        self.missed = None;
-        self.delivered.clear();
+        self.missing_receiver = None;
+        self.added.clear();
         self.overflowed.clear();
     }
 }

@@ -38,36 +38,36 @@ impl ExpiryQueue {
     }
 
     /// Returns the sessions that have a reminder. Some of them may have ended.
-    pub(crate) fn reminded(&self) -> impl Iterator<Item = SessionId> {
+    pub(crate) fn session_ids(&self) -> impl Iterator<Item = SessionId> {
         self.reminders.iter().map(|Reverse((_, session))| *session)
     }
 
     /// Returns the next session whose timeout has elapsed. If the session is still open a quarter of its timeout later,
     /// and its client is still silent, it is returned again.
-    pub(crate) fn take_next_due(
+    pub(crate) fn next_timed_out(
         &mut self,
         now: LogTime,
         sessions: &SessionTable,
     ) -> Option<SessionId> {
         loop {
-            let id = self.take_due(now)?;
+            let id = self.pop_due_reminder(now)?;
             let Some(slot) = sessions.find(id) else {
                 continue;
             };
             let session = sessions.at(slot);
-            let deadline = sessions.refreshed(session).plus_ns(session.timeout_ns);
+            let deadline = sessions.timeout_start(session).plus_ns(session.timeout_ns);
             if deadline > now {
                 self.add_reminder(id, deadline);
                 continue;
             }
-            let again = now.plus_ns(session.timeout_ns / REPORT_AGAIN_DIVISOR + 1);
-            self.add_reminder(id, again);
+            let retry_at = now.plus_ns(session.timeout_ns / REPORT_AGAIN_DIVISOR + 1);
+            self.add_reminder(id, retry_at);
             return Some(id);
         }
     }
 
     /// Removes the earliest reminder if it is due, and returns its session.
-    fn take_due(&mut self, now: LogTime) -> Option<SessionId> {
+    fn pop_due_reminder(&mut self, now: LogTime) -> Option<SessionId> {
         let Reverse((at, session)) = self.reminders.peek().copied()?;
         if at > now {
             return None;
@@ -94,7 +94,7 @@ impl ExpiryQueue {
     /// Replaces all reminders with one for each open session. Called after a restore from a checkpoint.
     pub(crate) fn rebuild(&mut self, sessions: &SessionTable) {
         let deadlines = sessions.iter().map(|session| {
-            let deadline = sessions.refreshed(session).plus_ns(session.timeout_ns);
+            let deadline = sessions.timeout_start(session).plus_ns(session.timeout_ns);
             Reverse((deadline, session.id))
         });
         self.reminders = deadlines.collect();

@@ -29,7 +29,7 @@ impl TimeoutFloors {
     /// of the last refresh or of the last extension, whichever is latest. An extension moves the start by at most one
     /// timeout, and does not apply to a revoked session.
     pub(crate) fn refreshed(self, session: &Session) -> LogTime {
-        let refreshed = session.refreshed.max(self.refreshed);
+        let refreshed = session.active_at.max(self.refreshed);
         if session.is_revoked {
             // An operator has revoked this session, so its client needs no time to find the new leader.
             return refreshed;
@@ -44,7 +44,7 @@ impl TimeoutFloors {
 
     /// Returns whether `session` has had no refresh or activity since the last extension.
     pub(crate) fn relies_on_extension(self, session: &Session) -> bool {
-        session.refreshed.max(self.refreshed) < self.extended
+        session.active_at.max(self.refreshed) < self.extended
     }
 
     /// Returns the later of the two floors.

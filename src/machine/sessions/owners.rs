@@ -13,7 +13,7 @@ pub(crate) struct Owners {
 }
 
 impl Owners {
-    pub(crate) fn of(&self, session: SessionId) -> Option<PrincipalId> {
+    pub(crate) fn owner_of(&self, session: SessionId) -> Option<PrincipalId> {
         self.by_session.get(&session).copied()
     }
 
@@ -23,7 +23,7 @@ impl Owners {
 
     /// Makes `owner` the owner of `session`, unless the session already has an owner.
     pub(crate) fn assign(&mut self, session: SessionId, owner: PrincipalId) {
-        if self.of(session).is_none() {
+        if self.owner_of(session).is_none() {
             self.by_session.insert(session, owner);
             *self.counts.get_or_insert_with(&owner, || 0) += 1;
         }
@@ -31,13 +31,13 @@ impl Owners {
 
     /// Forgets the owner of a session that has ended.
     pub(crate) fn on_ended(&mut self, session: SessionId) {
-        let Some(owner) = self.of(session) else {
+        let Some(owner) = self.owner_of(session) else {
             return;
         };
         self.by_session.remove(&session);
         match self.count(owner) - 1 {
             0 => _ = self.counts.remove(&owner),
-            left => self.counts.insert(owner, left),
+            remaining => self.counts.insert(owner, remaining),
         }
     }
 }

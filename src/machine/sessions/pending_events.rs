@@ -37,7 +37,7 @@ struct EventHeader {
     ordinal: u64,
     /// The position of the payload: in `PendingEvents::shared` if `is_shared`, and otherwise in
     /// `PendingEvents::buffer`. It does not change when older payloads are removed. To get the current index, subtract
-    /// `shared_from` or `buffer_from`.
+    /// `shared_base` or `buffer_base`.
     at: usize,
     length: u32,
     is_shared: bool,
@@ -53,11 +53,11 @@ pub(crate) struct PendingEvents {
     /// event.
     buffer: Vec<u8>,
     /// The number of bytes that were removed from the front of `buffer`.
-    buffer_from: usize,
+    buffer_base: usize,
     /// The reference-counted payloads, which all receivers of an event share.
     shared: VecDeque<Arc<[u8]>>,
     /// The number of payloads that `pop` has removed from the front of `shared`.
-    shared_from: usize,
+    shared_base: usize,
 }
 
 /// An iterator over pending events and their numbers, oldest first.
@@ -65,15 +65,15 @@ pub(crate) struct PendingEventsIter<'a> {
     pending: Option<&'a PendingEvents>,
     next: usize,
     /// The number of the event that precedes the oldest stored event.
-    before: u64,
+    base_number: u64,
 }
 
 impl PendingEventsIter<'_> {
-    pub(crate) const fn none() -> Self {
+    pub(crate) const fn empty() -> Self {
         Self {
             pending: None,
             next: 0,
-            before: 0,
+            base_number: 0,
         }
     }
 }
@@ -84,18 +84,20 @@ impl<'a> Iterator for PendingEventsIter<'a> {
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let pending = self.pending?;
-        let head = pending.events.get(self.next)?;
+        let header = pending.events.get(self.next)?;
         self.next += 1;
         let event = Event {
-            index: head.index,
-            time: head.time,
-            ordinal: head.ordinal,
-            bytes: match head.is_shared {
-                true => &pending.shared[head.at - pending.shared_from],
-                false => &pending.buffer[head.at - pending.buffer_from..][..head.length as usize],
+            index: header.index,
+            time: header.time,
+            ordinal: header.ordinal,
+            bytes: match header.is_shared {
+                true => &pending.shared[header.at - pending.shared_base],
+                false => {
+                    &pending.buffer[header.at - pending.buffer_base..][..header.length as usize]
+                }
             },
         };
-        Some((self.before + self.next as u64, event))
+        Some((self.base_number + self.next as u64, event))
     }
 }
 
@@ -104,14 +106,15 @@ impl PendingEvents {
         self.events.len()
     }
 
-    /// Returns the newest `count` events, or all events if there are fewer. `last` is the number of the newest event.
+    /// Returns the newest `count` events, or all events if there are fewer. `newest_number` is the number of the newest
+    /// event.
     #[inline]
-    pub(crate) fn newest(&self, count: u64, last: u64) -> PendingEventsIter<'_> {
+    pub(crate) fn newest(&self, count: u64, newest_number: u64) -> PendingEventsIter<'_> {
         let count = usize::try_from(count).unwrap_or(usize::MAX);
         PendingEventsIter {
             pending: Some(self),
             next: self.len().saturating_sub(count),
-            before: last - self.len() as u64,
+            base_number: newest_number - self.len() as u64,
         }
     }
 
@@ -124,24 +127,24 @@ impl PendingEvents {
     /// the payload is copied from `event`.
     #[inline]
     pub(crate) fn push(&mut self, event: &Event, shared: Option<&Arc<[u8]>>) -> u64 {
-        let head = EventHeader {
+        let header = EventHeader {
             index: event.index,
             time: event.time,
             ordinal: event.ordinal,
             at: match shared {
-                Some(_) => self.shared_from + self.shared.len(),
-                None => self.buffer_from + self.buffer.len(),
+                Some(_) => self.shared_base + self.shared.len(),
+                None => self.buffer_base + self.buffer.len(),
             },
             length: u32::try_from(event.bytes.len()).expect("an event is at most 64 KiB"),
             is_shared: shared.is_some(),
         };
-        self.events.push_back(head);
+        self.events.push_back(header);
         match shared {
             Some(shared) => self.shared.push_back(Arc::clone(shared)),
             None => self.buffer.extend_from_slice(event.bytes),
         }
-        self.bytes += bytes_of(&head);
-        bytes_of(&head)
+        self.bytes += charged_bytes(&header);
+        charged_bytes(&header)
     }
 
     /// Drops all events except the newest `count`.
@@ -150,7 +153,7 @@ impl PendingEvents {
             self.events.clear();
             self.shared.clear();
             self.bytes = 0;
-            return self.free_up_to(Some(self.buffer_from + self.buffer.len()));
+            return self.free_up_to(Some(self.buffer_base + self.buffer.len()));
         }
         let mut end = None;
         while self.events.len() as u64 > count {
@@ -178,12 +181,12 @@ impl PendingEvents {
     /// is shared.
     fn pop(&mut self) -> Option<usize> {
         let oldest = self.events.pop_front().expect("there are too many");
-        self.bytes -= bytes_of(&oldest);
+        self.bytes -= charged_bytes(&oldest);
         if !oldest.is_shared {
             return Some(oldest.at + oldest.length as usize);
         }
         self.shared.pop_front();
-        self.shared_from += 1;
+        self.shared_base += 1;
         None
     }
 
@@ -191,12 +194,12 @@ impl PendingEvents {
     /// Freeing them moves the remaining bytes to the front. Does nothing if `end` is `None`.
     fn free_up_to(&mut self, end: Option<usize>) {
         let Some(end) = end else { return };
-        let dead_bytes = end - self.buffer_from;
+        let dead_bytes = end - self.buffer_base;
         if 2 * dead_bytes < self.buffer.len() {
             return;
         }
         self.buffer.drain(..dead_bytes);
-        self.buffer_from = end;
+        self.buffer_base = end;
         if self.buffer.capacity() > SHRINK_ABOVE_BYTES.max(8 * self.buffer.len()) {
             self.buffer
                 .shrink_to(SHRINK_ABOVE_BYTES.max(2 * self.buffer.len()));
@@ -204,8 +207,8 @@ impl PendingEvents {
     }
 }
 
-fn bytes_of(head: &EventHeader) -> u64 {
-    EVENT_OVERHEAD_BYTES + u64::from(head.length)
+fn charged_bytes(header: &EventHeader) -> u64 {
+    EVENT_OVERHEAD_BYTES + u64::from(header.length)
 }
 
 #[cfg(test)]
@@ -215,7 +218,7 @@ mod tests {
 
     /// Mixes shared and copied payloads, and drops old events so that the buffer is compacted.
     #[test]
-    fn payloads_stay_what_they_were_and_a_drained_buffer_shrinks() {
+    fn payloads_stay_intact_and_a_drained_buffer_shrinks() {
         let (mut pending, mut expected) = (PendingEvents::default(), VecDeque::new());
         let mut random = Random::new(1);
         for number in (0..=u8::MAX).cycle().take(3_000) {

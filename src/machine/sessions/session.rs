@@ -93,7 +93,7 @@ impl CachedOutput {
     }
 
     /// Attaches the events that must be received before this result is sent to the client.
-    pub(crate) fn awaiting(self, awaited: Awaited) -> Self {
+    pub(crate) fn with_awaited(self, awaited: Awaited) -> Self {
         let bytes = Bytes::Awaiting(Arc::from(self.bytes()), Arc::new(awaited));
         Self { bytes, ..self }
     }
@@ -134,7 +134,7 @@ pub(crate) struct Session {
     cached_bytes: u64,
     /// The log time (the group's replicated clock) of the client's last logged activity, or of the session's
     /// revocation. The timeout may count from a later time, for example after a new term has begun (see `floors.rs`).
-    pub(crate) refreshed: LogTime,
+    pub(crate) active_at: LogTime,
     /// The number of events that were published to the session.
     pub(crate) event_counter: u64,
     /// The number of the last event that the client has acknowledged.
@@ -169,7 +169,7 @@ impl Session {
             client,
             attempt,
             timeout_ns,
-            refreshed: now,
+            active_at: now,
             events_received: 0,
             event_counter: 0,
             pending: None,
@@ -199,11 +199,11 @@ impl Session {
     /// Returns the total size of the outputs that would remain if those with sequence numbers below `below` were
     /// dropped.
     pub(crate) fn cached_bytes_from(&self, below: SequenceNumber) -> u64 {
-        let gone = below
+        let dropped = below
             .number()
             .saturating_sub(self.acknowledged_below.number());
-        let gone = usize::try_from(gone).unwrap_or(usize::MAX);
-        let kept = self.outputs.iter().skip(gone);
+        let dropped = usize::try_from(dropped).unwrap_or(usize::MAX);
+        let kept = self.outputs.iter().skip(dropped);
         let cached_bytes_from = kept.map(CachedOutput::cached_bytes).sum();
         assert!(
             cached_bytes_from <= self.cached_bytes,
@@ -265,14 +265,14 @@ impl Session {
     }
 
     /// Records activity of the client, which restarts the session's timeout.
-    pub(crate) fn on_heard(&mut self, now: LogTime) {
+    pub(crate) fn on_activity(&mut self, now: LogTime) {
         assert!(
-            self.refreshed <= now,
+            self.active_at <= now,
             "session {} was heard from at {}, and again at {now}",
             self.id,
-            self.refreshed
+            self.active_at
         );
-        self.refreshed = now;
+        self.active_at = now;
     }
 
     /// Records that the client has received all events up to the number `received`, and drops them.
@@ -296,7 +296,7 @@ impl Session {
 
     /// Returns whether a client that has received the events up to `number` must lose its session. That is the case if
     /// the next event has been dropped, and the session's policy is `Overflow::EndSession`.
-    pub(crate) fn is_cut_off_at(&self, number: u64) -> bool {
+    pub(crate) fn has_fatal_gap_after(&self, number: u64) -> bool {
         let kept = self.pending.as_ref().map_or(0, |it| it.len() as u64);
         self.overflow == Overflow::EndSession && kept > 0 && number < self.event_counter - kept
     }
@@ -306,7 +306,7 @@ impl Session {
     pub(crate) fn events_after(&self, number: u64) -> PendingEventsIter<'_> {
         let count = self.event_counter.saturating_sub(number);
         let pending = self.pending.as_ref();
-        pending.map_or_else(PendingEventsIter::none, |it| {
+        pending.map_or_else(PendingEventsIter::empty, |it| {
             it.newest(count, self.event_counter)
         })
     }
@@ -410,12 +410,12 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_kept_is_what_an_acknowledgement_keeps() {
+    fn cached_bytes_from_predicts_what_an_acknowledgement_keeps() {
         for below in [0, 1, 3, 6, 100] {
             let mut session = session_with(5);
-            let told = session.cached_bytes_from(SequenceNumber::new(below));
+            let predicted = session.cached_bytes_from(SequenceNumber::new(below));
             session.acknowledge(SequenceNumber::new(below));
-            assert_eq!(told, session.cached_bytes(), "below {below}");
+            assert_eq!(predicted, session.cached_bytes(), "below {below}");
         }
     }
 

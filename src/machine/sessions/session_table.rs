@@ -108,15 +108,15 @@ pub(crate) struct SessionTable {
     floors: TimeoutFloors,
     /// The most recently active session and its slot in `open`. This saves a lookup: a command's events usually go to
     /// its own session, and the next command usually comes from that session too.
-    last_heard: Option<(SessionId, Slot)>,
+    last_active: Option<(SessionId, Slot)>,
     open: SessionMap<Session>,
     clients: shared::Map<ClientId, LatestSession>,
-    /// The remembered ended sessions, each with its key in `endings`.
+    /// The remembered ended sessions, each with its key in `end_order`.
     ended: shared::Map<SessionId, (u64, EndedSession)>,
     /// The ids of the sessions in `ended`, numbered in the order in which they ended.
-    endings: shared::Map<u64, SessionId>,
-    /// The next key for `endings`.
-    endings_count: u64,
+    end_order: shared::Map<u64, SessionId>,
+    /// The next key for `end_order`.
+    next_end_key: u64,
     /// The total size of the unacknowledged events of all sessions.
     event_bytes: u64,
     pub(crate) owners: Owners,
@@ -150,7 +150,7 @@ impl SessionTable {
     /// Finds an open session. The slot stays valid until any session opens or ends.
     #[inline]
     pub(crate) fn find(&self, id: SessionId) -> Option<Slot> {
-        match self.last_heard {
+        match self.last_active {
             Some((last, slot)) if last == id => Some(slot),
             Some(_) | None => self.open.find(id),
         }
@@ -162,7 +162,7 @@ impl SessionTable {
     /// Each `step` follows one more pointer: the map, its newest chunk, the session, and the session's outputs.
     #[inline]
     pub(crate) fn prefetch(&self, step: u8) {
-        let last = || self.last_heard.map(|(_, slot)| self.at(slot));
+        let last = || self.last_active.map(|(_, slot)| self.at(slot));
         match step {
             0 => shared::prefetch_ends(&self.open),
             1 => self.open.prefetch_newest(),
@@ -182,7 +182,7 @@ impl SessionTable {
     pub(crate) fn revoke(&mut self, slot: Slot, now: LogTime) {
         let session = self.open.at_mut(slot);
         if !core::mem::replace(&mut session.is_revoked, true) {
-            session.on_heard(now);
+            session.on_activity(now);
         }
     }
 
@@ -209,7 +209,7 @@ impl SessionTable {
     }
 
     /// Returns the reason why a client cannot use the session `id`. A revoked session is reported as expired.
-    pub(crate) fn why_missing(&self, id: SessionId) -> Code {
+    pub(crate) fn why_unusable(&self, id: SessionId) -> Code {
         if self.find(id).is_some_and(|slot| self.at(slot).is_revoked) {
             return Code::SessionExpired;
         }
@@ -219,7 +219,7 @@ impl SessionTable {
     }
 
     /// Returns the log time from which the timeout of `session` counts.
-    pub(crate) fn refreshed(&self, session: &Session) -> LogTime {
+    pub(crate) fn timeout_start(&self, session: &Session) -> LogTime {
         self.floors.refreshed(session)
     }
 
@@ -238,12 +238,12 @@ impl SessionTable {
     /// caller must add it with `begin`.
     pub(crate) fn on_open(&mut self, id: SessionId, open: &Open, limits: &Limits) -> OpenResult {
         let latest = self.clients.get(&open.client()).copied();
-        let before = latest.filter(|latest| self.find(latest.session).is_some());
+        let still_open = latest.filter(|latest| self.find(latest.session).is_some());
         assert!(
             latest.is_none_or(|latest| latest.session < id),
             "session {id} is opened behind {latest:?} of the same client"
         );
-        if before.is_some_and(|before| self.find_unrevoked(before.session).is_none()) {
+        if still_open.is_some_and(|still_open| self.find_unrevoked(still_open.session).is_none()) {
             return OpenResult::Refused(Code::SessionExpired);
         }
         if let Some(latest) = latest {
@@ -251,16 +251,16 @@ impl SessionTable {
                 return OpenResult::Refused(Code::AttemptPassed);
             }
             if open.attempt() == latest.attempt {
-                return match before {
+                return match still_open {
                     Some(same) => OpenResult::Same(same.session),
-                    None => OpenResult::Refused(self.why_missing(latest.session)),
+                    None => OpenResult::Refused(self.why_unusable(latest.session)),
                 };
             }
         }
         if !self.has_capacity_for(open.client(), limits) {
             return OpenResult::Refused(Code::SessionsFull);
         }
-        let replaced = before.map(|before| before.session);
+        let replaced = still_open.map(|still_open| still_open.session);
         if let Some(replaced) = replaced {
             let slot = self.find(replaced).expect("it was found just now");
             self.end(slot, End::Replaced);
@@ -279,13 +279,13 @@ impl SessionTable {
         );
         let mut session = Session::new(id, open.client(), open.attempt(), open.timeout_ns(), now);
         session.overflow = open.overflow();
-        self.last_heard = None;
+        self.last_active = None;
         self.open.push(id, session);
     }
 
     /// Ends an open session.
     pub(crate) fn end(&mut self, slot: Slot, end: End) {
-        self.last_heard = None;
+        self.last_active = None;
         let session = self.open.remove_at(slot);
         self.owners.on_ended(session.id);
         self.subtract_cached(session.cached_bytes());
@@ -301,12 +301,12 @@ impl SessionTable {
     /// Returns whether the session's timeout has elapsed at `now`.
     pub(crate) fn is_expired(&self, slot: Slot, now: LogTime) -> bool {
         let session = self.at(slot);
-        now.since_ns(self.refreshed(session)) >= session.timeout_ns
+        now.since_ns(self.timeout_start(session)) >= session.timeout_ns
     }
 
     /// Applies a committed keep-alive of the session.
-    pub(crate) fn on_refresh(&mut self, slot: Slot, refresh: &Refresh, now: LogTime) {
-        self.on_heard(
+    pub(crate) fn on_keep_alive(&mut self, slot: Slot, refresh: &Refresh, now: LogTime) {
+        self.on_activity(
             slot,
             now,
             refresh.acknowledged_below(),
@@ -318,7 +318,7 @@ impl SessionTable {
     /// Records activity of the session's client. Restarts the timeout, and drops the outputs and events that the client
     /// has acknowledged.
     #[inline(always)]
-    pub(crate) fn on_heard(
+    pub(crate) fn on_activity(
         &mut self,
         slot: Slot,
         now: LogTime,
@@ -326,8 +326,8 @@ impl SessionTable {
         events_received: Option<u64>,
     ) {
         let session = self.open.at_mut(slot);
-        session.on_heard(now);
-        self.last_heard = Some((session.id, slot));
+        session.on_activity(now);
+        self.last_active = Some((session.id, slot));
         if let Some(received) = events_received.filter(|it| *it > session.events_received) {
             self.event_bytes -= session.event_bytes();
             session.on_received(received);
@@ -352,7 +352,7 @@ impl SessionTable {
     /// Returns `false` if the session has overflowed and its policy is `Overflow::EndSession`. It has overflowed if its
     /// events exceeded the limits in this call, or if an event that is still unacknowledged was dropped earlier.
     #[inline]
-    pub(crate) fn try_bound_events(&mut self, slot: Slot, now: LogTime) -> bool {
+    pub(crate) fn try_trim_events(&mut self, slot: Slot, now: LogTime) -> bool {
         let session = self.at(slot);
         let Some(pending) = &session.pending else {
             return true;
@@ -360,7 +360,7 @@ impl SessionTable {
         let bounds = self.bounds_of(session, now);
         match pending.exceeds(bounds) {
             true => self.try_drop_events(slot, bounds),
-            false => !session.is_cut_off_at(session.events_received),
+            false => !session.has_fatal_gap_after(session.events_received),
         }
     }
 
@@ -381,7 +381,7 @@ impl SessionTable {
     /// Returns the limits on the session's unacknowledged events. An event is too old after one session timeout. While
     /// the whole group is over its limit on bytes, each session gets at most an equal share of that limit.
     fn bounds_of(&self, session: &Session, now: LogTime) -> Bounds {
-        let since = LogTime::new(now.number().saturating_sub(session.timeout_ns));
+        let cutoff = LogTime::new(now.number().saturating_sub(session.timeout_ns));
         Bounds {
             bytes_max: match self.event_bytes > GROUP_EVENT_BYTES_MAX {
                 true => PENDING_EVENT_BYTES_MAX.min(GROUP_EVENT_BYTES_MAX / self.len() as u64),
@@ -389,8 +389,8 @@ impl SessionTable {
             },
             // When the leader changes, acknowledgements that it had not logged yet are lost. So no event counts as too
             // old until one timeout after the timeouts of all sessions were restarted, as a new term does.
-            since: if self.floors.later_floor() < since {
-                since
+            since: if self.floors.later_floor() < cutoff {
+                cutoff
             } else {
                 LogTime::ZERO
             },
@@ -427,7 +427,7 @@ impl SessionTable {
             digest.bytes(&session.client.bytes());
             digest.number(session.attempt);
             digest.number(session.timeout_ns);
-            digest.number(session.refreshed.number());
+            digest.number(session.active_at.number());
             digest.number(session.applied().number());
             digest.number(session.acknowledged_below().number());
             for output in session.outputs() {
@@ -437,7 +437,7 @@ impl SessionTable {
                 digest.number(output.cached_bytes());
             }
             digest.number(session.overflow as u64 | u64::from(session.is_revoked) << 32);
-            if let Some(owner) = self.owners.of(session.id) {
+            if let Some(owner) = self.owners.owner_of(session.id) {
                 digest.number(owner.number());
             }
             for (number, event) in session.events_after(0) {
@@ -454,7 +454,7 @@ impl SessionTable {
 
     /// Returns the remembered ended sessions, in the order in which they ended.
     pub(crate) fn ended(&self) -> impl Iterator<Item = &EndedSession> {
-        self.endings.iter().map(|(_, session)| {
+        self.end_order.iter().map(|(_, session)| {
             let (_, ended) = self
                 .ended
                 .get(session)
@@ -464,31 +464,30 @@ impl SessionTable {
     }
 
     pub(crate) fn ended_count(&self) -> usize {
-        self.endings.len()
+        self.end_order.len()
     }
 
     /// Remembers how a session ended. If there are now more than `ENDED_SESSIONS_MAX`, forgets the one that ended
     /// first.
     fn remember_ended(&mut self, ended: EndedSession) {
-        self.endings.insert(self.endings_count, ended.session);
-        self.ended
-            .insert(ended.session, (self.endings_count, ended));
-        self.endings_count += 1;
+        self.end_order.insert(self.next_end_key, ended.session);
+        self.ended.insert(ended.session, (self.next_end_key, ended));
+        self.next_end_key += 1;
         assert!(
-            self.ended.len() == self.endings.len(),
+            self.ended.len() == self.end_order.len(),
             "{} sessions ended in {} endings, the last of them {ended:?}",
             self.ended.len(),
-            self.endings.len()
+            self.end_order.len()
         );
-        if self.endings.len() <= ENDED_SESSIONS_MAX {
+        if self.end_order.len() <= ENDED_SESSIONS_MAX {
             return;
         }
-        let (&count, &session) = self.endings.first().expect("there are too many");
+        let (&oldest_key, &session) = self.end_order.first().expect("there are too many");
         let (_, forgotten) = *self
             .ended
             .get(&session)
             .expect("every ending has its session");
-        self.endings.remove(&count);
+        self.end_order.remove(&oldest_key);
         self.ended.remove(&session);
         let latest = self.clients.get(&forgotten.client);
         if latest.is_some_and(|latest| latest.session == session) {

@@ -21,7 +21,11 @@ pub(crate) const BATCH_KEYS_MAX: usize = 16;
 /// Each slice is shrunk in place so that it begins with its result. The result is the last item whose key is at most
 /// `keys[i]`, or the first item if there is no such item.
 #[inline]
-fn narrow<T, Q: Ord + ?Sized>(nodes: &mut [&[T]], keys: &[&Q], key_of: impl Fn(&T) -> &Q) {
+fn search_interleaved<T, Q: Ord + ?Sized>(
+    nodes: &mut [&[T]],
+    keys: &[&Q],
+    key_of: impl Fn(&T) -> &Q,
+) {
     let mut longest = 0;
     for items in &*nodes {
         prefetch_ends(&items[items.len() / 2]);
@@ -60,13 +64,13 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
         let Some(first) = keys.next().filter(|_| self.len() > 0) else {
             return values;
         };
-        let mut all = [first; BATCH_KEYS_MAX];
-        let count = 1 + all[1..]
+        let mut key_array = [first; BATCH_KEYS_MAX];
+        let count = 1 + key_array[1..]
             .iter_mut()
             .zip(keys)
             .map(|(slot, key)| *slot = key)
             .count();
-        let (keys, mut nodes) = (&all[..count], [&*self.root; BATCH_KEYS_MAX]);
+        let (keys, mut nodes) = (&key_array[..count], [&*self.root; BATCH_KEYS_MAX]);
         let (mut inner, mut leaves) = ([&[][..]; BATCH_KEYS_MAX], [&[][..]; BATCH_KEYS_MAX]);
         // Each iteration descends one level. A node's guide (a summary of its keys) gives the range to search. All
         // leaves have the same depth, so all searches reach a leaf in the same iteration.
@@ -74,28 +78,30 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
             for (at, node) in nodes[..count].iter().enumerate() {
                 match node {
                     Node::Inner(children, guide) => {
-                        let near = Guide::<Q>::candidate_range(guide, keys[at], children.len() - 1);
-                        inner[at] = &children[near.start..=near.end];
+                        let candidates =
+                            Guide::<Q>::candidate_range(guide, keys[at], children.len() - 1);
+                        inner[at] = &children[candidates.start..=candidates.end];
                     }
                     Node::Leaf(entries, guide) => {
-                        let near = Guide::<Q>::candidate_range(guide, keys[at], entries.len());
-                        // The range can be empty for a missing key. Use a neighbouring entry then, because `narrow`
-                        // needs at least one.
-                        let start = near.start.min(entries.len() - 1);
-                        leaves[at] = &entries[start..near.end.max(start + 1)];
+                        let candidates =
+                            Guide::<Q>::candidate_range(guide, keys[at], entries.len());
+                        // The range can be empty for a missing key. Use a neighbouring entry then, because
+                        // `search_interleaved` needs at least one.
+                        let start = candidates.start.min(entries.len() - 1);
+                        leaves[at] = &entries[start..candidates.end.max(start + 1)];
                     }
                 }
             }
             if !leaves[0].is_empty() {
                 break;
             }
-            narrow(&mut inner[..count], keys, |child| child.from.borrow());
+            search_interleaved(&mut inner[..count], keys, |child| child.from.borrow());
             for (node, found) in nodes.iter_mut().zip(&inner[..count]) {
                 *node = &found[0].node;
                 prefetch(*node);
             }
         }
-        narrow(&mut leaves[..count], keys, |entry| entry.0.borrow());
+        search_interleaved(&mut leaves[..count], keys, |entry| entry.0.borrow());
         for found in &leaves[..count] {
             prefetch_ends(found[0].0.borrow());
         }

@@ -30,7 +30,7 @@ pub(crate) trait Guide<Q: ?Sized> {
 /// A guide that can be built for a node, and updated when the node's keys change.
 pub(crate) trait MutableGuide<K>: Guide<K> + Clone {
     /// Builds the guide for `keys`, which must be in ascending order.
-    fn of<'k>(keys: impl DoubleEndedIterator<Item = &'k K> + Clone) -> Self
+    fn build<'k>(keys: impl DoubleEndedIterator<Item = &'k K> + Clone) -> Self
     where
         K: 'k;
 
@@ -50,7 +50,7 @@ impl<Q: ?Sized> Guide<Q> for () {
 }
 
 impl<K> MutableGuide<K> for () {
-    fn of<'k>(_: impl DoubleEndedIterator<Item = &'k K> + Clone)
+    fn build<'k>(_: impl DoubleEndedIterator<Item = &'k K> + Clone)
     where
         K: 'k,
     {
@@ -108,7 +108,7 @@ impl<Q: Borrow<[u8]> + ?Sized> Guide<Q> for PrefixGuide {
 }
 
 impl<K: Borrow<[u8]>> MutableGuide<K> for PrefixGuide {
-    fn of<'k>(keys: impl DoubleEndedIterator<Item = &'k K> + Clone) -> Self
+    fn build<'k>(keys: impl DoubleEndedIterator<Item = &'k K> + Clone) -> Self
     where
         K: 'k,
     {

@@ -28,14 +28,14 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
     #[inline]
     pub(crate) fn iter(&self) -> Iter<'_, K, V, G> {
         if let Node::Leaf(entries, _) = &*self.root {
-            let (entries, above) = (entries.iter(), Vec::new());
-            return Iter { entries, above };
+            let (entries, ancestors) = (entries.iter(), Vec::new());
+            return Iter { entries, ancestors };
         }
         let mut iter = Iter {
             entries: [].iter(),
-            above: Vec::new(),
+            ancestors: Vec::new(),
         };
-        iter.enter(&self.root);
+        iter.descend(&self.root);
         iter
     }
 
@@ -63,13 +63,13 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
         let (Bound::Included(key) | Bound::Excluded(key)) = start else {
             return self.iter();
         };
-        let mut above = Vec::new();
+        let mut ancestors = Vec::new();
         let mut node = &*self.root;
         loop {
             match node {
                 Node::Inner(children, guide) => {
                     let at = child_index(children, guide, key);
-                    above.push(children[at + 1..].iter());
+                    ancestors.push(children[at + 1..].iter());
                     node = &children[at].node;
                 }
                 Node::Leaf(entries, guide) => {
@@ -78,7 +78,7 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
                         Err(at) => at,
                     };
                     let entries = entries[at..].iter();
-                    return Iter { entries, above };
+                    return Iter { entries, ancestors };
                 }
             }
         }
@@ -90,12 +90,12 @@ pub(crate) struct Iter<'a, K, V, G> {
     /// The remaining entries of the current leaf.
     entries: slice::Iter<'a, (K, V)>,
     /// The remaining children of each ancestor of the current leaf.
-    above: Vec<slice::Iter<'a, Child<K, V, G>>>,
+    ancestors: Vec<slice::Iter<'a, Child<K, V, G>>>,
 }
 
 impl<'a, K, V, G> Iter<'a, K, V, G> {
     /// Descends to the leftmost leaf below `node`.
-    fn enter(&mut self, mut node: &'a Node<K, V, G>) {
+    fn descend(&mut self, mut node: &'a Node<K, V, G>) {
         loop {
             match node {
                 Node::Leaf(entries, _) => {
@@ -107,7 +107,7 @@ impl<'a, K, V, G> Iter<'a, K, V, G> {
                     let Some(first) = children.next() else {
                         return;
                     };
-                    self.above.push(children);
+                    self.ancestors.push(children);
                     node = &first.node;
                 }
             }
@@ -123,9 +123,9 @@ impl<'a, K, V, G> Iterator for Iter<'a, K, V, G> {
             if let Some((key, value)) = self.entries.next() {
                 return Some((key, value));
             }
-            match self.above.last_mut()?.next() {
-                Some(child) => self.enter(&child.node),
-                None => _ = self.above.pop(),
+            match self.ancestors.last_mut()?.next() {
+                Some(child) => self.descend(&child.node),
+                None => _ = self.ancestors.pop(),
             }
         }
     }

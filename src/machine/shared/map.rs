@@ -239,8 +239,8 @@ mod tests {
     #[test]
     fn only_a_large_map_looks_at_the_keys_to_prefetch() {
         let mut map: Map<usize, usize> = (1..PREFETCHED_KEYS_MIN).map(|it| (it, it)).collect();
-        let never = core::iter::from_fn(|| -> Option<&usize> { panic!("it is small") });
-        assert_eq!(map.prefetch(never).count(), 0);
+        let untouched_keys = core::iter::from_fn(|| -> Option<&usize> { panic!("it is small") });
+        assert_eq!(map.prefetch(untouched_keys).count(), 0);
         map.insert(0, 0);
         assert!(map.prefetch(&[9, usize::MAX, 7]).eq(&[9, 7]));
     }
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_emptied_from_the_front_and_read_from_the_back() {
+    fn pop_first_and_iter_rev_follow_the_key_order() {
         let mut map: Map<u8, u8> = [(2, 20), (1, 10), (3, 30)].into_iter().collect();
         assert_eq!(map.pop_first(), Some((1, 10)));
         assert!(map.iter_rev().eq([(&3, &30), (&2, &20)]));

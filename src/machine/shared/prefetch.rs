@@ -8,7 +8,7 @@ const LINE_BYTES: usize = 64;
 const FETCHED_BYTES_MAX: usize = 512;
 
 /// The size of an `Arc`'s reference counts, which lie just before its value.
-const COUNTS_BYTES: usize = 2 * size_of::<usize>();
+const ARC_HEADER_BYTES: usize = 2 * size_of::<usize>();
 
 /// Starts to load a value into the CPU cache. Also loads the bytes just before the value, which hold the reference
 /// counts if the value is in an `Arc`. This affects only the speed of later code. See
@@ -17,9 +17,9 @@ const COUNTS_BYTES: usize = 2 * size_of::<usize>();
 pub fn prefetch<T: ?Sized>(value: &T) {
     let start = core::ptr::from_ref(value)
         .cast::<u8>()
-        .wrapping_sub(COUNTS_BYTES);
+        .wrapping_sub(ARC_HEADER_BYTES);
     let bytes =
-        start.addr() % LINE_BYTES + COUNTS_BYTES + size_of_val(value).min(FETCHED_BYTES_MAX);
+        start.addr() % LINE_BYTES + ARC_HEADER_BYTES + size_of_val(value).min(FETCHED_BYTES_MAX);
     for line in 0..bytes.div_ceil(LINE_BYTES) {
         fetch_line(start.wrapping_add(line * LINE_BYTES));
     }

@@ -22,7 +22,10 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
             match node {
                 Node::Inner(children, guide) => {
                     let at = child_index(children, guide, key);
-                    rank += children[..at].iter().map(|it| it.size).sum::<usize>();
+                    rank += children[..at]
+                        .iter()
+                        .map(|it| it.entry_count)
+                        .sum::<usize>();
                     node = &children[at].node;
                 }
                 Node::Leaf(entries, guide) => {
@@ -51,8 +54,10 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
         while let Some((key, value)) = entries.next() {
             self.insert(key.clone(), value);
             if entries.peek().is_some() {
-                let next = &mut |after: &K, below: Option<&K>| {
-                    entries.next_if(|(it, _)| after < it && below.is_none_or(|below| it < below))
+                let next = &mut |after: &K, upper_bound: Option<&K>| {
+                    entries.next_if(|(it, _)| {
+                        after < it && upper_bound.is_none_or(|upper_bound| it < upper_bound)
+                    })
                 };
                 self.len += Arc::make_mut(&mut self.root).fill_leaf(&key, None, next);
             }
@@ -76,19 +81,19 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
                 count
             }
             Self::Inner(children, guide) => {
-                let (mut at, width) = (0, children.len());
-                while rank >= children[at].size {
-                    rank -= children[at].size;
+                let (mut at, child_count) = (0, children.len());
+                while rank >= children[at].entry_count {
+                    rank -= children[at].entry_count;
                     at += 1;
                 }
                 let count = Arc::make_mut(&mut children[at].node).drain_leaf(rank, count, taken);
-                children[at].size -= count;
-                if children[at].size == 0 {
+                children[at].entry_count -= count;
+                if children[at].entry_count == 0 {
                     children.remove(at);
                 } else {
                     merge_if_small(children, at);
                 }
-                if children.len() < width {
+                if children.len() < child_count {
                     *guide = guide_of_inner(children);
                 }
                 count
@@ -97,15 +102,15 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
     }
 
     /// Inserts entries from `next` right after the existing `key`, until its leaf is full or `next` returns `None`.
-    /// Returns how many were inserted. `below` is the exclusive upper bound for the keys of this subtree, if there is
-    /// one.
+    /// Returns how many were inserted. `upper_bound` is the exclusive upper bound for the keys of this subtree, if
+    /// there is one.
     ///
     /// `next` receives a lower bound and an optional upper bound. It must return the next entry only if the entry's key
     /// lies strictly between these bounds.
     fn fill_leaf(
         &mut self,
         key: &K,
-        below: Option<&K>,
+        upper_bound: Option<&K>,
         next: &mut impl FnMut(&K, Option<&K>) -> Option<(K, V)>,
     ) -> usize {
         match self {
@@ -115,7 +120,7 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
                 while entries.len() < NODE_MAX
                     && let Some(entry) = next(
                         &entries[at].0,
-                        entries.get(at + 1).map(|it| &it.0).or(below),
+                        entries.get(at + 1).map(|it| &it.0).or(upper_bound),
                     )
                 {
                     at += 1;
@@ -129,9 +134,9 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
             Self::Inner(children, guide) => {
                 let at = child_index(children, guide, key);
                 let (child, later) = children[at..].split_first_mut().expect("it is a place");
-                let below = later.first().map(|it| &it.from).or(below);
-                let count = Arc::make_mut(&mut child.node).fill_leaf(key, below, next);
-                child.size += count;
+                let upper_bound = later.first().map(|it| &it.from).or(upper_bound);
+                let count = Arc::make_mut(&mut child.node).fill_leaf(key, upper_bound, next);
+                child.entry_count += count;
                 count
             }
         }

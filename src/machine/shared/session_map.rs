@@ -188,8 +188,9 @@ impl<V: Clone> SessionMap<V> {
     fn older_chunk_of(&self, id: SessionId) -> Option<usize> {
         let distance = id.number().checked_sub(self.older.first()?.0.number())?;
         let guess = usize::try_from(distance).unwrap_or(usize::MAX) / CHUNK_SESSIONS_MAX;
-        let has_begun = |at: usize| self.older.get(at).is_some_and(|(first, _)| *first <= id);
-        match has_begun(guess) && !has_begun(guess + 1) {
+        let starts_at_or_before =
+            |at: usize| self.older.get(at).is_some_and(|(first, _)| *first <= id);
+        match starts_at_or_before(guess) && !starts_at_or_before(guess + 1) {
             true => Some(guess),
             false => self
                 .older
@@ -236,7 +237,7 @@ impl<V: Clone> SessionMap<V> {
         let first = chunk.ids().first().copied();
         self.count -= 1;
         if let Some(first) = first {
-            self.set_first(slot.chunk, first);
+            self.set_first_id(slot.chunk, first);
             self.merge_with_next(slot.chunk);
         } else if slot.chunk < self.older.len() {
             self.older.remove(slot.chunk);
@@ -247,9 +248,9 @@ impl<V: Clone> SessionMap<V> {
     }
 
     /// Updates the first id that `older` records for a chunk. Does nothing for the newest chunk.
-    fn set_first(&mut self, chunk: usize, first: SessionId) {
-        if let Some((known, _)) = self.older.get_mut(chunk) {
-            *known = first;
+    fn set_first_id(&mut self, chunk: usize, first: SessionId) {
+        if let Some((first_id, _)) = self.older.get_mut(chunk) {
+            *first_id = first;
         }
     }
 
@@ -263,7 +264,7 @@ impl<V: Clone> SessionMap<V> {
         }
         let (first, front) = self.older.remove(left);
         let front = Arc::unwrap_or_clone(front);
-        self.set_first(left, first);
+        self.set_first_id(left, first);
         let joined = self.chunk_mut(left);
         assert!(
             front.ids().last() < joined.ids().first(),
@@ -294,7 +295,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_holds_what_an_ordered_set_holds(
+        fn the_map_matches_an_ordered_set(
             removals in prop::collection::vec(0_u64..400, 0..380),
         ) {
             let mut map = filled(1..400);

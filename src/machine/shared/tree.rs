@@ -45,7 +45,7 @@ pub(super) struct Child<K, V, G> {
     pub(super) from: K,
     pub(super) node: Arc<Node<K, V, G>>,
     /// The number of entries in this child's subtree.
-    pub(super) size: usize,
+    pub(super) entry_count: usize,
 }
 
 /// The result of an insertion.
@@ -127,7 +127,7 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Tree<K, V, G> {
             let first = Child {
                 from: split.from.clone(),
                 node: Arc::clone(&self.root),
-                size: self.len - split.size,
+                entry_count: self.len - split.entry_count,
             };
             self.root = Arc::new(Node::inner(with_node_capacity([first, split].into_iter())));
         }
@@ -187,12 +187,12 @@ where
     Q: Ord + ?Sized,
     G: Guide<Q>,
 {
-    let near = guide.candidate_range(key, children.len() - 1);
-    match children[1..][near.clone()].split_last() {
+    let candidates = guide.candidate_range(key, children.len() - 1);
+    match children[1..][candidates.clone()].split_last() {
         Some((last, rest)) if last.from.borrow() > key => {
-            near.start + rest.partition_point(|child| child.from.borrow() <= key)
+            candidates.start + rest.partition_point(|child| child.from.borrow() <= key)
         }
-        Some(_) | None => near.end,
+        Some(_) | None => candidates.end,
     }
 }
 
@@ -203,18 +203,18 @@ where
     Q: Ord + ?Sized,
     G: Guide<Q>,
 {
-    let near = guide.candidate_range(key, entries.len());
-    let Some(((last, _), rest)) = entries[near.clone()].split_last() else {
-        return Err(near.end);
+    let candidates = guide.candidate_range(key, entries.len());
+    let Some(((last, _), rest)) = entries[candidates.clone()].split_last() else {
+        return Err(candidates.end);
     };
     match last.borrow().cmp(key) {
-        Ordering::Less => Err(near.end),
-        Ordering::Equal => Ok(near.end - 1),
+        Ordering::Less => Err(candidates.end),
+        Ordering::Equal => Ok(candidates.end - 1),
         Ordering::Greater => {
-            let found = rest.binary_search_by(|(known, _)| known.borrow().cmp(key));
+            let found = rest.binary_search_by(|(stored, _)| stored.borrow().cmp(key));
             found
-                .map(|at| near.start + at)
-                .map_err(|at| near.start + at)
+                .map(|at| candidates.start + at)
+                .map_err(|at| candidates.start + at)
         }
     }
 }
@@ -237,29 +237,29 @@ fn count_leading<K, T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
 }
 
 pub(super) fn guide_of_leaf<K, V, G: MutableGuide<K>>(entries: &[(K, V)]) -> G {
-    G::of(entries.iter().map(|(key, _)| key))
+    G::build(entries.iter().map(|(key, _)| key))
 }
 
 pub(super) fn guide_of_inner<K, V, G: MutableGuide<K>>(children: &[Child<K, V, G>]) -> G {
-    G::of(children.iter().skip(1).map(|child| &child.from))
+    G::build(children.iter().skip(1).map(|child| &child.from))
 }
 
 /// Inserts `item` at position `at` of a node. If the node is full, splits it and returns the items of its new right
 /// sibling.
-fn put<T>(items: &mut Vec<T>, at: usize, item: T) -> Option<Vec<T>> {
+fn insert_or_split<T>(items: &mut Vec<T>, at: usize, item: T) -> Option<Vec<T>> {
     if items.len() < NODE_MAX {
         items.insert(at, item);
         return None;
     }
     // An append splits off only the new item, so nodes stay full if keys are inserted in ascending order.
-    let kept = if at == items.len() { at } else { NODE_MAX / 2 };
-    let mut next = with_node_capacity(items.drain(kept..));
-    if at < kept {
+    let split_at = if at == items.len() { at } else { NODE_MAX / 2 };
+    let mut right = with_node_capacity(items.drain(split_at..));
+    if at < split_at {
         items.insert(at, item);
     } else {
-        next.insert(at - kept, item);
+        right.insert(at - split_at, item);
     }
-    Some(next)
+    Some(right)
 }
 
 impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
@@ -315,14 +315,14 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
                     }
                     Err(at) => at,
                 };
-                let is_guided = entries.len() < NODE_MAX && guide.try_insert(at, &key);
-                let next = put(entries, at, (key, value));
-                if !is_guided {
+                let is_guide_updated = entries.len() < NODE_MAX && guide.try_insert(at, &key);
+                let right = insert_or_split(entries, at, (key, value));
+                if !is_guide_updated {
                     *guide = guide_of_leaf(entries);
                 }
-                let split = next.map(|entries| Child {
+                let split = right.map(|entries| Child {
                     from: entries[0].0.clone(),
-                    size: entries.len(),
+                    entry_count: entries.len(),
                     node: Arc::new(Self::leaf(entries)),
                 });
                 InsertResult {
@@ -333,14 +333,14 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
             Self::Inner(children, guide) => {
                 let at = child_index(children, guide, &key);
                 let mut inserted = Arc::make_mut(&mut children[at].node).insert(key, value);
-                children[at].size += usize::from(inserted.is_new);
+                children[at].entry_count += usize::from(inserted.is_new);
                 if let Some(split) = inserted.split.take() {
-                    children[at].size -= split.size;
-                    let next = put(children, at + 1, split);
+                    children[at].entry_count -= split.entry_count;
+                    let right = insert_or_split(children, at + 1, split);
                     *guide = guide_of_inner(children);
-                    inserted.split = next.map(|children| Child {
+                    inserted.split = right.map(|children| Child {
                         from: children[0].from.clone(),
-                        size: children.iter().map(|it| it.size).sum(),
+                        entry_count: children.iter().map(|it| it.entry_count).sum(),
                         node: Arc::new(Self::inner(children)),
                     });
                 }
@@ -349,40 +349,42 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
         }
     }
 
-    /// Removes `key` from the subtree of `node`, and returns its value. `is_found` means that the key is already known
-    /// to exist.
-    fn take<Q>(node: &mut Arc<Self>, key: &Q, mut is_found: bool) -> Option<V>
+    /// Removes `key` from the subtree of `node`, and returns its value. `is_known_present` means that the key is
+    /// already known to exist.
+    fn take<Q>(node: &mut Arc<Self>, key: &Q, mut is_known_present: bool) -> Option<V>
     where
         K: Borrow<Q>,
         Q: Ord + ?Sized,
         G: Guide<Q>,
     {
         // Check that the key exists before copying a shared node.
-        if !is_found && Arc::strong_count(node) > 1 {
+        if !is_known_present && Arc::strong_count(node) > 1 {
             node.get(key)?;
-            is_found = true;
+            is_known_present = true;
         }
         match Arc::make_mut(node) {
             Self::Leaf(entries, guide) => {
-                let order = |(known, _): &(K, V)| known.borrow().cmp(key);
-                let near = Guide::<Q>::candidate_range(guide, key, entries.len());
-                let at = near.start
-                    + count_leading::<K, _>(&entries[near], |entry| order(entry).is_lt());
+                let order = |(stored, _): &(K, V)| stored.borrow().cmp(key);
+                let candidates = Guide::<Q>::candidate_range(guide, key, entries.len());
+                let at = candidates.start
+                    + count_leading::<K, _>(&entries[candidates], |entry| order(entry).is_lt());
                 entries.get(at).filter(|entry| order(entry).is_eq())?;
                 guide.remove(at);
                 Some(entries.remove(at).1)
             }
             Self::Inner(children, guide) => {
-                let (count, near) = (
+                let (old_len, candidates) = (
                     children.len(),
                     Guide::<Q>::candidate_range(guide, key, children.len() - 1),
                 );
-                let at = near.start
-                    + count_leading::<K, _>(&children[1..][near], |it| it.from.borrow() <= key);
-                let value = Self::take(&mut children[at].node, key, is_found)?;
-                children[at].size -= 1;
+                let at = candidates.start
+                    + count_leading::<K, _>(&children[1..][candidates], |it| {
+                        it.from.borrow() <= key
+                    });
+                let value = Self::take(&mut children[at].node, key, is_known_present)?;
+                children[at].entry_count -= 1;
                 merge_if_small(children, at);
-                if children.len() < count {
+                if children.len() < old_len {
                     *guide = guide_of_inner(children);
                 }
                 Some(value)
@@ -390,18 +392,18 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
         }
     }
 
-    /// Merges `next`, the right sibling, into this node. `from` is the sibling's separator key in the parent.
-    fn absorb(&mut self, from: K, next: Self) {
-        match (self, next) {
-            (Self::Leaf(entries, guide), Self::Leaf(after, _)) => {
-                entries.extend(after);
+    /// Merges `right`, the right sibling, into this node. `from` is the sibling's separator key in the parent.
+    fn absorb(&mut self, from: K, right: Self) {
+        match (self, right) {
+            (Self::Leaf(entries, guide), Self::Leaf(right_items, _)) => {
+                entries.extend(right_items);
                 *guide = guide_of_leaf(entries);
             }
-            (Self::Inner(children, guide), Self::Inner(mut after, _)) => {
-                if let Some(first) = after.first_mut() {
+            (Self::Inner(children, guide), Self::Inner(mut right_items, _)) => {
+                if let Some(first) = right_items.first_mut() {
                     first.from = from;
                 }
-                children.extend(after);
+                children.extend(right_items);
                 *guide = guide_of_inner(children);
             }
             (Self::Leaf(..), Self::Inner(..)) | (Self::Inner(..), Self::Leaf(..)) => {
@@ -435,10 +437,10 @@ pub(super) fn merge_if_small<K: Ord + Clone, V: Clone, G: MutableGuide<K>>(
         }
         return;
     };
-    let next = children.remove(left + 1);
-    children[left].size += next.size;
+    let right = children.remove(left + 1);
+    children[left].entry_count += right.entry_count;
     let node = Arc::make_mut(&mut children[left].node);
-    node.absorb(next.from, Arc::unwrap_or_clone(next.node));
+    node.absorb(right.from, Arc::unwrap_or_clone(right.node));
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ impl<K: Ord + Clone, V: Clone, G: MutableGuide<K>> Node<K, V, G> {
                     let from = if at == 0 { from } else { Some(&child.from) };
                     let next = children.get(at + 1).map(|next| &next.from);
                     let found = child.node.check(from, next.or(below), false);
-                    assert_eq!(child.size, found.1);
+                    assert_eq!(child.entry_count, found.1);
                     assert!(depth.is_none_or(|depth| depth == found.0));
                     (depth, count) = (Some(found.0), count + found.1);
                 }

@@ -29,7 +29,7 @@ use core::time::Duration;
 use margay_types::{ClientId, Index, LogTime, OperationId, Rules, SequenceNumber, SessionId, Term};
 
 const NAME: &str = "tested";
-const TIMEOUT_MS: u32 = 5_000;
+const SESSION_TIMEOUT_MS: u32 = 5_000;
 const TERM: Term = Term::new(1);
 
 /// The part of a failure message that explains why a rebuilt machine can differ from the running one.
@@ -83,14 +83,14 @@ pub struct Host<M> {
     answers: Answers,
     now: LogTime,
     /// The number of clients that `open` has created.
-    clients: u64,
+    client_count: u64,
     /// The encoded events that each session has received, and that the test has not taken yet.
-    received: BTreeMap<SessionId, Vec<Vec<u8>>>,
+    received_events: BTreeMap<SessionId, Vec<Vec<u8>>>,
     /// The log time and payload of each entry that the machine keeps, for rebuilds. An entry that the machine no longer
     /// keeps stays here until the next `rebuild`.
     log: BTreeMap<Index, (LogTime, Vec<u8>)>,
     /// Whether the machine is rebuilt after each log entry.
-    is_rebuilding: bool,
+    always_rebuilds: bool,
     machine: PhantomData<fn(&M)>,
 }
 
@@ -154,10 +154,10 @@ impl<M: Operations> Host<M> {
             host,
             answers: Answers::new(),
             now: LogTime::ZERO,
-            clients: 0,
-            received: BTreeMap::new(),
+            client_count: 0,
+            received_events: BTreeMap::new(),
             log: BTreeMap::new(),
-            is_rebuilding: false,
+            always_rebuilds: false,
             machine: PhantomData,
         }
     }
@@ -178,7 +178,7 @@ impl<M: Operations> Host<M> {
             .host
             .timers
             .as_ref()
-            .and_then(|it| it.next_at())
+            .and_then(|it| it.next_deadline())
             .filter(|due| *due <= end)
         {
             self.now = self.now.max(due);
@@ -191,14 +191,14 @@ impl<M: Operations> Host<M> {
     #[must_use]
     pub fn rebuilding(self) -> Self {
         Self {
-            is_rebuilding: true,
+            always_rebuilds: true,
             ..self
         }
     }
 
     /// Takes the events that `session` has received since they were last taken.
     pub fn events(&mut self, session: SessionId) -> Vec<M::Event> {
-        let events = self.received.remove(&session).unwrap_or_default();
+        let events = self.received_events.remove(&session).unwrap_or_default();
         let events = events.iter().map(|bytes| M::Event::decode(bytes));
         events
             .map(|event| event.expect("it was read when it was published"))
@@ -214,14 +214,14 @@ impl<M: Operations> Host<M> {
 
     /// If the last entry tried to publish an event to a session that was not open, returns that session.
     pub(super) fn missed_receiver(&self) -> Option<SessionId> {
-        self.answers.effects.side.publications.missed
+        self.answers.effects.side.publications.missing_receiver
     }
 
     /// Opens a session for a new client.
     pub fn open(&mut self) -> SessionId {
-        self.clients += 1;
-        let client = ClientId::new(u128::from(self.clients).to_le_bytes());
-        let open = Open::new(client, 1, TIMEOUT_MS);
+        self.client_count += 1;
+        let client = ClientId::new(u128::from(self.client_count).to_le_bytes());
+        let open = Open::new(client, 1, SESSION_TIMEOUT_MS);
         SessionId::new(self.apply(Input::Open(&open)).number())
     }
 
@@ -238,7 +238,7 @@ impl<M: Operations> Host<M> {
     pub fn time_out(&mut self, session: SessionId) {
         let is_open = self.host.session(session).is_some();
         assert!(is_open, "session {session} is not open");
-        self.pass(Duration::from_millis(TIMEOUT_MS.into()));
+        self.pass(Duration::from_millis(SESSION_TIMEOUT_MS.into()));
         self.expire(session);
     }
 
@@ -307,7 +307,7 @@ impl<M: Operations> Host<M> {
     pub fn call<C: Command<M>>(&mut self, session: SessionId, command: &C) -> C::Output {
         let drawn = Drawn::command(command);
         let sequence = self.next_sequence(session);
-        let bytes = self.call_drawn(session, sequence, &drawn);
+        let bytes = self.call_encoded(session, sequence, &drawn);
         let bytes = bytes.unwrap_or_else(|code| panic!("the call came to {code:?}"));
         C::Output::decode(&bytes).expect("an output decodes as its own type")
     }
@@ -435,7 +435,7 @@ impl<M: Operations> Host<M> {
     }
 
     /// Applies the already encoded command `drawn` in `session`, under the given sequence number.
-    pub(super) fn call_drawn(
+    pub(super) fn call_encoded(
         &mut self,
         session: SessionId,
         sequence: SequenceNumber,
@@ -458,7 +458,7 @@ impl<M: Operations> Host<M> {
             // A repeated sequence number gets the cached output of the earlier command, which may have a different
             // type. So check only outputs that the entry just applied has produced.
             assert!(
-                answer.index < self.host.applied_index() || (drawn.is_output)(answer.output),
+                answer.index < self.host.applied_index() || (drawn.is_valid_output)(answer.output),
                 "the output of command {} does not read back",
                 drawn.operation
             );
@@ -491,21 +491,21 @@ impl<M: Operations> Host<M> {
         index
     }
 
-    /// Collects the events that the entry has published, and rebuilds the machine if `is_rebuilding` is set.
+    /// Collects the events that the entry has published, and rebuilds the machine if `always_rebuilds` is set.
     fn after_apply(&mut self, applied: Result<(), Stopped>) {
         applied.unwrap_or_else(|stopped| panic!("the host has stopped: {stopped:?}"));
         for &(session, number) in self.answers.events() {
             let mut pending = self.host.events_after(session, number - 1);
             if let Some((_, event)) = pending.next().filter(|(first, _)| *first == number) {
-                let is_read = M::Event::decode(event.bytes).is_ok();
-                assert!(is_read, "the event at {} does not read back", event.index);
-                self.received
+                let decodes = M::Event::decode(event.bytes).is_ok();
+                assert!(decodes, "the event at {} does not read back", event.index);
+                self.received_events
                     .entry(session)
                     .or_default()
                     .push(event.bytes.to_vec());
             }
         }
-        if self.is_rebuilding {
+        if self.always_rebuilds {
             self.rebuild();
         }
     }
@@ -521,7 +521,7 @@ pub(super) fn answer<M>(
     let answered = host.answer(query.operation, &query.bytes, session, &mut answer);
     answered.unwrap_or_else(|error| panic!("the query came to {error:?}"));
     assert!(
-        (query.is_output)(&answer),
+        (query.is_valid_output)(&answer),
         "the answer to query {} does not read back",
         query.operation
     );

@@ -42,7 +42,7 @@ const NONDETERMINISM: &str = "it uses the order of a hash map, a clock or a rand
 
 /// A hint about a common mistake: using `Context::serial` while a kept entry is replayed. It is added to the failure
 /// message of a machine that keeps entries, if the run has had a recovery.
-const LOST_SERIAL: &str = ". A new era has begun, so `context.serial()` is no longer the index: a kept command must \
+const SERIAL_HINT: &str = ". A new era has begun, so `context.serial()` is no longer the index: a kept command must \
                            store its serial in the residual";
 
 /// Returns the seeds `0..count`, for `check`.
@@ -66,8 +66,9 @@ pub fn check<M: Workload>(seeds: impl IntoIterator<Item = u64>) {
     let flaws: Vec<String> = types.flaws().iter().map(ToString::to_string).collect();
     assert!(flaws.is_empty(), "{}", flaws.join("\n"));
     for seed in seeds {
-        let mut is_later_era = false;
-        if let Err(message) = guard::catch(&mut || Run::<M>::new(seed).run_steps(&mut is_later_era))
+        let mut has_recovered = false;
+        if let Err(message) =
+            guard::catch(&mut || Run::<M>::new(seed).run_steps(&mut has_recovered))
         {
             if let Some(unordered) = types
                 .unordered_states()
@@ -76,10 +77,10 @@ pub fn check<M: Workload>(seeds: impl IntoIterator<Item = u64>) {
             {
                 panic!("seed {seed}: the rebuilt machine differs: {unordered}");
             }
-            let has_hint = is_later_era && M::HAS_KEPT_COMMANDS;
+            let has_hint = has_recovered && M::HAS_KEPT_COMMANDS;
             panic!(
                 "seed {seed}: {message}{}",
-                if has_hint { LOST_SERIAL } else { "" }
+                if has_hint { SERIAL_HINT } else { "" }
             );
         }
     }
@@ -100,8 +101,8 @@ struct Run<M: Workload> {
     rebuilt: Host<M>,
     sessions: Vec<SessionId>,
     outputs: Vec<PastOutput>,
-    /// The last index at which `require_rebuilt_equal` has run.
-    checked: Option<Index>,
+    /// The last index at which `assert_rebuilt_equal` has run.
+    last_checked: Option<Index>,
 }
 
 impl<M: Workload> Run<M> {
@@ -118,38 +119,38 @@ impl<M: Workload> Run<M> {
             rebuilt: Host::of_version(version, &[]),
             sessions: Vec::new(),
             outputs: Vec::new(),
-            checked: None,
+            last_checked: None,
         }
     }
 
-    /// Takes all steps of the run. Sets `is_later_era` at the first recovery, so that the caller learns of it even if
+    /// Takes all steps of the run. Sets `has_recovered` at the first recovery, so that the caller learns of it even if
     /// the run panics.
-    fn run_steps(&mut self, is_later_era: &mut bool) {
-        let raised_at = self.random.below(STEPS_PER_SEED);
+    fn run_steps(&mut self, has_recovered: &mut bool) {
+        let upgrade_step = self.random.below(STEPS_PER_SEED);
         for step in 0..STEPS_PER_SEED {
-            let raises = step == raised_at && self.running.version() < M::VERSION;
-            let by = if raises {
+            let is_upgrade = step == upgrade_step && self.running.version() < M::VERSION;
+            let when = if is_upgrade {
                 self.on_both(Host::raise);
                 "after its version was raised at"
             } else {
                 if self.era_random.below(STEPS_PER_ERA) == 0 {
-                    *is_later_era = true;
+                    *has_recovered = true;
                     self.on_both(Host::recover);
                 }
-                self.alter_now_and_then();
+                self.maybe_alter_options();
                 self.step();
                 "at"
             };
             assert!(
                 self.running.host.digest() == self.rebuilt.host.digest(),
-                "the rebuilt machine differs {by} {}: {NONDETERMINISM}, or {LOST_STATE}",
+                "the rebuilt machine differs {when} {}: {NONDETERMINISM}, or {LOST_STATE}",
                 self.running.host.applied_index()
             );
             if self.random.below(3) == 0 {
                 self.rebuilt.rebuild();
             }
         }
-        self.require_quick_freeze();
+        self.assert_quick_freeze();
         // In some runs, let the timers with distant deadlines fire while their sessions are still open.
         if self.random.below(4) == 0 {
             self.fire_timers();
@@ -159,7 +160,7 @@ impl<M: Workload> Run<M> {
 
     /// Occasionally changes the options, but only once the group runs the newest version of the machine. An older
     /// version may be unable to decode the current type of the options.
-    fn alter_now_and_then(&mut self) {
+    fn maybe_alter_options(&mut self) {
         if self.running.version() == M::VERSION
             && self.options_random.below(STEPS_PER_ALTER) == 0
             && let Some(options) = M::draw_options(&mut self.options_random)
@@ -172,7 +173,7 @@ impl<M: Workload> Run<M> {
         clippy::disallowed_methods,
         reason = "this measures a machine, and decides nothing in it"
     )]
-    fn require_quick_freeze(&self) {
+    fn assert_quick_freeze(&self) {
         extern crate std;
         let is_quick = (0..FREEZE_TRIES).any(|_| {
             let begun = std::time::Instant::now();
@@ -191,10 +192,10 @@ impl<M: Workload> Run<M> {
         for session in core::mem::take(&mut self.sessions) {
             self.on_both(|host| host.close(session));
         }
-        let left = self.running.timers();
+        let pending = self.running.timers();
         assert!(
-            left.is_empty() || !M::TIMERS_END_WITH_SESSIONS,
-            "the timers {left:?} are not cancelled, although all sessions have ended"
+            pending.is_empty() || !M::TIMERS_END_WITH_SESSIONS,
+            "the timers {pending:?} are not cancelled, although all sessions have ended"
         );
         self.fire_timers();
     }
@@ -208,9 +209,9 @@ impl<M: Workload> Run<M> {
 
     /// Asserts that a machine which is rebuilt at the current index equals the running machine, and gives the same
     /// answers to random queries.
-    fn require_rebuilt_equal(&mut self) {
+    fn assert_rebuilt_equal(&mut self) {
         let index = self.running.index();
-        if self.checked.replace(index) == Some(index) {
+        if self.last_checked.replace(index) == Some(index) {
             return;
         }
         let fresh = self.running.rebuilt_copy();
@@ -234,7 +235,7 @@ impl<M: Workload> Run<M> {
     }
 
     /// Asserts that the last entry did not publish an event to a session that has ended.
-    fn require_open_receivers(&self) {
+    fn assert_receivers_open(&self) {
         if let Some(session) = self.running.missed_receiver() {
             panic!(
                 "an event goes to session {session}, which has ended: forget it, and cancel its timers, in `on_session`"
@@ -252,8 +253,8 @@ impl<M: Workload> Run<M> {
                 let opened = self.running.host.applied_index();
                 self.sessions.push(SessionId::new(opened.number()));
             }
-            2 => self.with_session(Host::close),
-            3 => self.with_session(Host::expire),
+            2 => self.on_random_session(Host::close),
+            3 => self.on_random_session(Host::expire),
             4 => {
                 let silence = Duration::from_secs(self.random.below(8));
                 self.on_both(|host| host.advance(silence));
@@ -263,9 +264,9 @@ impl<M: Workload> Run<M> {
                 let drawn = self.draw(None);
                 let output = self.running.apply_loose(&drawn);
                 self.rebuilt.apply_loose(&drawn);
-                self.note_output(&drawn, None, output);
-                self.require_open_receivers();
-                self.require_rebuilt_equal();
+                self.record_output(&drawn, None, output);
+                self.assert_receivers_open();
+                self.assert_rebuilt_equal();
             }
             _ => self.apply_command(),
         }
@@ -275,12 +276,12 @@ impl<M: Workload> Run<M> {
     fn on_both(&mut self, step: impl Fn(&mut Host<M>)) {
         step(&mut self.running);
         step(&mut self.rebuilt);
-        self.require_open_receivers();
-        self.require_rebuilt_equal();
+        self.assert_receivers_open();
+        self.assert_rebuilt_equal();
     }
 
     /// Takes `step` on both hosts for a random session, which may already have ended.
-    fn with_session(&mut self, step: impl Fn(&mut Host<M>, SessionId)) {
+    fn on_random_session(&mut self, step: impl Fn(&mut Host<M>, SessionId)) {
         if !self.sessions.is_empty() {
             let session = *self.random.pick(&self.sessions);
             self.on_both(|host| step(host, session));
@@ -297,7 +298,7 @@ impl<M: Workload> Run<M> {
         self.running.machine().draw_from(&past, &mut self.random)
     }
 
-    fn note_output(&mut self, drawn: &Drawn<M>, session: Option<SessionId>, bytes: Vec<u8>) {
+    fn record_output(&mut self, drawn: &Drawn<M>, session: Option<SessionId>, bytes: Vec<u8>) {
         self.outputs.push(PastOutput {
             operation: drawn.operation,
             session,
@@ -314,28 +315,28 @@ impl<M: Workload> Run<M> {
         let session = *self.random.pick(&self.sessions);
         let drawn = self.draw(Some(session));
         let sequence = self.running.next_sequence(session);
-        let first = self.running.call_drawn(session, sequence, &drawn);
-        self.require_open_receivers();
-        let other = self.rebuilt.call_drawn(session, sequence, &drawn);
+        let first = self.running.call_encoded(session, sequence, &drawn);
+        self.assert_receivers_open();
+        let other = self.rebuilt.call_encoded(session, sequence, &drawn);
         assert!(
             first == other,
             "the rebuilt machine answers otherwise at {sequence} of {session}: {NONDETERMINISM}, or {LOST_STATE}"
         );
-        self.require_rebuilt_equal();
+        self.assert_rebuilt_equal();
         if let Ok(output) = &first {
-            self.note_output(&drawn, Some(session), output.clone());
+            self.record_output(&drawn, Some(session), output.clone());
         }
         if self.random.below(5) == 0 {
             let other = self.draw(Some(session));
-            let again = self.running.call_drawn(session, sequence, &other);
+            let again = self.running.call_encoded(session, sequence, &other);
             assert!(
                 first == again,
                 "the repetition of {sequence} of {session} was executed"
             );
             self.rebuilt.rebuild();
-            let again = self.rebuilt.call_drawn(session, sequence, &other);
+            let again = self.rebuilt.call_encoded(session, sequence, &other);
             assert!(first == again, "a repetition after a rebuild was executed");
-            self.require_rebuilt_equal();
+            self.assert_rebuilt_equal();
         }
     }
 }

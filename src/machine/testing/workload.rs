@@ -54,7 +54,7 @@ pub struct Drawn<M> {
     pub(super) operation: OperationId,
     pub(super) bytes: Vec<u8>,
     /// Returns whether the given bytes decode as the output of this operation.
-    pub(super) is_output: fn(&[u8]) -> bool,
+    pub(super) is_valid_output: fn(&[u8]) -> bool,
     machine: PhantomData<fn(&M)>,
 }
 
@@ -72,7 +72,7 @@ impl<M: Operations> Drawn<M> {
         Self {
             operation: C::OPERATION,
             bytes,
-            is_output: |bytes| C::Output::decode(bytes).is_ok(),
+            is_valid_output: |bytes| C::Output::decode(bytes).is_ok(),
             machine: PhantomData,
         }
     }
@@ -95,7 +95,7 @@ impl<M: Operations> DrawnQuery<M> {
         Self(Drawn {
             operation: Q::OPERATION,
             bytes,
-            is_output: |bytes| Q::Output::decode(bytes).is_ok(),
+            is_valid_output: |bytes| Q::Output::decode(bytes).is_ok(),
             machine: PhantomData,
         })
     }

@@ -47,31 +47,31 @@ pub(crate) fn compare(
         role: Role::State,
         seen: BTreeSet::new(),
         pending: Vec::new(),
-        found: Comparison::default(),
+        result: Comparison::default(),
     };
-    let root = |shape: &Shape, role| shape.roots.iter().find(|it| it.0 == role).map(|it| it.1);
+    let find_root = |shape: &Shape, role| shape.roots.iter().find(|it| it.0 == role).map(|it| it.1);
     for &(role, before) in old.roots.iter().filter(|it| is_compared(it.0)) {
         walk.role = role;
-        match (before, root(new, role)) {
+        match (before, find_root(new, role)) {
             (Some(before), Some(Some(now))) => walk.pending.push((before, now, String::new())),
             (_, None) if matches!(role, Role::Command(_)) => {
-                walk.found.breaks.push(format!("{role} is gone"))
+                walk.result.breaks.push(format!("{role} is gone"))
             }
             _ => {}
         }
-        while let Some((before, now, at)) = walk.pending.pop() {
-            walk.compare_nodes(before, now, &at);
+        while let Some((before, now, path)) = walk.pending.pop() {
+            walk.compare_nodes(before, now, &path);
         }
     }
-    for &(role, _) in new.roots.iter().filter(|it| root(old, it.0).is_none()) {
+    for &(role, _) in new.roots.iter().filter(|it| find_root(old, it.0).is_none()) {
         if let Role::Command(id) = role {
-            walk.found.new_commands.push(id);
+            walk.result.new_commands.push(id);
         }
         if matches!(role, Role::Command(_) | Role::Query(_)) {
-            walk.found.additions.push(format!("{role} is new"));
+            walk.result.additions.push(format!("{role} is new"));
         }
     }
-    walk.found
+    walk.result
 }
 
 /// Returns whether all node indexes in `shape` are in range. A shape is read from a disk or a file, so it may be
@@ -82,11 +82,11 @@ fn is_well_formed(shape: &Shape) -> bool {
         .iter()
         .flat_map(|it| &it.variants)
         .flat_map(|it| &it.fields);
-    let mut numbers = fields
+    let mut indexes = fields
         .map(|it| it.1)
         .chain(shape.roots.iter().map(|it| it.1))
         .flatten();
-    numbers.all(|it| it < shape.nodes.len())
+    indexes.all(|it| it < shape.nodes.len())
 }
 
 /// The state of a traversal of both shapes side by side.
@@ -100,13 +100,13 @@ struct Walk<'a> {
     /// The pairs that are still to be compared: the old node index, the new node index, and the field path that
     /// messages show.
     pending: Vec<(usize, usize, String)>,
-    found: Comparison,
+    result: Comparison,
 }
 
 impl Walk<'_> {
-    /// Compares the old node at index `before` with the new node at index `now`. `at` is the field path for messages.
+    /// Compares the old node at index `before` with the new node at index `now`. `path` is the field path for messages.
     /// Adding or removing a single-field wrapper struct is compatible.
-    fn compare_nodes(&mut self, before: usize, now: usize, at: &str) {
+    fn compare_nodes(&mut self, before: usize, now: usize, path: &str) {
         let (old, new) = (&self.old.nodes[before], &self.new.nodes[now]);
         let is_named = !old.name.is_empty() && !new.name.is_empty();
         // Compare each pair of compound types only once. A primitive type is compared every time, so that a change is
@@ -114,30 +114,30 @@ impl Walk<'_> {
         if !old.variants.is_empty() && !self.seen.insert((before, now)) {
             return;
         }
-        let at = if is_named { &new.name } else { at };
+        let path = if is_named { &new.name } else { path };
         let (old_inner, new_inner) = (only_field(old), only_field(new));
         if old.form == new.form
             && (old.form != STRUCT || old_inner.is_some() == new_inner.is_some())
         {
-            self.compare_variants(old, new, at);
+            self.compare_variants(old, new, path);
         } else if let Some(inner) = old_inner.filter(|_| may_unwrap(old, new)) {
-            self.pending.push((inner, now, at.to_string()));
+            self.pending.push((inner, now, path.to_string()));
         } else if let Some(inner) = new_inner.filter(|_| may_unwrap(new, old)) {
-            self.pending.push((before, inner, at.to_string()));
+            self.pending.push((before, inner, path.to_string()));
         } else if old.form == new.form {
-            self.compare_variants(old, new, at);
-        } else if !(are_bytes(self.old, old) && are_bytes(self.new, new)) {
-            self.note_break(at, &format!("was {}, and is {}", old.form, new.form));
+            self.compare_variants(old, new, path);
+        } else if !(is_byte_sequence(self.old, old) && is_byte_sequence(self.new, new)) {
+            self.report_break(path, &format!("was {}, and is {}", old.form, new.form));
         }
     }
 
     /// Compares the variants of two nodes of the same kind. A struct counts as one variant. Appending variants is
     /// compatible, unless an existing variant has also changed its name.
-    fn compare_variants(&mut self, old: &Node, new: &Node, at: &str) {
+    fn compare_variants(&mut self, old: &Node, new: &Node, path: &str) {
         let names = |node: &Node| Vec::from_iter(node.variants.iter().map(|it| it.name.clone()));
         let (old_names, new_names) = (names(old), names(new));
         if let Some(moved) = find_moved(&old_names, &new_names, "variant") {
-            return self.note_break(at, &moved);
+            return self.report_break(path, &moved);
         }
         let counts = (old_names.len(), new_names.len());
         let is_renamed = old_names
@@ -145,8 +145,8 @@ impl Walk<'_> {
             .zip(&new_names)
             .any(|(old, new)| old != new && !old.is_empty() && !new.is_empty());
         if counts.1 < counts.0 || (counts.1 > counts.0 && is_renamed) {
-            return self.note_break(
-                at,
+            return self.report_break(
+                path,
                 &format!(
                     "had the variants {}, and has {}",
                     old_names.join(", "),
@@ -155,54 +155,54 @@ impl Walk<'_> {
             );
         }
         if counts.1 > counts.0 {
-            self.found.additions.push(format!(
+            self.result.additions.push(format!(
                 "`{}` has more variants: {}",
                 new.name,
                 new_names[counts.0..].join(", ")
             ));
-            self.found.new_variants.push((new.name.clone(), counts.0));
+            self.result.new_variants.push((new.name.clone(), counts.0));
         }
         for (before, now) in old.variants.iter().zip(&new.variants) {
             match new.form == ENUM {
-                true => self.compare_fields(before, now, &format!("{at}::{}", now.name)),
-                false => self.compare_fields(before, now, at),
+                true => self.compare_fields(before, now, &format!("{path}::{}", now.name)),
+                false => self.compare_fields(before, now, path),
             }
         }
     }
 
     /// Compares the fields of two variants, and queues their types for comparison. A field list may be incomplete, so
     /// different lengths are a break only if the shorter list is known to be complete (`is_whole`).
-    fn compare_fields(&mut self, old: &Variant, new: &Variant, at: &str) {
+    fn compare_fields(&mut self, old: &Variant, new: &Variant, path: &str) {
         let names =
             |variant: &Variant| Vec::from_iter(variant.fields.iter().map(|it| it.0.clone()));
         let counts = (old.fields.len(), new.fields.len());
         if (old.is_whole && counts.1 > counts.0) || (new.is_whole && counts.1 < counts.0) {
-            return self.note_break(
-                at,
+            return self.report_break(
+                path,
                 &format!("had {} fields, and has {}", counts.0, counts.1),
             );
         }
         if let Some(moved) = find_moved(&names(old), &names(new), "field") {
-            return self.note_break(at, &moved);
+            return self.report_break(path, &moved);
         }
         for ((_, before), (name, now)) in old.fields.iter().zip(&new.fields).rev() {
-            let at = if name.is_empty() {
-                at.to_string()
+            let path = if name.is_empty() {
+                path.to_string()
             } else {
-                format!("{at}.{name}")
+                format!("{path}.{name}")
             };
             self.pending
-                .extend(before.zip(*now).map(|(before, now)| (before, now, at)));
+                .extend(before.zip(*now).map(|(before, now)| (before, now, path)));
         }
     }
 
-    fn note_break(&mut self, at: &str, what: &str) {
-        let text = match at {
-            "" => format!("{} {what}", self.role),
-            _ => format!("in {}, `{at}` {what}", self.role),
+    fn report_break(&mut self, path: &str, change: &str) {
+        let text = match path {
+            "" => format!("{} {change}", self.role),
+            _ => format!("in {}, `{path}` {change}", self.role),
         };
-        if !self.found.breaks.contains(&text) {
-            self.found.breaks.push(text);
+        if !self.result.breaks.contains(&text) {
+            self.result.breaks.push(text);
         }
     }
 }
@@ -230,15 +230,15 @@ fn may_unwrap(wrapper: &Node, other: &Node) -> bool {
 
 /// Returns whether `node` is a byte string or a list of `u8`. Both have the same encoding. A list's node holds the
 /// element type in its second variant.
-fn are_bytes(shape: &Shape, node: &Node) -> bool {
+fn is_byte_sequence(shape: &Shape, node: &Node) -> bool {
     let item = || node.variants.get(1)?.fields.first()?.1;
     node.form == BYTES
         || (node.form == LIST && item().is_some_and(|it| shape.nodes[it].form == "u8"))
 }
 
-/// Describes the first name that occurs in both lists but at different positions, if there is one. `part` is the word
+/// Describes the first name that occurs in both lists but at different positions, if there is one. `noun` is the word
 /// for the message: "field" or "variant".
-fn find_moved(old: &[String], new: &[String], part: &str) -> Option<String> {
+fn find_moved(old: &[String], new: &[String], noun: &str) -> Option<String> {
     old.iter()
         .enumerate()
         .filter(|it| !it.1.is_empty())
@@ -248,7 +248,7 @@ fn find_moved(old: &[String], new: &[String], part: &str) -> Option<String> {
                 .position(|it| it == name)
                 .filter(|it| *it != before)?;
             Some(format!(
-                "had the {part} `{name}` at place {}, and has it at place {}",
+                "had the {noun} `{name}` at place {}, and has it at place {}",
                 before + 1,
                 now + 1
             ))

@@ -27,7 +27,7 @@ impl Trace {
     /// Creates a trace that tolerates skipped fields at the very end of the value. It is used for the state in a
     /// checkpoint. Such fields cannot lead to a wrong state: the decoder runs out of bytes, and either treats the
     /// fields as missing or fails.
-    pub(crate) fn allowing_short_end() -> Self {
+    pub(crate) fn allowing_skipped_tail() -> Self {
         Self {
             allows_short_end: true,
             ..Self::default()
@@ -73,24 +73,29 @@ mod through_serde {
         }
 
         #[inline]
-        fn on_struct(&mut self, name: &'static str, fields: usize) -> &mut Self {
+        fn record_struct(&mut self, name: &'static str, field_count: usize) -> &mut Self {
             if self.is_recording {
-                self.structs.push((name, fields));
+                self.structs.push((name, field_count));
             }
             self
         }
 
         #[inline]
-        fn on_enum(&mut self, name: &'static str, number: u32, variant: &'static str) -> &mut Self {
+        fn record_enum(
+            &mut self,
+            name: &'static str,
+            index: u32,
+            variant: &'static str,
+        ) -> &mut Self {
             if self.is_recording {
-                self.enums.push((name, number as usize, variant));
+                self.enums.push((name, index as usize, variant));
             }
             self
         }
     }
 
     /// Implements the `Serializer` methods for values that have no parts, and so cannot have a flaw.
-    macro_rules! plain {
+    macro_rules! accept_primitives {
         ($($serialize:ident $type:ty;)*) => { $(
             #[inline]
             fn $serialize(self, _: $type) -> TraceResult {
@@ -110,7 +115,7 @@ mod through_serde {
         type SerializeStruct = Self;
         type SerializeStructVariant = Self;
 
-        plain! {
+        accept_primitives! {
             serialize_bool bool; serialize_char char; serialize_f32 f32; serialize_f64 f64;
             serialize_u8 u8; serialize_u16 u16; serialize_u32 u32;
             serialize_u64 u64; serialize_u128 u128; serialize_i64 i64; serialize_i128 i128;
@@ -145,10 +150,10 @@ mod through_serde {
         fn serialize_unit_variant(
             self,
             name: &'static str,
-            number: u32,
+            index: u32,
             variant: &'static str,
         ) -> TraceResult {
-            self.on_enum(name, number, variant).serialize_unit()
+            self.record_enum(name, index, variant).serialize_unit()
         }
 
         fn serialize_newtype_struct<T: Serialize + ?Sized>(
@@ -162,11 +167,11 @@ mod through_serde {
         fn serialize_newtype_variant<T: Serialize + ?Sized>(
             self,
             name: &'static str,
-            number: u32,
+            index: u32,
             variant: &'static str,
             value: &T,
         ) -> TraceResult {
-            self.on_enum(name, number, variant).follow(value)
+            self.record_enum(name, index, variant).follow(value)
         }
 
         /// Fails if the length is unknown, because the encoding writes it first. `serde(flatten)` causes this, by
@@ -187,41 +192,45 @@ mod through_serde {
         }
 
         #[inline]
-        fn serialize_tuple_struct(self, name: &'static str, fields: usize) -> Result<Self, Flaw> {
-            Ok(self.on_struct(name, fields))
+        fn serialize_tuple_struct(
+            self,
+            name: &'static str,
+            field_count: usize,
+        ) -> Result<Self, Flaw> {
+            Ok(self.record_struct(name, field_count))
         }
 
         #[inline]
-        fn serialize_struct(self, name: &'static str, fields: usize) -> Result<Self, Flaw> {
-            Ok(self.on_struct(name, fields))
+        fn serialize_struct(self, name: &'static str, field_count: usize) -> Result<Self, Flaw> {
+            Ok(self.record_struct(name, field_count))
         }
 
         #[inline]
         fn serialize_tuple_variant(
             self,
             name: &'static str,
-            number: u32,
+            index: u32,
             variant: &'static str,
             _: usize,
         ) -> Result<Self, Flaw> {
-            Ok(self.on_enum(name, number, variant))
+            Ok(self.record_enum(name, index, variant))
         }
 
         #[inline]
         fn serialize_struct_variant(
             self,
             name: &'static str,
-            number: u32,
+            index: u32,
             variant: &'static str,
             _: usize,
         ) -> Result<Self, Flaw> {
-            Ok(self.on_enum(name, number, variant))
+            Ok(self.record_enum(name, index, variant))
         }
     }
 
     /// Implements serde's traits for compound values, by walking through each element. The method after a `;` is the
     /// one that serde calls for a skipped field.
-    macro_rules! parts {
+    macro_rules! impl_compound {
         ($($trait:ident { $($serialize:ident($($key:ty)?)),+ $(; $skip:ident)? })*) => { $(
             impl ser::$trait for &mut Trace {
                 type Ok = ();
@@ -251,7 +260,7 @@ mod through_serde {
         )* };
     }
 
-    parts! {
+    impl_compound! {
         SerializeSeq { serialize_element() }
         SerializeTuple { serialize_element() }
         SerializeTupleStruct { serialize_field() }

@@ -39,7 +39,7 @@ pub struct Stop;
 /// The state of the search for a working choice for one node.
 struct NodeChoices {
     /// The number of possible choices: the variants of a compound type, or the sample values of a primitive type.
-    choices: usize,
+    choice_count: usize,
     /// The choice that has worked, or else the choice to try next.
     choice: usize,
     has_worked: bool,
@@ -77,11 +77,11 @@ struct Run {
     prefers_nonempty: bool,
     /// The values that are under construction, outermost first, each as (node index, choice, index of the current
     /// field). The field index is `usize::MAX` until the first field begins.
-    open: Vec<(usize, usize, usize)>,
-    /// The number of leading items of `open` that are on the route.
-    on_route: usize,
+    stack: Vec<(usize, usize, usize)>,
+    /// The number of leading items of `stack` that are on the route.
+    routed_depth: usize,
     /// The number of values that this run has begun.
-    values: usize,
+    value_count: usize,
     /// Whether a node has moved on to its next choice, because its value could not be built in this run.
     has_new_choice: bool,
     /// The node index and the chosen variant of each enum in the sample.
@@ -92,7 +92,7 @@ struct Run {
 
 impl Sampler {
     /// Begins a run that follows `route`. `type_name` is the name of the root type.
-    pub(crate) fn begin(
+    pub(crate) fn begin_run(
         &mut self,
         route: &[usize],
         prefers_nonempty: bool,
@@ -111,8 +111,8 @@ impl Sampler {
         self.run.has_new_choice
     }
 
-    pub(crate) fn node(&self, number: usize) -> &Node {
-        &self.nodes[number]
+    pub(crate) fn node(&self, node_index: usize) -> &Node {
+        &self.nodes[node_index]
     }
 
     /// Returns the name and the variant index of each enum in the last sample.
@@ -154,48 +154,49 @@ impl Sampler {
         key: (&'static str, &'static str, &'static str),
         listed: &'static [&'static str],
     ) -> Result<usize, Stop> {
-        let number = self.find_or_add_node(key, listed);
-        let (run, node_choices) = (&mut self.run, &self.node_choices[number]);
-        if let Some(&(parent, variant, field)) = run.open.last() {
-            self.nodes[parent].variants[variant].fields[field].1 = Some(number);
+        let node_index = self.find_or_add_node(key, listed);
+        let (run, node_choices) = (&mut self.run, &self.node_choices[node_index]);
+        if let Some(&(parent, variant, field)) = run.stack.last() {
+            self.nodes[parent].variants[variant].fields[field].1 = Some(node_index);
         }
-        if self.exploration.routes.iter().all(|it| it.0 != number) {
-            let route = run.open.iter().flat_map(|it| [it.1, it.2]);
-            self.exploration.routes.push((number, route.collect()));
+        if self.exploration.routes.iter().all(|it| it.0 != node_index) {
+            let route = run.stack.iter().flat_map(|it| [it.1, it.2]);
+            self.exploration.routes.push((node_index, route.collect()));
         }
-        let depth = run.open.len();
-        let is_routed = run.on_route == depth
+        let depth = run.stack.len();
+        let is_routed = run.routed_depth == depth
             && 2 * depth < run.route.len()
             && run
-                .open
+                .stack
                 .last()
                 .is_none_or(|it| it.2 == run.route[2 * depth - 1]);
-        let outer = run.open.iter().rposition(|it| it.0 == number);
-        self.exploration.is_recursive |= outer.is_some();
+        let same_type_ancestor = run.stack.iter().rposition(|it| it.0 == node_index);
+        self.exploration.is_recursive |= same_type_ancestor.is_some();
         let choice = match key.0 {
             _ if is_routed => run.route[2 * depth],
             ENUM | STRUCT => node_choices.choice,
-            _ if run.prefers_nonempty && outer.is_none() => node_choices.choice.max(1),
+            _ if run.prefers_nonempty && same_type_ancestor.is_none() => node_choices.choice.max(1),
             _ => node_choices.choice,
         };
         let is_cycle = !is_routed
             && !node_choices.has_worked
-            && outer.is_some_and(|at| at >= run.on_route && run.open[at].1 == choice);
-        run.values += 1;
-        if is_cycle || run.values > VALUES_MAX || choice >= node_choices.choices {
+            && same_type_ancestor
+                .is_some_and(|at| at >= run.routed_depth && run.stack[at].1 == choice);
+        run.value_count += 1;
+        if is_cycle || run.value_count > VALUES_MAX || choice >= node_choices.choice_count {
             return Err(Stop);
         }
-        run.on_route += usize::from(is_routed);
-        run.open.push((number, choice, usize::MAX));
+        run.routed_depth += usize::from(is_routed);
+        run.stack.push((node_index, choice, usize::MAX));
         if key.0 == ENUM {
-            run.enums.push((number, choice));
+            run.enums.push((node_index, choice));
         }
         Ok(choice)
     }
 
     /// Begins the next field of the value that is under construction. `type_name` is the name of the field's type.
     pub(crate) fn enter_field(&mut self, type_name: &'static str) {
-        let (node, variant, field) = self.run.open.last_mut().expect("a field is in a value");
+        let (node, variant, field) = self.run.stack.last_mut().expect("a field is in a value");
         *field = field.wrapping_add(1);
         let fields = &mut self.nodes[*node].variants[*variant].fields;
         if fields.len() == *field {
@@ -204,41 +205,44 @@ impl Sampler {
         self.run.type_name = type_name;
     }
 
-    /// Ends a value. `is_made` says whether it could be built. `names` are the names of its fields, including their
-    /// aliases.
+    /// Ends a value. `is_built` says whether it could be built. `field_names` are the names of its fields, including
+    /// their aliases.
     ///
     /// Until the node has a choice that works, this also updates its choice: a success can settle it, and a failure can
     /// move it on to the next one.
-    pub(crate) fn leave(&mut self, is_made: bool, names: &[&str]) {
+    pub(crate) fn leave(&mut self, is_built: bool, field_names: &[&str]) {
         let run = &mut self.run;
-        let (number, choice, _) = run.open.pop().expect("it was entered");
-        let is_routed = run.on_route > run.open.len();
-        run.on_route = run.on_route.min(run.open.len());
-        let (node, node_choices) = (&mut self.nodes[number], &mut self.node_choices[number]);
+        let (node_index, choice, _) = run.stack.pop().expect("it was entered");
+        let is_routed = run.routed_depth > run.stack.len();
+        run.routed_depth = run.routed_depth.min(run.stack.len());
+        let (node, node_choices) = (
+            &mut self.nodes[node_index],
+            &mut self.node_choices[node_index],
+        );
         if let Some(variant) = node
             .variants
             .get_mut(choice)
-            .filter(|it| is_made && !it.is_whole)
+            .filter(|it| is_built && !it.is_whole)
         {
             variant.is_whole = true;
-            if variant.fields.len() == names.len() {
+            if variant.fields.len() == field_names.len() {
                 variant
                     .fields
                     .iter_mut()
-                    .zip(names)
+                    .zip(field_names)
                     .for_each(|(it, name)| it.0 = name.to_string());
             }
         }
         if node_choices.has_worked {
             return;
         }
-        let is_plain = !is_routed && !run.prefers_nonempty;
-        if is_made && (is_plain || node.form == ENUM) {
+        let uses_stored_choice = !is_routed && !run.prefers_nonempty;
+        if is_built && (uses_stored_choice || node.form == ENUM) {
             (node_choices.choice, node_choices.has_worked) = (choice, true);
-        } else if !is_made
-            && is_plain
+        } else if !is_built
+            && uses_stored_choice
             && !run.has_new_choice
-            && node_choices.choice + 1 < node_choices.choices
+            && node_choices.choice + 1 < node_choices.choice_count
         {
             (node_choices.choice, run.has_new_choice) = (node_choices.choice + 1, true);
         }
@@ -247,15 +251,15 @@ impl Sampler {
     /// Records that the enum under construction has no variant with the chosen index. This happens because the number
     /// of variants is estimated from a list of names that includes aliases.
     pub(crate) fn on_no_variant(&mut self) {
-        let (number, variant, _) = *self.run.open.last().expect("it is an enum");
-        self.nodes[number].variants.truncate(variant);
-        self.node_choices[number].choices = variant;
+        let (node_index, variant, _) = *self.run.stack.last().expect("it is an enum");
+        self.nodes[node_index].variants.truncate(variant);
+        self.node_choices[node_index].choice_count = variant;
     }
 
     /// Records a flaw of the current type, and returns the error that ends the run. Called when the type asks for
     /// information that the encoding does not store.
-    pub(crate) fn refuse(&mut self, cause: FlawCause) -> Stop {
-        self.note(Flaw::new(self.run.type_name, cause));
+    pub(crate) fn stop_with_flaw(&mut self, cause: FlawCause) -> Stop {
+        self.record_flaw(Flaw::new(self.run.type_name, cause));
         Stop
     }
 
@@ -265,16 +269,16 @@ impl Sampler {
     /// * `serde(tag, content)`: the current type is a helper that serde declares inside the enum's `deserialize`. Its
     ///   name looks like `<impl Deserialize for MyEnum>::deserialize::Helper`, from which the enum's name is extracted.
     /// * `serde(flatten)`: the current type is the struct itself.
-    pub(crate) fn refuse_name(&mut self) -> Stop {
-        let implementation = self.run.type_name.rsplit_once(">::deserialize::");
-        match implementation.and_then(|(it, _)| it.split_once(" for ")) {
-            Some((_, tagged)) => self.note(Flaw::new(tagged, FlawCause::Tag)),
-            None => self.note(Flaw::new(self.run.type_name, FlawCause::Flatten)),
+    pub(crate) fn stop_on_identifier(&mut self) -> Stop {
+        let impl_path = self.run.type_name.rsplit_once(">::deserialize::");
+        match impl_path.and_then(|(it, _)| it.split_once(" for ")) {
+            Some((_, enum_name)) => self.record_flaw(Flaw::new(enum_name, FlawCause::Tag)),
+            None => self.record_flaw(Flaw::new(self.run.type_name, FlawCause::Flatten)),
         }
         Stop
     }
 
-    pub(crate) fn note(&mut self, flaw: Flaw) {
+    pub(crate) fn record_flaw(&mut self, flaw: Flaw) {
         if !self.exploration.flaws.contains(&flaw) {
             self.exploration.flaws.push(flaw);
         }
@@ -287,7 +291,7 @@ impl Sampler {
     ) -> usize {
         let (form, name, _) = key;
         *self.node_indexes.entry(key).or_insert_with(|| {
-            let (variants, choices) = match form {
+            let (variants, choice_count) = match form {
                 STRUCT => (1, 1),
                 ENUM => (listed.len(), listed.len()),
                 OPTION | LIST | MAP => (2, 2),
@@ -304,7 +308,7 @@ impl Sampler {
                 variants,
             });
             self.node_choices.push(NodeChoices {
-                choices,
+                choice_count,
                 choice: 0,
                 has_worked: false,
                 listed,

@@ -22,19 +22,19 @@ impl serde::de::Error for Stop {
 }
 
 impl Sampler {
-    /// Builds one value for the visitor `V`. `form` is the kind of its type, such as struct or list, and `names` are
-    /// the names of its fields. `make` receives the index of the variant or sample value that the sampler has chosen.
-    /// For an option, a list or a map, that index is also the number of elements: 0 or 1.
+    /// Builds one value for the visitor `V`. `form` is the kind of its type, such as struct or list, and `field_names`
+    /// are the names of its fields. `build` receives the index of the variant or sample value that the sampler has
+    /// chosen. For an option, a list or a map, that index is also the number of elements: 0 or 1.
     fn value<'de, V: Visitor<'de>>(
         &mut self,
         (form, name): (&'static str, &'static str),
-        names: Names,
-        make: impl FnOnce(&mut Self, usize) -> Result<V::Value, Stop>,
+        field_names: Names,
+        build: impl FnOnce(&mut Self, usize) -> Result<V::Value, Stop>,
     ) -> Result<V::Value, Stop> {
         let choice = self.enter((form, name, type_name::<V>()), &[])?;
-        let made = make(self, choice);
-        self.leave(made.is_ok(), names);
-        made
+        let result = build(self, choice);
+        self.leave(result.is_ok(), field_names);
+        result
     }
 
     fn build_field<'de, T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Stop> {
@@ -45,16 +45,16 @@ impl Sampler {
     /// Records a flaw if `collection` is the type name of a standard hash map or hash set, whose order differs between
     /// processes. A name that contains `Hasher` indicates a custom hasher. Such a collection is accepted, because its
     /// order may be the same everywhere.
-    fn note_order(&mut self, collection: &'static str) {
+    fn flag_if_unordered(&mut self, collection: &'static str) {
         if collection.starts_with("std::collections::hash::") && !collection.contains("Hasher") {
-            self.note(Flaw::new(collection, FlawCause::Unordered));
+            self.record_flaw(Flaw::new(collection, FlawCause::Unordered));
         }
     }
 }
 
 /// Implements the `Deserializer` methods for primitive types. Each line gives the method, the visitor's method, the
 /// name of the type, and two sample values.
-macro_rules! numbers {
+macro_rules! primitives {
     ($($deserialize:ident $visit:ident $form:literal $empty:literal $full:literal;)*) => { $(
         fn $deserialize<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
             self.value::<V>(($form, ""), &[], |_, choice| visitor.$visit([$empty, $full][choice]))
@@ -65,7 +65,7 @@ macro_rules! numbers {
 impl<'de> Deserializer<'de> for &mut Sampler {
     type Error = Stop;
 
-    numbers! {
+    primitives! {
         deserialize_bool visit_bool "bool" false true;
         deserialize_u8 visit_u8 "u8" 0 1;
         deserialize_u16 visit_u16 "u16" 0 1;
@@ -94,7 +94,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
             name if name.contains("ContentVisitor") => FlawCause::Untagged,
             _ => FlawCause::AnyValue,
         };
-        Err(self.refuse(cause))
+        Err(self.stop_with_flaw(cause))
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
@@ -104,7 +104,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     /// Records a flaw, because the encoding stores no names. A type calls this to read the name of a field or of a
     /// variant.
     fn deserialize_identifier<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
-        Err(self.refuse_name())
+        Err(self.stop_on_identifier())
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
@@ -161,16 +161,16 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-        self.note_order(type_name::<V::Value>());
+        self.flag_if_unordered(type_name::<V::Value>());
         self.value::<V>((LIST, ""), &[], |sampler, count| {
-            visitor.visit_seq(ItemSampler::of::<V>(sampler, count))
+            visitor.visit_seq(ItemSampler::for_visitor::<V>(sampler, count))
         })
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-        self.note_order(type_name::<V::Value>());
+        self.flag_if_unordered(type_name::<V::Value>());
         self.value::<V>((MAP, ""), &[], |sampler, count| {
-            visitor.visit_map(ItemSampler::of::<V>(sampler, count))
+            visitor.visit_map(ItemSampler::for_visitor::<V>(sampler, count))
         })
     }
 
@@ -189,7 +189,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         visitor: V,
     ) -> Result<V::Value, Stop> {
         self.value::<V>((STRUCT, name), &[], |sampler, _| {
-            visitor.visit_seq(ItemSampler::of::<V>(sampler, count))
+            visitor.visit_seq(ItemSampler::for_visitor::<V>(sampler, count))
         })
     }
 
@@ -200,7 +200,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         visitor: V,
     ) -> Result<V::Value, Stop> {
         self.value::<V>((STRUCT, name), fields, |sampler, _| {
-            visitor.visit_seq(ItemSampler::of::<V>(sampler, fields.len()))
+            visitor.visit_seq(ItemSampler::for_visitor::<V>(sampler, fields.len()))
         })
     }
 
@@ -212,13 +212,13 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     ) -> Result<V::Value, Stop> {
         let variant = self.enter((ENUM, name, type_name::<V>()), variants)?;
         let mut fields: Names = &[];
-        let made = visitor.visit_enum(VariantSampler {
+        let result = visitor.visit_enum(VariantSampler {
             sampler: self,
             variant,
             fields: &mut fields,
         });
-        self.leave(made.is_ok(), fields);
-        made
+        self.leave(result.is_ok(), fields);
+        result
     }
 }
 
@@ -226,25 +226,25 @@ impl<'de> Deserializer<'de> for &mut Sampler {
 struct ItemSampler<'a> {
     sampler: &'a mut Sampler,
     /// The number of fields or items that are still to be supplied.
-    left: usize,
+    remaining: usize,
     /// The type name of the value or collection that is being built. A flaw in a map's key is reported under this name,
     /// because a struct with `serde(flatten)` reads its field names as map keys.
-    owner: &'static str,
+    owner_type: &'static str,
 }
 
 impl<'a> ItemSampler<'a> {
-    fn of<'de, V: Visitor<'de>>(sampler: &'a mut Sampler, left: usize) -> Self {
+    fn for_visitor<'de, V: Visitor<'de>>(sampler: &'a mut Sampler, remaining: usize) -> Self {
         Self {
             sampler,
-            left,
-            owner: type_name::<V::Value>(),
+            remaining,
+            owner_type: type_name::<V::Value>(),
         }
     }
 
     /// Returns whether another item is to be supplied, and if so counts it.
-    fn take_next(&mut self) -> bool {
-        let has_next = self.left > 0;
-        self.left -= usize::from(has_next);
+    fn count_down(&mut self) -> bool {
+        let has_next = self.remaining > 0;
+        self.remaining -= usize::from(has_next);
         has_next
     }
 }
@@ -256,13 +256,13 @@ impl<'de> SeqAccess<'de> for ItemSampler<'_> {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, Stop> {
-        self.take_next()
+        self.count_down()
             .then(|| self.sampler.build_field(seed))
             .transpose()
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left)
+        Some(self.remaining)
     }
 }
 
@@ -273,10 +273,10 @@ impl<'de> MapAccess<'de> for ItemSampler<'_> {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, Stop> {
-        if !self.take_next() {
+        if !self.count_down() {
             return Ok(None);
         }
-        self.sampler.enter_field(self.owner);
+        self.sampler.enter_field(self.owner_type);
         seed.deserialize(&mut *self.sampler).map(Some)
     }
 
@@ -318,7 +318,7 @@ impl<'de> VariantAccess<'de> for VariantSampler<'_> {
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value, Stop> {
-        visitor.visit_seq(ItemSampler::of::<V>(self.sampler, count))
+        visitor.visit_seq(ItemSampler::for_visitor::<V>(self.sampler, count))
     }
 
     fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, Stop> {

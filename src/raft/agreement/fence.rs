@@ -89,9 +89,9 @@ impl Replica {
     /// * The other voters do not form a quorum, so they could never readmit this replica.
     pub fn on_disk_rollback(&mut self, effects: &mut Vec<Effect>) -> bool {
         let is_other = |number: ReplicaNumber| u64::from(number != self.number);
-        let can_return =
+        let is_readmittable =
             self.memory.detects_rollbacks && quorum::reached(self.configuration(), is_other) > 0;
-        if can_return && self.standing() == Standing::Intact {
+        if is_readmittable && self.standing() == Standing::Intact {
             self.lose_standing(Standing::Fenced, effects);
             self.truncate_own_entries(effects);
             self.finish_input(effects);
@@ -106,7 +106,7 @@ impl Replica {
         let evidence = self
             .evidence()
             .filter(|_| self.standing() == Standing::Fenced);
-        evidence.is_some_and(|it| it.promises.answered > Term::ZERO)
+        evidence.is_some_and(|it| it.promises.highest_term > Term::ZERO)
     }
 
     /// Returns whether this replica is split and must ignore appends. Returns `false` until the checks in `lineage` are
@@ -129,9 +129,9 @@ impl Replica {
         if mutant::is(Mutant::ProofIgnored) {
             return;
         }
-        let before = self.memory.evidence.as_deref().copied();
-        let newest = before.map_or(Index::ZERO, |it| it.promises.committed.index);
-        if before.is_none() || evidence.promises.committed.index > newest {
+        let old_evidence = self.memory.evidence.as_deref().copied();
+        let highest_commit = old_evidence.map_or(Index::ZERO, |it| it.promises.committed.index);
+        if old_evidence.is_none() || evidence.promises.committed.index > highest_commit {
             self.memory.evidence = Some(Box::new(evidence));
         }
         if self.hard_state.standing == Standing::Intact {
@@ -165,7 +165,7 @@ impl Replica {
             "a replica that promises again lost nothing"
         );
         self.hard_state.standing = standing;
-        self.memory.stored_standing = None;
+        self.memory.standing_to_save = None;
         self.held.clear();
         if self.memory.recall.is_none() {
             self.begin_recall();
@@ -185,7 +185,7 @@ impl Replica {
         let RoleState::Leader(leader) = &mut self.role else {
             return false;
         };
-        let elected_by_it = leader.elected_by.contains(&from);
+        let voted_for_leader = leader.elected_by.contains(&from);
         let Some(progress) = leader.progress_mut(from) else {
             return true;
         };
@@ -195,7 +195,7 @@ impl Replica {
         progress.set_fenced(fenced);
         if !fenced {
             self.forget_earlier_promises(from);
-        } else if elected_by_it {
+        } else if voted_for_leader {
             self.campaign_again(effects);
         }
         self.is_leader()
@@ -204,7 +204,7 @@ impl Replica {
     /// Sends `Readmission` to a fenced member if the member has enough of the log to count towards quorums again. The
     /// required index is chosen once, so that it does not rise as the log grows.
     pub(crate) fn offer_readmission(&mut self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
-        let safe = self.readmission_index();
+        let safe_index = self.readmission_index();
         let term = self.hard_state.term;
         let RoleState::Leader(leader) = &mut self.role else {
             return;
@@ -212,13 +212,13 @@ impl Replica {
         let Some(progress) = leader.progress_mut(to) else {
             return;
         };
-        let Some(index) = progress.readmission().or(safe) else {
+        let Some(index) = progress.readmission_index().or(safe_index) else {
             return;
         };
-        progress.set_readmission(index);
-        let holds_all = progress.match_index() >= index;
-        let holds_all = holds_all || mutant::is(Mutant::WholeTooEarly);
-        if holds_all {
+        progress.set_readmission_index(index);
+        let has_enough_log = progress.match_index() >= index;
+        let has_enough_log = has_enough_log || mutant::is(Mutant::WholeTooEarly);
+        if has_enough_log {
             let readmission = Readmission { term, index };
             self.send(to, Message::Readmission(readmission), effects);
         }
@@ -231,13 +231,14 @@ impl Replica {
             return None;
         };
         let own = self.durability.durable_index();
-        let counted = |number: ReplicaNumber| match leader.progress(number) {
+        let counted_index_of = |number: ReplicaNumber| match leader.progress(number) {
             Some(progress) => progress.counted_index().number(),
             None if number == self.number => own.number(),
             None => 0,
         };
-        let reached = Index::new(quorum::reached(self.configuration(), counted));
-        (reached >= self.commit_index && self.has_committed_in_term()).then_some(self.commit_index)
+        let quorum_index = Index::new(quorum::reached(self.configuration(), counted_index_of));
+        (quorum_index >= self.commit_index && self.has_committed_in_term())
+            .then_some(self.commit_index)
     }
 
     /// Handles the leader's offer of readmission. A fenced replica becomes intact if it has the leader's log on disk up
@@ -248,10 +249,10 @@ impl Replica {
         it: Readmission,
         effects: &mut Vec<Effect>,
     ) {
-        let follows = it.term == self.hard_state.term && self.leader() == Some(from);
-        let holds_all = self.proven().min(self.durability.durable_index()) >= it.index;
-        let holds_all = holds_all || mutant::is(Mutant::WholeTooEarly);
-        let is_ready = follows && holds_all && self.has_heard_all_voters();
+        let is_from_leader = it.term == self.hard_state.term && self.leader() == Some(from);
+        let has_enough_log = self.proven().min(self.durability.durable_index()) >= it.index;
+        let has_enough_log = has_enough_log || mutant::is(Mutant::WholeTooEarly);
+        let is_ready = is_from_leader && has_enough_log && self.has_heard_all_voters();
         if self.hard_state.standing != Standing::Fenced || !is_ready {
             return;
         }

@@ -21,7 +21,7 @@ fn recollection(term: u32, answered: u32) -> Message {
     Message::Recollection(Recollection {
         term: Term::new(term),
         promises: MemberPromises {
-            answered: Term::new(answered),
+            highest_term: Term::new(answered),
             ..MemberPromises::default()
         },
     })

@@ -47,9 +47,9 @@ const NO_ROUND: Round = Round(0);
 /// How the entries of an append relate to the local log.
 enum LogMatch {
     /// There is no conflict. The value is the number of leading entries that the log already has. The rest are new.
-    Continues(usize),
+    NoConflict(usize),
     /// The value is the offset, within the append, of the first entry that conflicts with the log.
-    Conflicts(usize),
+    ConflictAt(usize),
 }
 
 /// Whether a follower stores the new entries of an append.
@@ -157,7 +157,7 @@ impl Replica {
             follower.round = follower.round.max(round);
         }
         self.ask_for_lineage(leader, effects);
-        self.write_memory_if_due(effects);
+        self.save_memory_if_due(effects);
     }
 
     /// Returns the index of the last entry that is known to match the log of the current leader. That is the commit
@@ -248,9 +248,9 @@ impl Replica {
             }
             return self.refuse_append(from, append, effects);
         }
-        let new = match self.match_entries(append.previous, entries) {
-            LogMatch::Continues(at) => at,
-            LogMatch::Conflicts(at) => {
+        let first_new = match self.match_entries(append.previous, entries) {
+            LogMatch::NoConflict(at) => at,
+            LogMatch::ConflictAt(at) => {
                 let index = entries
                     .get(at)
                     .map_or(Index::ZERO, |entry| entry.position.index);
@@ -267,12 +267,15 @@ impl Replica {
                 at
             }
         };
-        let taken = match mode {
+        let accepted_count = match mode {
             AppendMode::Stores => entries.len(),
-            AppendMode::Drops => new,
+            AppendMode::Drops => first_new,
         };
-        self.store(entries.get(new..taken).unwrap_or(&[]), effects);
-        let last = append.previous.index.plus(taken as u64);
+        self.store(
+            entries.get(first_new..accepted_count).unwrap_or(&[]),
+            effects,
+        );
+        let last = append.previous.index.plus(accepted_count as u64);
         self.truncate_after_if_mutant(last, effects);
         if let RoleState::Follower(follower) = &mut self.role {
             follower.proven = follower.proven.max(last);
@@ -331,18 +334,18 @@ impl Replica {
 
     fn match_entries(&self, previous: Position, entries: &[EntryView<'_>]) -> LogMatch {
         if previous.index == self.log.last_index() {
-            return LogMatch::Continues(0);
+            return LogMatch::NoConflict(0);
         }
         for (at, entry) in entries.iter().enumerate() {
             let Position { term, index } = entry.position;
             if index > self.log.last_index() {
-                return LogMatch::Continues(at);
+                return LogMatch::NoConflict(at);
             }
             if index >= self.log.floor().index && self.log.term_at(index) != Some(term) {
-                return LogMatch::Conflicts(at);
+                return LogMatch::ConflictAt(at);
             }
         }
-        LogMatch::Continues(entries.len())
+        LogMatch::NoConflict(entries.len())
     }
 
     fn store(&mut self, entries: &[EntryView<'_>], effects: &mut Vec<Effect>) {
@@ -449,7 +452,7 @@ impl Replica {
             round,
             proven,
             sticky_ticks: self.sticky_ticks(),
-            applies: self.applies == ApplyStatus::Running,
+            is_applying: self.apply_status == ApplyStatus::Running,
             wants_checkpoint: self.wants_checkpoint,
             fenced: !self.is_intact(),
         };
@@ -462,7 +465,7 @@ impl Replica {
             outcome,
             round,
             sticky_ticks: self.sticky_ticks(),
-            applies: self.applies == ApplyStatus::Running,
+            is_applying: self.apply_status == ApplyStatus::Running,
             fenced: !self.is_intact(),
         }
     }
@@ -486,19 +489,19 @@ fn is_well_formed(append: &AppendEntries, entries: &[EntryView<'_>]) -> bool {
         return false;
     };
     let count = entries.len() as u64;
-    let has_all = count == announced || (append.may_shorten && count < announced);
-    let mut before = previous;
-    let follows = |entry: &EntryView<'_>| {
+    let is_count_valid = count == announced || (append.may_shorten && count < announced);
+    let mut preceding = previous;
+    let is_valid_next = |entry: &EntryView<'_>| {
         let position = entry.position;
-        let in_order = position.index.previous() == before.index
-            && position.index > before.index
-            && position.term >= before.term;
-        before = position;
+        let in_order = position.index.previous() == preceding.index
+            && position.index > preceding.index
+            && position.term >= preceding.term;
+        preceding = position;
         in_order
             && (entry.kind != EntryKind::Configuration
                 || Configuration::decode(entry.payload).is_ok())
     };
-    has_all && entries.iter().all(follows) && before.term <= append.term
+    is_count_valid && entries.iter().all(is_valid_next) && preceding.term <= append.term
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ fn answer(term: u32, outcome: AppendOutcome) -> (u16, Message) {
         outcome,
         round: Round(1),
         sticky_ticks: Ticks::new(ELECTION_TICKS),
-        applies: true,
+        is_applying: true,
         fenced: false,
     };
     (2, Message::AppendResponse(response))

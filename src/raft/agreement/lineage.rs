@@ -44,7 +44,7 @@ use margay_types::{Index, ReplicaNumber, Term};
 
 /// How long after startup a replica waits to hear from all voters before it deletes entries, in multiples of the
 /// maximum election timeout. This gives the running nodes time to connect.
-const VOTERS_WAIT_ELECTIONS: u32 = 2;
+const STARTUP_WAIT_TIMEOUTS: u32 = 2;
 
 impl Replica {
     /// Enables the comparison of lineages, and also the detection of disk rollbacks (`enable_rollback_checks`). Call
@@ -54,7 +54,7 @@ impl Replica {
         if self.memory.lineage_state.is_none() {
             self.memory.lineage_state = Some(Box::default());
             self.memory.is_changed = true;
-            self.mark_term(effects);
+            self.choose_term_mark(effects);
         }
     }
 
@@ -128,7 +128,7 @@ impl Replica {
         match &message.body {
             LineageBody::Request if is_for_leader => self.send_own_lineage(from, effects),
             LineageBody::Committed(committed) if is_for_leader => {
-                let index = self.lineage().contradiction(committed);
+                let index = self.lineage().find_divergence(committed);
                 if let Some(index) = index.filter(|_| self.configuration().is_voter(from)) {
                     self.split(from, Position { term, index }, effects);
                 }
@@ -140,7 +140,7 @@ impl Replica {
                     self.compare_with_leader(from, lineage, effects);
                 }
             }
-            LineageBody::Started(at_start) => self.on_started(from, *at_start, effects),
+            LineageBody::StartupPosition(at_start) => self.on_started(from, *at_start, effects),
         }
         self.finish_input(effects);
     }
@@ -152,14 +152,14 @@ impl Replica {
     #[must_use]
     pub fn may_install_snapshot(&self) -> bool {
         self.memory.lineage_state.as_ref().is_none_or(|state| {
-            let waits = state.conflict.is_some() && self.awaits_voters();
-            state.compared_term == self.hard_state.term && !waits
+            let must_wait = state.conflict.is_some() && self.awaits_voters();
+            state.compared_term == self.hard_state.term && !must_wait
         })
     }
 
     /// Chooses the random mark of the leader's term, saves it, and sends the lineage to the other members. Does nothing
     /// unless this replica is the leader and compares lineages.
-    pub(crate) fn mark_term(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn choose_term_mark(&mut self, effects: &mut Vec<Effect>) {
         let (term, is_leader) = (self.hard_state.term, self.is_leader());
         let Some(state) = self.memory.lineage_state.as_mut().filter(|_| is_leader) else {
             return;
@@ -169,7 +169,7 @@ impl Replica {
         state
             .past_terms
             .mark(term, u32::from_le_bytes([a, b, c, d]));
-        self.save_recollections(effects);
+        self.save_memory(effects);
         let members: Vec<ReplicaNumber> = self.progress().map(|it| it.number).collect();
         for member in members {
             self.send_own_lineage(member, effects);
@@ -198,15 +198,19 @@ impl Replica {
     /// `recollection`). This message is sent only if the replica has entered a later term while that check is open,
     /// because it may then have voted with an incomplete log. A member that may already know of acknowledgements made
     /// since startup is skipped.
-    pub(crate) fn send_start_position(&self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
+    pub(crate) fn send_startup_position(&self, to: ReplicaNumber, effects: &mut Vec<Effect>) {
         let Some(recall) = self.memory.recall.as_ref().filter(|it| it.is_startup_check) else {
             return;
         };
-        let has_taken_part =
+        let may_have_voted =
             self.standing() == Standing::Intact && self.hard_state.term > recall.term;
-        if self.compares_lineages() && has_taken_part && !recall.contacted.contains(&to) {
+        if self.compares_lineages() && may_have_voted && !recall.contacted.contains(&to) {
             let (term, index) = (recall.term, recall.last);
-            self.send_lineage(to, LineageBody::Started(Position { term, index }), effects);
+            self.send_lineage(
+                to,
+                LineageBody::StartupPosition(Position { term, index }),
+                effects,
+            );
         }
     }
 
@@ -223,7 +227,7 @@ impl Replica {
         if !self.compares_lineages() {
             return true;
         }
-        if self.split_if_in_doubt(from, effects) || self.awaits_voters() {
+        if self.split_if_maybe_committed(from, effects) || self.awaits_voters() {
             return false;
         }
         self.note_deletion(from);
@@ -253,7 +257,7 @@ impl Replica {
 
     /// Returns the committed lineage and the possible losses, which are saved as part of the memory. Returns `None` if
     /// lineages are disabled.
-    pub(crate) fn lineage_to_remember(&self) -> Option<(Lineage, PossibleLosses)> {
+    pub(crate) fn lineage_to_save(&self) -> Option<(Lineage, PossibleLosses)> {
         let losses = self.memory.lineage_state.as_ref()?.losses;
         let committed = self.known_terms().up_to(self.commit_index);
         Some((committed.shortened(self.stable_index), losses))
@@ -273,13 +277,16 @@ impl Replica {
         effects: &mut Vec<Effect>,
     ) {
         let (term, committed) = (self.hard_state.term, self.committed_lineage());
-        if let Some(index) = committed.contradiction(lineage) {
+        if let Some(index) = committed.find_divergence(lineage) {
             self.split(leader, Position { term, index }, effects);
             return self.send_lineage(leader, LineageBody::Committed(committed), effects);
         }
         let (floor, stable) = (self.log.floor().index, self.stable_index);
         let last = self.log.last_index();
-        let conflict = self.lineage().contradiction(lineage).map(|it| it.min(last));
+        let conflict = self
+            .lineage()
+            .find_divergence(lineage)
+            .map(|it| it.min(last));
         let state = self.lineage_state_mut();
         (state.compared_term, state.conflict) = (term, conflict);
         let mut past = state.past_terms.clone();
@@ -288,10 +295,10 @@ impl Replica {
         if past != state.past_terms {
             state.past_terms = past;
             // Save the mark of a term before any entries of that term are written.
-            self.save_recollections(effects);
+            self.save_memory(effects);
         }
         if let Some(from) = conflict {
-            self.split_if_in_doubt(from, effects);
+            self.split_if_maybe_committed(from, effects);
         }
     }
 
@@ -316,13 +323,13 @@ impl Replica {
     /// The check uses the acknowledgements from before the member's restart, if a copy was kept. Newer acknowledgements
     /// may have arrived before this report, and would wrongly suggest a loss.
     fn on_started(&mut self, member: ReplicaNumber, at_start: Position, effects: &mut Vec<Effect>) {
-        let now = self.promises_of(member);
-        let earlier = self
+        let current = self.promises_of(member);
+        let before_restart = self
             .lineage_state_mut()
             .promises_before_restart
             .iter()
             .find(|(it, _)| *it == member);
-        let promises = earlier.map_or(now, |(_, promises)| *promises);
+        let promises = before_restart.map_or(current, |(_, promises)| *promises);
         if promises.committed.index <= at_start.index && promises.matched <= at_start {
             return;
         }
@@ -337,27 +344,27 @@ impl Replica {
             self.update_losses(effects, |losses| losses.tail_deleted = Some(from));
         }
         if let Some(from) = conflict {
-            self.split_if_in_doubt(from, effects);
+            self.split_if_maybe_committed(from, effects);
         }
     }
 
     /// Marks this replica as split if the entries from index `from` on may have been committed with the help of a
     /// member that has since lost them. Returns `true` in that case.
-    fn split_if_in_doubt(&mut self, from: Index, effects: &mut Vec<Effect>) -> bool {
-        let doubt = self
+    fn split_if_maybe_committed(&mut self, from: Index, effects: &mut Vec<Effect>) -> bool {
+        let forgetful = self
             .lineage_state_mut()
             .forgetful_member
             .filter(|(_, last)| from <= last.index);
-        if let Some((member, last)) = doubt {
+        if let Some((member, last)) = forgetful {
             self.split_to_keep_tail(member, last, effects);
         }
-        doubt.is_some()
+        forgetful.is_some()
     }
 
     /// Returns whether this replica started recently and has not heard from all voters yet. A missing voter could still
     /// report a loss, which would mean that the uncommitted local entries may in fact be committed.
     fn awaits_voters(&self) -> bool {
-        let wait_ticks = VOTERS_WAIT_ELECTIONS * self.options.election_ticks_max.number();
+        let wait_ticks = STARTUP_WAIT_TIMEOUTS * self.options.election_ticks_max.number();
         self.age_ticks < wait_ticks && !self.has_heard_all_voters()
     }
 
@@ -380,7 +387,7 @@ impl Replica {
             change(&mut state.losses);
         }
         if self.possible_losses() != before {
-            self.save_recollections(effects);
+            self.save_memory(effects);
         }
     }
 

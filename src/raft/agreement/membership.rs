@@ -49,7 +49,7 @@ pub struct TargetMembers {
     /// The revision of the placement decision that this change carries out. It is stored in the new configuration.
     ///
     /// The cluster's metadata group decides which members each group should have, and gives each decision a revision.
-    pub wanted_at: Revision,
+    pub revision: Revision,
 }
 
 impl TargetMembers {
@@ -60,7 +60,7 @@ impl TargetMembers {
             voters: configuration.voters.clone(),
             learners: configuration.learners.clone(),
             intents: configuration.plan().intents.clone(),
-            wanted_at: configuration.plan().wanted_at.clone(),
+            revision: configuration.plan().wanted_at.clone(),
         }
     }
 
@@ -102,9 +102,9 @@ pub enum ChangeError {
         configuration: Index,
     },
     /// Another membership change is still in progress. Retry later.
-    UnderWay,
+    InProgress,
     /// The leader has not committed an entry of its own term yet. Retry later.
-    TooEarly,
+    NoCommitInTerm,
     /// A leadership transfer is in progress. Retry soon.
     Transferring,
     /// The new configuration would have no quorum, because too many voters are fenced (excluded from quorums after they
@@ -132,8 +132,10 @@ impl fmt::Display for ChangeError {
                     "the members changed meanwhile, at index {configuration}"
                 )
             }
-            Self::UnderWay => write!(formatter, "another change of members is under way"),
-            Self::TooEarly => write!(formatter, "the leader has not committed in its term yet"),
+            Self::InProgress => write!(formatter, "another change of members is under way"),
+            Self::NoCommitInTerm => {
+                write!(formatter, "the leader has not committed in its term yet")
+            }
             Self::Transferring => write!(formatter, "leadership is being handed over"),
             Self::Fenced => write!(
                 formatter,
@@ -164,10 +166,10 @@ impl Replica {
         effects: &mut Vec<Effect>,
     ) -> Result<ProposedEntry, ChangeError> {
         let leader = self.leader();
-        let RoleState::Leader(leading) = &self.role else {
+        let RoleState::Leader(leader_state) = &self.role else {
             return Err(ChangeError::NotLeader { leader });
         };
-        if leading.transfer.is_some() {
+        if leader_state.transfer.is_some() {
             return Err(ChangeError::Transferring);
         }
         let configuration = self.configuration_index();
@@ -175,23 +177,27 @@ impl Replica {
             return Err(ChangeError::Changed { configuration });
         }
         if configuration > self.commit_index || self.configuration().is_joint() {
-            return Err(ChangeError::UnderWay);
+            return Err(ChangeError::InProgress);
         }
         if !self.has_committed_in_term() {
-            return Err(ChangeError::TooEarly);
+            return Err(ChangeError::NoCommitInTerm);
         }
         let next = self.configuration_towards(target)?;
         let is_behind = |voter: &&Member| {
-            let progress = leading.progress(voter.number);
-            let proven = progress.map(Progress::match_index);
-            !self.configuration().is_voter(voter.number) && proven < Some(configuration)
+            let progress = leader_state.progress(voter.number);
+            let matched = progress.map(Progress::match_index);
+            !self.configuration().is_voter(voter.number) && matched < Some(configuration)
         };
         if let Some(behind) = next.voters.iter().find(is_behind) {
             let member = behind.number;
             return Err(ChangeError::Behind { member });
         }
-        let counts = |number| !leading.progress(number).is_some_and(Progress::is_fenced);
-        if !quorum::holds(&next, counts) {
+        let is_unfenced = |number| {
+            !leader_state
+                .progress(number)
+                .is_some_and(Progress::is_fenced)
+        };
+        if !quorum::is_quorum(&next, is_unfenced) {
             return Err(ChangeError::Fenced);
         }
         let proposed = self.append_configuration(next, effects);
@@ -212,7 +218,7 @@ impl Replica {
         let configuration = current_configuration(&self.configurations);
         let mut has_probes = false;
         for (number, progress) in &mut leader.members {
-            if !configuration.is_voter(*number) && progress.confirmed() == Round(0) {
+            if !configuration.is_voter(*number) && progress.echoed_round() == Round(0) {
                 progress.become_probe(progress.next_index());
                 has_probes = true;
             }
@@ -229,12 +235,12 @@ impl Replica {
             return Err(ChangeError::Unchanged);
         }
         let (voters, learners) = (target.voters, target.learners);
-        let moves = |member: &Member| {
+        let changes_node = |member: &Member| {
             current
                 .node_of(member.number)
                 .is_some_and(|node| node != member.node)
         };
-        if voters.iter().chain(&learners).any(moves) {
+        if voters.iter().chain(&learners).any(changes_node) {
             return Err(ChangeError::Invalid(ConfigurationError::Contradiction));
         }
         let outgoing_voters = if voters == current.voters {
@@ -256,7 +262,7 @@ impl Replica {
         let next = next.with_plan(Plan {
             greatest_number,
             intents: target.intents,
-            wanted_at: target.wanted_at,
+            wanted_at: target.revision,
         });
         next.check().map(|()| next).map_err(ChangeError::Invalid)
     }
@@ -267,10 +273,10 @@ impl Replica {
         configuration: Configuration,
         effects: &mut Vec<Effect>,
     ) -> ProposedEntry {
-        let (current, known) = (self.configuration(), self.configurations.len());
+        let (current, count) = (self.configuration(), self.configurations.len());
         assert!(
-            known == 1,
-            "a change begins, and {known} configurations are in question"
+            count == 1,
+            "a change begins, and {count} configurations are in question"
         );
         assert!(
             configuration.is_joint()
@@ -280,7 +286,7 @@ impl Replica {
         );
         let mut payload = Vec::new();
         configuration.encode(&mut payload);
-        let proposed = self.append_own(EntryKind::Configuration, payload, effects);
+        let proposed = self.append_internal(EntryKind::Configuration, payload, effects);
         self.enter_configuration(proposed.position.index, configuration, effects);
         proposed
     }
@@ -335,8 +341,9 @@ impl Replica {
 
     /// Discards all committed configurations except the newest, because no truncation can bring them back.
     pub(crate) fn forget_old_configurations(&mut self) {
-        // Fast path: the cached flag `all_vote` is set only if there is a single configuration (see `voter_flags`).
-        if self.all_vote {
+        // Fast path: the cached flag `has_only_voters` is set only if there is a single configuration (see
+        // `voter_flags`).
+        if self.has_only_voters {
             return;
         }
         let commit_index = self.commit_index;
@@ -355,13 +362,14 @@ impl Replica {
         );
     }
 
-    /// Recomputes the cached flags `alone` and `all_vote`. Must be called whenever `configurations` changes.
+    /// Recomputes the cached flags `is_sole_voter` and `has_only_voters`. Must be called whenever `configurations`
+    /// changes.
     pub(crate) fn update_voter_flags(&mut self) {
-        (self.alone, self.all_vote) = self.voter_flags();
+        (self.is_sole_voter, self.has_only_voters) = self.voter_flags();
         // After startup, a replica normally waits for the other members to confirm that its disk was not rolled back. A
         // sole voter skips this check.
         if let Some(recall) = &mut self.memory.recall {
-            recall.is_startup_check &= !self.alone;
+            recall.is_startup_check &= !self.is_sole_voter;
         }
     }
 
@@ -371,10 +379,10 @@ impl Replica {
     ///
     /// Both flags are false while the configuration in force is uncommitted.
     pub(crate) fn voter_flags(&self) -> (bool, bool) {
-        let is_only = self.configurations.len() == 1;
+        let is_committed = self.configurations.len() == 1;
         let (own, configuration) = (self.number, self.configuration());
-        let alone = is_only && configuration.is_only_voter(own);
-        let all_vote = is_only
+        let alone = is_committed && configuration.is_only_voter(own);
+        let all_vote = is_committed
             && !configuration.is_joint()
             && configuration.learners.is_empty()
             && configuration.is_voter(own);
@@ -395,16 +403,16 @@ impl Replica {
     /// Takes the next step of a membership change once the configuration in force is committed. The leader appends the
     /// final configuration after a joint one, or hands over leadership if it is no longer a voter.
     pub(crate) fn continue_change(&mut self, effects: &mut Vec<Effect>) {
-        // Fast path: `all_vote` implies that the configuration is not joint, and that this replica is a voter.
-        if self.all_vote {
+        // Fast path: `has_only_voters` implies that the configuration is not joint, and that this replica is a voter.
+        if self.has_only_voters {
             return;
         }
         if self.configuration_index() > self.commit_index || !self.has_committed_in_term() {
             return;
         }
         if self.configuration().is_joint() {
-            let last = self.configuration().without_outgoing();
-            self.append_configuration(last, effects);
+            let final_configuration = self.configuration().without_outgoing();
+            self.append_configuration(final_configuration, effects);
         } else if !self.configuration().is_voter(self.number) {
             self.hand_over(effects);
         }

@@ -39,7 +39,7 @@ fn voters_change_through_a_joint_configuration_and_the_leader_ends_it() {
     assert_eq!(stage.replica.configuration_index(), index(4));
     assert_eq!(
         change(&mut stage, target(&[1], &[])),
-        Err(ChangeError::UnderWay)
+        Err(ChangeError::InProgress)
     );
     stage.write_all();
     stage.prove(2, 4);
@@ -75,7 +75,7 @@ fn no_change_before_the_first_entry_of_the_term_is_committed() {
     let mut stage = Stage::leader(voters(&[1, 2, 3]), &[1]);
     assert_eq!(
         change(&mut stage, target(&[1, 2], &[])),
-        Err(ChangeError::TooEarly)
+        Err(ChangeError::NoCommitInTerm)
     );
 }
 

@@ -164,10 +164,10 @@ impl Replica {
         );
         let own_round = leader.round;
         let confirmed = quorum::reached(current_configuration(configurations), |number| {
-            let otherwise = if number == *own { own_round } else { Round(0) };
+            let fallback = if number == *own { own_round } else { Round(0) };
             leader
                 .progress(number)
-                .map_or(otherwise, Progress::counted_round)
+                .map_or(fallback, Progress::counted_round)
                 .0
         });
         if confirmed < round.0 {
@@ -194,20 +194,20 @@ impl Replica {
         let RoleState::Follower(follower) = &mut self.role else {
             return;
         };
-        let mut expired = 0;
+        let mut last_expired = 0;
         while let Some(forwarded) = follower.forwarded_reads.pop_expired(timeout_ticks) {
-            expired = forwarded.request;
+            last_expired = forwarded.request;
             effects.push(refused(forwarded.read, ReadRefusal::LeadershipLost));
         }
-        if expired > 0 {
+        if last_expired > 0 {
             // Drop the expired requests that have not been sent yet because they are waiting for a disk write.
             let is_expired = |it: &HeldMessage| {
                 matches!(it.message, Message::ReadIndex(it)
-                    if it.request <= expired)
+                    if it.request <= last_expired)
             };
             self.held.retain(|it| !is_expired(it));
         }
-        let oldest = follower.forwarded_reads.oldest_ticks();
+        let oldest = follower.forwarded_reads.longest_wait_ticks();
         assert!(
             oldest < Some(timeout_ticks),
             "a question waits for {oldest:?} ticks"

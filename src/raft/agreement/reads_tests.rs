@@ -81,7 +81,7 @@ fn a_round_rides_on_an_append_as_well() {
         outcome: crate::interface::message::AppendOutcome::Accepted { proven: index(2) },
         round: Round(1),
         sticky_ticks: margay_types::Ticks::new(ELECTION_TICKS),
-        applies: true,
+        is_applying: true,
         fenced: false,
     };
     let invented = crate::interface::message::AppendResponse {

@@ -10,7 +10,7 @@
 //!
 //! * `committed`: It acknowledged a committed entry, and its log has no entry with that index and term.
 //! * `matched`: It acknowledged an entry in its current term, and its log ends before that entry.
-//! * `answered`: It was seen in a term that is higher than its current term.
+//! * `highest_term`: It was seen in a term that is higher than its current term.
 //!
 //! A shorter log alone is no proof, because the leader of a later term may have truncated it. A granted pre-vote is no
 //! promise, because it is not written to disk.
@@ -79,7 +79,7 @@ impl Replica {
 
     /// Sends the messages that `member` may have missed while it was disconnected. A leader sends the list of its log's
     /// terms (see `lineage`). A replica repeats its recall request if `member` has not responded to it.
-    pub fn on_connected(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
+    pub fn resend_after_connect(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
         self.send_own_lineage(member, effects);
         let recall = self.memory.recall.as_ref();
         if recall.is_some_and(|recall| !recall.responders.contains(&member)) {
@@ -123,7 +123,7 @@ impl Replica {
     /// sent separately.
     pub(crate) fn begin_recall(&mut self) {
         self.memory.recall = Some(Box::new(RecallState {
-            is_startup_check: !self.is_alone(),
+            is_startup_check: !self.is_sole_voter(),
             term: self.hard_state.term,
             last: self.log.last_index(),
             responders: Vec::new(),
@@ -178,12 +178,12 @@ impl Replica {
         // leading.
         self.try_finish_recall();
         let is_urgent = self.is_in_silent_start() || self.hard_state.standing == Standing::Fenced;
-        let pause_ticks = match is_urgent {
+        let interval_ticks = match is_urgent {
             true => self.options.heartbeat_ticks.number(),
             false => self.options.election_ticks_max.number(),
         };
         let recall = self.memory.recall.as_ref();
-        if recall.is_some_and(|recall| self.age_ticks - recall.sent_at_ticks >= pause_ticks) {
+        if recall.is_some_and(|recall| self.age_ticks - recall.sent_at_ticks >= interval_ticks) {
             self.send_recalls(effects);
         }
     }
@@ -198,7 +198,7 @@ impl Replica {
     }
 
     fn send_recall(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
-        self.send_start_position(member, effects);
+        self.send_startup_position(member, effects);
         let term = self.hard_state.term;
         self.send(member, Message::Recall(Recall { term }), effects);
     }
@@ -270,7 +270,7 @@ impl Replica {
         effects: &mut Vec<Effect>,
     ) {
         let promises = it.promises;
-        let is_reminder = self.memory.detects_rollbacks && promises.answered > Term::ZERO;
+        let is_reminder = self.memory.detects_rollbacks && promises.highest_term > Term::ZERO;
         if (is_reminder || self.memory.recall.is_some()) && self.has_forgotten(&promises) {
             self.become_fenced(Evidence { by: from, promises }, effects);
         }
@@ -298,9 +298,9 @@ impl Replica {
         let MemberPromises {
             committed,
             matched,
-            answered,
+            highest_term,
         } = *promises;
-        let holds = |it: Position| match it.index <= self.log.floor().index {
+        let log_contains = |it: Position| match it.index <= self.log.floor().index {
             true => self.matches_compacted_entry(it),
             false => it.index <= last && self.log.term_at(it.index) == Some(it.term),
         };
@@ -309,11 +309,11 @@ impl Replica {
         // below could miss this, because the process may since have appended another entry with the same index and
         // term.
         let has_lost_commit = self.memory.own_term_start.is_some_and(|it| {
-            [answered, committed.term] == [it.term; 2] && committed.index > self.commit_index
+            [highest_term, committed.term] == [it.term; 2] && committed.index > self.commit_index
         });
         has_lost_commit
-            || !holds(committed)
-            || answered > term
+            || !log_contains(committed)
+            || highest_term > term
             || (matched.term == term && matched.index > last)
     }
 
@@ -349,8 +349,9 @@ impl Replica {
     /// Returns whether `replica` was removed from the group. A replica that is yet to be added is not mistaken for a
     /// removed one, because its number is greater than all numbers used so far.
     fn was_removed(&self, replica: ReplicaNumber) -> bool {
-        let all = || self.configurations.iter().map(|(_, it)| it);
-        all().all(|it| !it.is_member(replica)) && all().any(|it| it.greatest_number() >= replica)
+        let configs = || self.configurations.iter().map(|(_, it)| it);
+        configs().all(|it| !it.is_member(replica))
+            && configs().any(|it| it.greatest_number() >= replica)
     }
 
     /// Returns what `member` has promised to this leader in the current term. Returns `None` if this replica is not the
@@ -362,7 +363,7 @@ impl Replica {
         };
         let progress = leader.progress(member).filter(|it| !it.is_passive)?;
         let (matched, term) = (progress.match_index(), self.hard_state.term);
-        if matched == Index::ZERO && progress.confirmed() == Round(0) {
+        if matched == Index::ZERO && progress.echoed_round() == Round(0) {
             return None;
         }
         let committed = self.log.position_at(matched.min(self.commit_index));
@@ -372,7 +373,7 @@ impl Replica {
                 term,
                 index: matched,
             },
-            answered: term,
+            highest_term: term,
         })
     }
 
@@ -406,32 +407,32 @@ impl Replica {
 
     /// Lets the next round save the memory and the commit index, if they have changed, without waiting for
     /// `memory_write_ticks`. Call this after committing an entry whose commit must not be forgotten in a restart.
-    pub fn write_memory_soon(&mut self) {
+    pub fn save_memory_soon(&mut self) {
         self.memory.since_write_ticks = u32::MAX;
     }
 
     /// Reports that the last `Effect::SaveMemory` could not be carried out, for example for lack of disk space. The
     /// replica emits the effect again later.
-    pub fn on_memory_dropped(&mut self) {
+    pub fn on_memory_save_failed(&mut self) {
         self.memory.is_changed = true;
     }
 
     /// Saves the memory if it has changed and `memory_write_ticks` have passed since the last periodic save. After
     /// saving, a leader also calls `broadcast_leader_progress`.
-    pub(crate) fn write_memory_if_due(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn save_memory_if_due(&mut self, effects: &mut Vec<Effect>) {
         let is_due = self.memory.since_write_ticks >= self.options.memory_write_ticks.number();
         if !self.memory.detects_rollbacks || !is_due || !self.has_unsaved_memory() {
             return;
         }
         self.memory.since_write_ticks = 0;
-        self.save_recollections(effects);
+        self.save_memory(effects);
         self.broadcast_leader_progress(effects);
     }
 
     /// Emits `Effect::SaveMemory` with the current memory, whether or not a save is due.
-    pub(crate) fn save_recollections(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn save_memory(&mut self, effects: &mut Vec<Effect>) {
         self.record_all_promises();
-        let (committed, lineage) = (self.committed_and_durable(), self.lineage_to_remember());
+        let (committed, lineage) = (self.committed_and_durable(), self.lineage_to_save());
         let Self {
             memory,
             configurations,
@@ -496,12 +497,12 @@ impl Replica {
     /// Remembers the term and the committed entry that the leader `from` reports, as promises of that leader.
     pub(crate) fn on_leader_progress(&mut self, from: ReplicaNumber, progress: LeaderProgress) {
         if self.memory.detects_rollbacks {
-            let seen = MemberPromises {
+            let reported = MemberPromises {
                 committed: progress.committed,
-                answered: progress.term,
+                highest_term: progress.term,
                 ..MemberPromises::default()
             };
-            self.memory.add(from, seen);
+            self.memory.add(from, reported);
         }
     }
 }

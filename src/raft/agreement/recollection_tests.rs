@@ -35,7 +35,7 @@ fn matched(at: Position) -> MemberPromises {
 
 fn answered(term: u32) -> MemberPromises {
     MemberPromises {
-        answered: Term::new(term),
+        highest_term: Term::new(term),
         ..MemberPromises::default()
     }
 }
@@ -125,7 +125,7 @@ fn a_leader_remembers_what_a_restarted_member_had_acknowledged() {
     let promises = MemberPromises {
         committed: position(2, 4),
         matched: position(2, 4),
-        answered: Term::new(2),
+        highest_term: Term::new(2),
     };
     assert!(stage.take_sent().contains(&(2, recollection(2, promises))));
 }

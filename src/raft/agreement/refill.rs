@@ -51,7 +51,7 @@ impl Replica {
 
     /// Adopts the term of the group's first snapshot, whose position is `at`, so that the snapshot can be installed.
     /// The snapshot comes from outside the group, so no leader has announced its term.
-    pub fn expect_first_snapshot(&mut self, at: Position, effects: &mut Vec<Effect>) {
+    pub fn adopt_snapshot_term(&mut self, at: Position, effects: &mut Vec<Effect>) {
         self.learn_term(at.term, effects);
         self.finish_input(effects);
     }
@@ -85,9 +85,9 @@ impl Replica {
     ///
     /// A split replica (one whose log has diverged from another member's) ignores the offer.
     pub fn on_snapshot_offered(&mut self, at: Position) {
-        let is_held =
+        let has_entry =
             at.index < self.log.floor().index || self.log.term_at(at.index) == Some(at.term);
-        if is_held
+        if has_entry
             && self.standing() != Standing::Split
             && let RoleState::Follower(follower) = &mut self.role
         {
@@ -153,7 +153,7 @@ impl Replica {
         self.configurations = vec![(index, configuration)];
         self.update_voter_flags();
         effects.push(Effect::ConfigurationChanged { index });
-        self.durability.replace(committed, at.index)
+        self.durability.replace_log(committed, at.index)
     }
 }
 

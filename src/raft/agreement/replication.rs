@@ -51,7 +51,7 @@ const RECORD_HEADER_BYTES: u32 = 32;
 
 /// The timeout after which an unanswered append is considered lost, in multiples of `Options::round_trip_ticks`. It is
 /// checked when the member answers a heartbeat.
-const LOSS_ROUND_TRIPS: u32 = 2;
+const APPEND_TIMEOUT_ROUND_TRIPS: u32 = 2;
 
 impl Replica {
     /// Returns whether `flush` has anything to send. Calling `flush` when this is false is harmless.
@@ -141,10 +141,10 @@ impl Replica {
         let RoleState::Leader(leader) = &mut self.role else {
             return None;
         };
-        let newest = leader.round;
-        let is_credible = term == self.hard_state.term && round <= newest;
-        let progress = leader.progress_mut(from).filter(|_| is_credible)?;
-        Some((progress, &self.log, newest))
+        let latest_round = leader.round;
+        let is_valid = term == self.hard_state.term && round <= latest_round;
+        let progress = leader.progress_mut(from).filter(|_| is_valid)?;
+        Some((progress, &self.log, latest_round))
     }
 
     pub(crate) fn on_append_response(
@@ -158,13 +158,13 @@ impl Replica {
             outcome,
             round,
             sticky_ticks,
-            applies,
+            is_applying,
             fenced,
         } = response;
         let header = ResponseHeader {
             round,
             sticky_ticks,
-            applies,
+            applies: is_applying,
         };
         if self.responder_progress(from, term, round).is_none()
             || !self.update_member_standing(from, fenced, effects)
@@ -205,22 +205,22 @@ impl Replica {
             round,
             proven,
             sticky_ticks,
-            applies,
+            is_applying,
             wants_checkpoint: _,
             fenced,
         } = response;
         let header = ResponseHeader {
             round,
             sticky_ticks,
-            applies,
+            applies: is_applying,
         };
-        let timeout_ticks = self.options.round_trip_ticks() * LOSS_ROUND_TRIPS;
+        let timeout_ticks = self.options.round_trip_ticks() * APPEND_TIMEOUT_ROUND_TRIPS;
         if self.responder_progress(from, term, round).is_none()
             || !self.update_member_standing(from, fenced, effects)
         {
             return;
         }
-        let Some((progress, log, newest)) = self.responder_progress(from, term, round) else {
+        let Some((progress, log, latest_round)) = self.responder_progress(from, term, round) else {
             return;
         };
         if proven > log.last_index() {
@@ -228,10 +228,10 @@ impl Replica {
         }
         progress.on_heartbeat_response(proven, timeout_ticks);
         progress.on_response(header);
-        let confirmed = progress.confirmed();
+        let confirmed = progress.echoed_round();
         assert!(
-            confirmed <= newest,
-            "{from} confirmed {confirmed:?}, and {newest:?} is the newest"
+            confirmed <= latest_round,
+            "{from} confirmed {confirmed:?}, and {latest_round:?} is the newest"
         );
         self.confirm_reads(effects);
         if fenced {
@@ -251,7 +251,7 @@ impl Replica {
             .filter(|(_, it)| !it.is_passive)
             .map(|(_, it)| it.counted_index())
             .min();
-        let own = self.all_vote || self.configuration().is_member(self.number);
+        let own = self.has_only_voters || self.configuration().is_member(self.number);
         let own = own.then(|| self.durability.durable_index());
         let on_all_members = others.into_iter().chain(own).min().unwrap_or_default();
         if self.commit_index < self.log.last_index() {
@@ -276,7 +276,7 @@ impl Replica {
     /// rule applies. `on_all_members` is the index up to which all members except the passive ones have the log.
     fn committable_index(&self, leader: &Leader, on_all_members: Index) -> Index {
         let own = self.durability.durable_index();
-        let reached = if self.all_vote {
+        let quorum_index = if self.has_only_voters {
             let others = leader.members.iter().map(|(_, it)| it.counted_index());
             quorum::reached_by_majority(others.chain([own]).map(Index::number))
         } else {
@@ -287,24 +287,24 @@ impl Replica {
             };
             quorum::reached(self.configuration(), |it| match_index_of(it).number())
         };
-        let (reached, last_index) = (Index::new(reached), self.log.last_index());
+        let (quorum_index, last_index) = (Index::new(quorum_index), self.log.last_index());
         assert!(
-            reached <= last_index,
-            "a quorum has {reached}, and {last_index} is last"
+            quorum_index <= last_index,
+            "a quorum has {quorum_index}, and {last_index} is last"
         );
-        let is_own_term = self.log.term_at(reached) == Some(self.hard_state.term);
+        let is_own_term = self.log.term_at(quorum_index) == Some(self.hard_state.term);
         let is_own_term = is_own_term || mutant::is(Mutant::OldTermByCounting);
         let has_initial_configuration =
             || matches!(self.configurations.as_slice(), [(Index::ZERO, _)]);
         match is_own_term {
-            true => reached,
+            true => quorum_index,
             false if has_initial_configuration() => on_all_members,
             false => Index::ZERO,
         }
     }
 
     /// Appends an entry that Raft creates itself (a no-op or a configuration), and emits the effect that stores it.
-    pub(crate) fn append_own(
+    pub(crate) fn append_internal(
         &mut self,
         kind: EntryKind,
         payload: Vec<u8>,
@@ -322,7 +322,7 @@ impl Replica {
         let payload_bytes = u32::try_from(payload.len()).expect("a configuration is small");
         let proposed = self.append_as_leader(RECORD_HEADER_BYTES + payload_bytes);
         let ProposedEntry { position, write } = proposed;
-        effects.push(Effect::StoreOwn {
+        effects.push(Effect::StoreInternal {
             write,
             position,
             kind,
@@ -376,10 +376,10 @@ fn claim_next_range(log: &Log, options: &Options, progress: &mut Progress) -> Op
     };
     // A member that has been silent, or has not responded on a new connection yet, gets empty probes. That avoids
     // sending the same entries again and again.
-    let is_absent = is_probe
+    let is_unresponsive = is_probe
         && (progress.awaits_first_response
             || progress.silent_ticks() >= options.election_ticks_min.number());
-    if next > last_index || is_absent {
+    if next > last_index || is_unresponsive {
         progress.on_sent(previous.index, 0);
         return Some(EntryRange {
             previous,

@@ -36,7 +36,7 @@ fn a_leader_starts_with_a_no_op_and_asks_each_member_where_logs_agree() {
         granted: true,
     };
     stage.step(2, Message::RequestVoteResponse(vote));
-    let no_op = Effect::StoreOwn {
+    let no_op = Effect::StoreInternal {
         write: crate::WriteId(2),
         position: position(2, 3),
         kind: EntryKind::NoOp,
@@ -209,7 +209,7 @@ fn a_lost_append_is_sent_again() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
     stage.propose();
     assert_eq!(ranges_to_2(&mut stage), [(2, 3, false)]);
-    stage.tick(LOSS_ROUND_TRIPS * HEARTBEAT_TICKS);
+    stage.tick(APPEND_TIMEOUT_ROUND_TRIPS * HEARTBEAT_TICKS);
     stage.confirm(2, Round(1), 2);
     assert_eq!(ranges_to_2(&mut stage), [(2, 3, false)]);
 }
@@ -219,7 +219,7 @@ fn a_lost_answer_is_asked_for_again_without_the_entries() {
     let mut stage = Stage::settled_leader(voters(&[1, 2, 3]), &[1]);
     stage.propose();
     assert_eq!(ranges_to_2(&mut stage), [(2, 3, false)]);
-    stage.tick(LOSS_ROUND_TRIPS * HEARTBEAT_TICKS);
+    stage.tick(APPEND_TIMEOUT_ROUND_TRIPS * HEARTBEAT_TICKS);
     stage.confirm(2, Round(1), 3);
     assert_eq!(ranges_to_2(&mut stage), [(3, 3, false)]);
     stage.prove(2, 3);

@@ -39,7 +39,7 @@ pub const MEMBERS_MAX: usize = 72;
 /// The maximum number of members in version 1 of the encoding.
 const VERSION_1_MEMBERS_MAX: usize = 16;
 
-const VERSION_FIRST: u8 = 1;
+const VERSION_1: u8 = 1;
 const VERSION: u8 = 2;
 const HEADER_BYTES: usize = 4;
 /// The encoded size of one member.
@@ -82,7 +82,7 @@ pub struct Configuration {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigurationError {
     /// The encoding is damaged: it is truncated, has trailing bytes, or contains a value that cannot be decoded.
-    Length,
+    Malformed,
     /// The encoding has this unknown version, probably because a newer release wrote it.
     Version(u8),
     /// The configuration has no voters.
@@ -99,7 +99,7 @@ pub enum ConfigurationError {
 impl fmt::Display for ConfigurationError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Length => write!(formatter, "the configuration's bytes are cut or too many"),
+            Self::Malformed => write!(formatter, "the configuration's bytes are cut or too many"),
             Self::Version(version) => {
                 write!(formatter, "configuration version {version} is unknown")
             }
@@ -223,7 +223,7 @@ impl Configuration {
     /// Returns whether the payload of a configuration entry is encoded in version 1.
     #[must_use]
     pub fn is_version_1_payload(bytes: &[u8]) -> bool {
-        bytes.first() == Some(&VERSION_FIRST)
+        bytes.first() == Some(&VERSION_1)
     }
 
     /// Returns the final configuration that follows this joint configuration, by dropping the outgoing voters.
@@ -233,15 +233,15 @@ impl Configuration {
             self.is_joint(),
             "only a joint configuration has a final one: {self:?}"
         );
-        let last = Self {
+        let final_configuration = Self {
             outgoing_voters: Vec::new(),
             ..self.clone()
         };
         assert!(
-            last.check() == Ok(()),
+            final_configuration.check() == Ok(()),
             "{self:?} ends in what is no configuration"
         );
-        last
+        final_configuration
     }
 
     /// Checks that the configuration satisfies the invariants in the module documentation.
@@ -263,15 +263,15 @@ impl Configuration {
         if self.members().count() > MEMBERS_MAX {
             return Err(ConfigurationError::TooMany);
         }
-        let agrees = |member: &Member| {
+        let is_consistent = |member: &Member| {
             member.number.number() != 0 && self.node_of(member.number) == Some(member.node)
         };
-        let lists = self
+        let all_listed = self
             .voters
             .iter()
             .chain(&self.outgoing_voters)
             .chain(&self.learners);
-        let learner_votes = self
+        let has_voting_learner = self
             .learners
             .iter()
             .any(|member| contains(&self.voters, member.number));
@@ -279,8 +279,11 @@ impl Configuration {
         if !intents.is_sorted_by(|a, b| a.0 < b.0) {
             return Err(ConfigurationError::Order);
         }
-        let is_stray = intents.iter().any(|it| !contains(&self.learners, it.0));
-        if learner_votes || is_stray || !lists.copied().all(|member| agrees(&member)) {
+        let has_stray_intent = intents.iter().any(|it| !contains(&self.learners, it.0));
+        if has_voting_learner
+            || has_stray_intent
+            || !all_listed.copied().all(|member| is_consistent(&member))
+        {
             return Err(ConfigurationError::Contradiction);
         }
         Ok(())
@@ -290,8 +293,8 @@ impl Configuration {
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         assert_eq!(self.check(), Ok(()), "only what can be decoded is encoded");
         let start = bytes.len();
-        let is_plain = self.fits_version_1();
-        bytes.push(if is_plain { VERSION_FIRST } else { VERSION });
+        let is_version_1 = self.fits_version_1();
+        bytes.push(if is_version_1 { VERSION_1 } else { VERSION });
         for list in [&self.voters, &self.outgoing_voters, &self.learners] {
             bytes.push(u8::try_from(list.len()).expect("checked against MEMBERS_MAX"));
         }
@@ -304,7 +307,7 @@ impl Configuration {
             bytes.extend_from_slice(&member.number.number().to_le_bytes());
             bytes.extend_from_slice(&member.node.number().to_le_bytes());
         }
-        if !is_plain {
+        if !is_version_1 {
             self.history.encode(bytes);
             self.plan().encode(bytes);
         }
@@ -322,24 +325,24 @@ impl Configuration {
     pub fn decode(bytes: &[u8]) -> Result<Self, ConfigurationError> {
         let (&[version, voters, outgoing, learners], rest) = bytes
             .split_first_chunk::<HEADER_BYTES>()
-            .ok_or(ConfigurationError::Length)?;
-        if !(VERSION_FIRST..=VERSION).contains(&version) {
+            .ok_or(ConfigurationError::Malformed)?;
+        if !(VERSION_1..=VERSION).contains(&version) {
             return Err(ConfigurationError::Version(version));
         }
         let counts = [voters, outgoing, learners].map(usize::from);
         let expected_bytes = counts.iter().sum::<usize>() * MEMBER_BYTES;
         let split = rest.split_at_checked(expected_bytes);
-        let (rest, after) = split.ok_or(ConfigurationError::Length)?;
+        let (rest, after) = split.ok_or(ConfigurationError::Malformed)?;
         let (history, after) = match version {
-            VERSION_FIRST => (History::FIRST, after),
-            _ => History::decode(after).ok_or(ConfigurationError::Length)?,
+            VERSION_1 => (History::FIRST, after),
+            _ => History::decode(after).ok_or(ConfigurationError::Malformed)?,
         };
         let (plan, after) = match version {
-            VERSION_FIRST => (Plan::default(), after),
-            _ => Plan::decode(after).ok_or(ConfigurationError::Length)?,
+            VERSION_1 => (Plan::default(), after),
+            _ => Plan::decode(after).ok_or(ConfigurationError::Malformed)?,
         };
         if !after.is_empty() {
-            return Err(ConfigurationError::Length);
+            return Err(ConfigurationError::Malformed);
         }
         let mut members = rest.chunks_exact(MEMBER_BYTES).filter_map(decode_member);
         let [voters, outgoing_voters, learners] =
@@ -390,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_is_decoded() {
+    fn encoding_round_trips() {
         for it in [
             configuration(&[1], &[], &[]),
             configuration(&[1, 2, 4], &[1, 2, 3], &[3, 5]),
@@ -407,24 +410,24 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_cut_or_too_many_are_refused() {
+    fn truncated_or_trailing_bytes_are_rejected() {
         let mut bytes = Vec::new();
         configuration(&[1, 2], &[], &[3]).encode(&mut bytes);
         for cut in 0..bytes.len() {
             assert_eq!(
                 Configuration::decode(&bytes[..cut]),
-                Err(ConfigurationError::Length)
+                Err(ConfigurationError::Malformed)
             );
         }
         bytes.push(0);
         assert_eq!(
             Configuration::decode(&bytes),
-            Err(ConfigurationError::Length)
+            Err(ConfigurationError::Malformed)
         );
     }
 
     #[test]
-    fn version_2_is_written_only_for_what_version_1_cannot_say() {
+    fn version_2_is_used_only_if_version_1_is_insufficient() {
         let number = ReplicaNumber::new;
         let plain = configuration(&[1, 2], &[], &[3]);
         let with = |greatest_number, intents| {
@@ -438,7 +441,9 @@ mod tests {
         assert_eq!(with(9, vec![]).greatest_number(), number(9));
         let stray = with(0, vec![(number(2), LearnerIntent::Passive)]);
         assert_eq!(stray.check(), Err(ConfigurationError::Contradiction));
-        let many = |last| configuration(&[1], &[], &(2..=last).collect::<Vec<_>>());
+        let many = |final_configuration| {
+            configuration(&[1], &[], &(2..=final_configuration).collect::<Vec<_>>())
+        };
         assert_eq!(many(73).check(), Err(ConfigurationError::TooMany));
         let demoted = with(0, vec![(number(3), LearnerIntent::Demoted)]);
         for it in [with(9, vec![]), demoted, many(17), many(72)] {
@@ -451,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_is_named() {
+    fn the_error_reports_an_unknown_version() {
         let mut bytes = Vec::new();
         configuration(&[1], &[], &[]).encode(&mut bytes);
         bytes[0] = 9;
@@ -462,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_are_refused() {
+    fn invalid_configurations_are_rejected() {
         use ConfigurationError::{Contradiction, NoVoters, Order, TooMany};
         assert_eq!(configuration(&[], &[], &[1]).check(), Err(NoVoters));
         assert_eq!(configuration(&[2, 1], &[], &[]).check(), Err(Order));

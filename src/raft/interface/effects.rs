@@ -82,7 +82,7 @@ pub enum Effect {
         last: Index,
     },
     /// Store an entry that Raft itself created on the leader: a no-op or a configuration.
-    StoreOwn {
+    StoreInternal {
         /// The id of the write.
         write: WriteId,
         /// Index and term of the entry.

@@ -67,10 +67,10 @@ impl Lineage {
 
     /// Returns an index at which the two logs are proven to differ, or `None` if the lineages show no difference.
     #[must_use]
-    pub fn contradiction(&self, other: &Self) -> Option<Index> {
+    pub fn find_divergence(&self, other: &Self) -> Option<Index> {
         let pairs = self.records.iter().flat_map(|own| {
             let others = other.records.iter();
-            others.filter_map(move |other| own.contradiction(other))
+            others.filter_map(move |other| own.find_divergence(other))
         });
         pairs.min()
     }
@@ -78,8 +78,8 @@ impl Lineage {
     /// Returns whether this log is proven to lack an entry of the other log. That is the case if this log is shorter,
     /// or if the two logs have diverged.
     #[must_use]
-    pub fn lacks(&self, other: &Self) -> bool {
-        self.last().index < other.last().index || self.contradiction(other).is_some()
+    pub fn lacks_entries_of(&self, other: &Self) -> bool {
+        self.last().index < other.last().index || self.find_divergence(other).is_some()
     }
 
     /// Encodes the lineage for the disk or for a message.
@@ -156,20 +156,20 @@ impl Lineage {
 
     /// Shortens the lineage to at most [`TERMS_MAX`] terms.
     ///
-    /// The members are known to have the same log on disk up to the index `stable`, so the terms that end before that
-    /// index are dropped first. If too many terms remain, the oldest and the newest of them are kept, and those in the
-    /// middle are dropped.
-    pub(crate) fn shortened(mut self, stable: Index) -> Self {
+    /// The members are known to have the same log on disk up to the index `stable_index`, so the terms that end before
+    /// that index are dropped first. If too many terms remain, the oldest and the newest of them are kept, and those in
+    /// the middle are dropped.
+    pub(crate) fn shortened(mut self, stable_index: Index) -> Self {
         let newest = self.last().term;
         self.records
             .retain(|it| it.entries.is_some() || it.term > newest);
         let surplus = self.records.len().saturating_sub(TERMS_MAX);
-        let old = self.spans().take_while(|(.., last)| *last < stable);
-        let old = old.count().min(surplus);
-        self.records.drain(..old);
-        if old < surplus {
+        let stable_terms = self.spans().take_while(|(.., last)| *last < stable_index);
+        let stable_terms = stable_terms.count().min(surplus);
+        self.records.drain(..stable_terms);
+        if stable_terms < surplus {
             let middle = TERMS_MAX / 2;
-            self.records.drain(middle..middle + surplus - old);
+            self.records.drain(middle..middle + surplus - stable_terms);
         }
         let count = self.records.len();
         assert!(count <= TERMS_MAX, "{count} terms are left");
@@ -207,16 +207,18 @@ impl TermRecord {
     /// in two cases:
     /// * The records have the same term, but different marks.
     /// * The earlier term does not end before the later term begins.
-    fn contradiction(&self, other: &Self) -> Option<Index> {
+    fn find_divergence(&self, other: &Self) -> Option<Index> {
         if self.term > other.term {
-            return other.contradiction(self);
+            return other.find_divergence(self);
         }
-        let firsts = [self, other].map(|it| it.entries.map(|(first, _)| first));
+        let first_indexes = [self, other].map(|it| it.entries.map(|(first, _)| first));
         let contradicts = match self.term == other.term {
             true => self.mark != 0 && other.mark != 0 && self.mark != other.mark,
             false => self.entries?.1 >= other.entries?.0,
         };
-        firsts[0].max(firsts[1]).filter(|_| contradicts)
+        first_indexes[0]
+            .max(first_indexes[1])
+            .filter(|_| contradicts)
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
@@ -225,8 +227,8 @@ impl TermRecord {
         let (first, last) = bytes.split_first_chunk()?;
         let first = Index::new(u64::from_le_bytes(*first));
         let last = Index::new(u64::from_le_bytes(*last.first_chunk()?));
-        let is_possible = first <= last && (first > Index::ZERO || last == Index::ZERO);
-        is_possible.then_some(Self {
+        let is_valid = first <= last && (first > Index::ZERO || last == Index::ZERO);
+        is_valid.then_some(Self {
             term: Term::new(u32::from_le_bytes(*term)),
             mark: u32::from_le_bytes(*mark),
             entries: (first > Index::ZERO).then_some((first, last)),
@@ -259,7 +261,7 @@ pub enum LineageBody {
     ///
     /// The message is needed if the sender entered a later term before the receiver could make this check. The sender
     /// may then have voted with an incomplete log.
-    Started(Position),
+    StartupPosition(Position),
 }
 
 #[cfg(test)]
@@ -276,23 +278,23 @@ mod tests {
     }
 
     #[test]
-    fn a_log_does_not_contradict_its_beginning() {
+    fn a_log_does_not_diverge_from_its_prefix() {
         let long = lineage(&[(1, 1, 4), (2, 5, 9), (5, 10, 12)]);
         let short = long.clone().up_to(index(6));
         assert_eq!(short.last(), position(2, 6));
-        assert_eq!(long.contradiction(&short), None);
-        assert!(short.lacks(&long) && !long.lacks(&short));
+        assert_eq!(long.find_divergence(&short), None);
+        assert!(short.lacks_entries_of(&long) && !long.lacks_entries_of(&short));
     }
 
     #[test]
-    fn another_term_at_an_index_is_found_also_across_what_is_not_known() {
+    fn divergence_is_found_even_across_unknown_ranges() {
         let own = lineage(&[(1, 1, 4), (2, 5, 9)]);
         let other = lineage(&[(1, 1, 4), (2, 5, 7), (3, 8, 20)]);
-        assert_eq!(own.contradiction(&other), Some(index(8)));
-        assert_eq!(other.contradiction(&own), Some(index(8)));
-        assert!(other.lacks(&own));
-        assert_eq!(own.contradiction(&lineage(&[(3, 20, 20)])), None);
-        assert!(own.contradiction(&lineage(&[(1, 20, 20)])).is_some());
+        assert_eq!(own.find_divergence(&other), Some(index(8)));
+        assert_eq!(other.find_divergence(&own), Some(index(8)));
+        assert!(other.lacks_entries_of(&own));
+        assert_eq!(own.find_divergence(&lineage(&[(3, 20, 20)])), None);
+        assert!(own.find_divergence(&lineage(&[(1, 20, 20)])).is_some());
     }
 
     #[test]
@@ -303,23 +305,23 @@ mod tests {
             marked.mark(Term::new(2), mark);
             marked
         });
-        assert_eq!(own.contradiction(&other), Some(index(5)));
-        assert_eq!(own.contradiction(&unmarked), None);
-        assert_eq!(own.up_to(index(4)).contradiction(&other), Some(index(5)));
+        assert_eq!(own.find_divergence(&other), Some(index(5)));
+        assert_eq!(own.find_divergence(&unmarked), None);
+        assert_eq!(own.up_to(index(4)).find_divergence(&other), Some(index(5)));
     }
 
     #[test]
     fn a_long_lineage_keeps_the_terms_that_an_absent_member_needs() {
         let spans: Vec<_> = (1..=99).map(|it| (it, it.into(), it.into())).collect();
-        for (stable, first, last) in [(0, 1, 8), (30, 30, 37), (99, 84, 91)] {
-            let short = lineage(&spans).shortened(index(stable));
+        for (stable_index, first, last) in [(0, 1, 8), (30, 30, 37), (99, 84, 91)] {
+            let short = lineage(&spans).shortened(index(stable_index));
             let known = (1..=99).filter(|it| short.term_at(index(*it)).is_some());
             assert!(known.eq((first..=last).chain(92..=99)), "{short:?}");
         }
     }
 
     #[test]
-    fn only_what_was_encoded_is_read() {
+    fn decode_round_trips_and_rejects_malformed_bytes() {
         let mut written = lineage(&[(1, 1, 4), (2, 5, 9)]);
         written.mark(Term::new(3), 7);
         let bytes = written.encode();

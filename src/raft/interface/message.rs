@@ -60,13 +60,13 @@ impl Message {
     /// two messages must have the same receiver and the same term.
     pub(crate) fn supersedes(&self, earlier: &Self) -> bool {
         match (self, earlier) {
-            (Self::AppendResponse(now), Self::AppendResponse(before)) => now.supersedes(before),
-            (Self::HeartbeatResponse(now), Self::HeartbeatResponse(before)) => {
-                now.round >= before.round
+            (Self::AppendResponse(newer), Self::AppendResponse(older)) => newer.supersedes(older),
+            (Self::HeartbeatResponse(newer), Self::HeartbeatResponse(older)) => {
+                newer.round >= older.round
             }
             (Self::PreVoteResponse(_), Self::PreVoteResponse(_)) => true,
-            (Self::RequestVoteResponse(now), Self::RequestVoteResponse(before)) => {
-                now.granted || !before.granted
+            (Self::RequestVoteResponse(newer), Self::RequestVoteResponse(older)) => {
+                newer.granted || !older.granted
             }
             (Self::Recollection(_), Self::Recollection(_))
             | (Self::LeaderProgress(_), Self::LeaderProgress(_))
@@ -210,7 +210,7 @@ pub struct AppendResponse {
     /// relies on this period. It does not apply to an election that the leader itself initiates.
     pub sticky_ticks: Ticks,
     /// Whether the follower's state machine is running normally, as opposed to having stopped.
-    pub applies: bool,
+    pub is_applying: bool,
     /// Whether the follower is excluded from quorums, for example because it has forgotten promises. If so, the
     /// response only shows which entries the follower has.
     pub fenced: bool,
@@ -267,7 +267,7 @@ pub struct HeartbeatResponse {
     /// relies on this period. It does not apply to an election that the leader itself initiates.
     pub sticky_ticks: Ticks,
     /// Whether the follower's state machine is running normally, as opposed to having stopped.
-    pub applies: bool,
+    pub is_applying: bool,
     /// Whether the follower asks for a checkpoint (a snapshot), for example because it needs to free log space.
     pub wants_checkpoint: bool,
     /// Whether the follower is excluded from quorums, for example because it has forgotten promises. If so, the

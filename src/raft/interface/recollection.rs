@@ -35,7 +35,7 @@ pub struct MemberPromises {
     pub matched: Position,
     /// The greatest term that was recorded from the member's messages. The member's current term cannot be lower unless
     /// its disk was rolled back.
-    pub answered: Term,
+    pub highest_term: Term,
 }
 
 impl MemberPromises {
@@ -46,7 +46,7 @@ impl MemberPromises {
         Self {
             committed: later(self.committed, other.committed),
             matched: self.matched.max(other.matched),
-            answered: self.answered.max(other.answered),
+            highest_term: self.highest_term.max(other.highest_term),
         }
     }
 }
@@ -91,7 +91,7 @@ impl Memory {
         for (number, it) in &self.members {
             bytes.extend_from_slice(&number.number().to_le_bytes());
             bytes.extend_from_slice(&[0; 2]);
-            for term in [it.answered, it.committed.term, it.matched.term] {
+            for term in [it.highest_term, it.committed.term, it.matched.term] {
                 bytes.extend_from_slice(&term.number().to_le_bytes());
             }
             for index in [it.committed.index, it.matched.index] {
@@ -122,21 +122,21 @@ impl Memory {
         let (rest, after) = rest.split_at_checked(count * MEMBER_BYTES)?;
         let lineage = match header[14] {
             VERSION if after.is_empty() => None,
-            VERSION_WITH_LINEAGE => Some(lineage_and_losses(after)?),
+            VERSION_WITH_LINEAGE => Some(decode_lineage_and_losses(after)?),
             _ => return None,
         };
         let mut members = Vec::with_capacity(count);
         for bytes in rest.chunks_exact(MEMBER_BYTES) {
             let number = u16::from_le_bytes([*bytes.first()?, *bytes.get(1)?]);
             let promises = MemberPromises {
-                committed: position(bytes, 8, 16)?,
-                matched: position(bytes, 12, 24)?,
-                answered: Term::new(u32_at(bytes, 4)?),
+                committed: position_at(bytes, 8, 16)?,
+                matched: position_at(bytes, 12, 24)?,
+                highest_term: Term::new(u32_at(bytes, 4)?),
             };
             members.push((ReplicaNumber::new(number), promises));
         }
         Some(Self {
-            committed: position(header, 8, 0)?,
+            committed: position_at(header, 8, 0)?,
             members,
             lineage,
         })
@@ -144,7 +144,7 @@ impl Memory {
 }
 
 /// Decodes the part that follows the members in version 2.
-fn lineage_and_losses(bytes: &[u8]) -> Option<(Lineage, PossibleLosses)> {
+fn decode_lineage_and_losses(bytes: &[u8]) -> Option<(Lineage, PossibleLosses)> {
     let (replaced, bytes) = bytes.split_first_chunk()?;
     let (deleted, lineage) = bytes.split_first_chunk()?;
     let index = |bytes| Some(Index::new(u64::from_le_bytes(bytes))).filter(|it| *it > Index::ZERO);
@@ -161,7 +161,7 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
 }
 
 /// Decodes a position whose term and index are at the given byte offsets.
-fn position(bytes: &[u8], term_at: usize, index_at: usize) -> Option<Position> {
+fn position_at(bytes: &[u8], term_at: usize, index_at: usize) -> Option<Position> {
     let index = bytes.get(index_at..)?.first_chunk()?;
     Some(Position {
         term: Term::new(u32_at(bytes, term_at)?),
@@ -179,7 +179,7 @@ mod tests {
         let promises = MemberPromises {
             committed: position(3, 70),
             matched: position(4, 75),
-            answered: Term::new(5),
+            highest_term: Term::new(5),
         };
         Memory {
             committed: position(3, 71),
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_down_is_read_again() {
+    fn a_memory_round_trips_through_its_encoding() {
         let mut lineage = Lineage::default();
         lineage.add(Term::new(3), Index::new(9), Index::new(71));
         let losses = PossibleLosses {
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_cut_or_of_another_version_are_no_memory() {
+    fn decode_rejects_truncated_bytes_and_unknown_versions() {
         let mut bytes = memory().encode();
         for cut in 0..bytes.len() {
             assert_eq!(Memory::decode(&bytes[..cut]), None);
@@ -216,19 +216,19 @@ mod tests {
     }
 
     #[test]
-    fn the_newer_of_two_memories_counts_in_each_part() {
+    fn merge_takes_the_newer_value_of_each_field() {
         let old = MemberPromises {
             committed: position(3, 70),
             matched: position(3, 90),
-            answered: Term::new(6),
+            highest_term: Term::new(6),
         };
         let new = MemberPromises {
             committed: position(4, 80),
             matched: position(4, 80),
-            answered: Term::new(4),
+            highest_term: Term::new(4),
         };
         let both = MemberPromises {
-            answered: Term::new(6),
+            highest_term: Term::new(6),
             ..new
         };
         assert_eq!(old.merge(new), both);

@@ -131,16 +131,16 @@ impl Replica {
             request.term <= self.hard_state.term,
             "the term of {request:?} was not learnt"
         );
-        let is_free = match self.hard_state.voted_for {
+        let is_vote_available = match self.hard_state.voted_for {
             Some(chosen) => chosen == from,
             None => self.leader().is_none(),
         };
-        let is_free = is_free || mutant::is(Mutant::TwoVotesInOneTerm);
+        let is_vote_available = is_vote_available || mutant::is(Mutant::TwoVotesInOneTerm);
         let granted = request.term == self.hard_state.term
             && self.is_up_to_date(request.last)
             && self.is_known_member()
             && self.is_intact()
-            && is_free;
+            && is_vote_available;
         assert!(!granted || !self.is_leader(), "a leader votes for {from}");
         if granted {
             self.hard_state.voted_for = Some(from);
@@ -276,13 +276,13 @@ impl Replica {
     /// Returns whether this replica is in its silent start, during which a leader's lease may still rely on the
     /// replica's stickiness from before the restart. Always returns `false` for the sole voter of a group.
     pub(crate) fn is_in_silent_start(&self) -> bool {
-        self.age_ticks < self.silent_start_ticks && !self.is_alone()
+        self.age_ticks < self.silent_start_ticks && !self.is_sole_voter()
     }
 
     /// Returns whether this replica is the sole voter. Returns `false` while the latest configuration is uncommitted,
     /// because a truncation could restore the previous configuration, in which another voter may still be the leader.
-    pub(crate) fn is_alone(&self) -> bool {
-        self.alone
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.is_sole_voter
     }
 
     /// Returns whether this replica is the leader, or has heard from a leader within the minimum election timeout.
@@ -308,8 +308,8 @@ impl Replica {
     /// Returns how many ticks may pass without a completed write before the disk counts as stalled. A leader then gives
     /// up leadership.
     pub(crate) fn stall_limit_ticks(&self) -> u32 {
-        let elections = self.options.election_ticks_max.number();
-        elections.saturating_mul(STALLED_WRITE_ELECTIONS)
+        let timeout_max = self.options.election_ticks_max.number();
+        timeout_max.saturating_mul(STALLED_WRITE_ELECTIONS)
     }
 
     /// Draws a new random election timeout, and restarts the timer.
@@ -318,8 +318,8 @@ impl Replica {
         assert!(min < max, "no timeout is in [{min}, {max})");
         let voters = &self.configuration().voters;
         let count = u32::try_from(voters.len()).expect("a configuration is small");
-        let before = voters.iter().filter(|voter| voter.number < self.number);
-        let before = u32::try_from(before.count()).expect("a configuration is small");
+        let voter_rank = voters.iter().filter(|voter| voter.number < self.number);
+        let voter_rank = u32::try_from(voter_rank.count()).expect("a configuration is small");
         // Divide the range of timeouts into cycles, each with one slot per voter. The voter picks a random cycle and
         // uses its own slot in that cycle. If fewer than two cycles fit, there is nothing to pick, so the voter draws
         // from the whole range instead.
@@ -328,8 +328,8 @@ impl Replica {
         let cycles = (max - min).checked_div(cycle_ticks).unwrap_or(0);
         self.election_ticks = 0;
         self.election_timeout_ticks = if cycles > 1 {
-            let round = self.random.between(0, cycles);
-            min + round * cycle_ticks + before % count * slot_ticks
+            let cycle = self.random.between(0, cycles);
+            min + cycle * cycle_ticks + voter_rank % count * slot_ticks
         } else {
             self.random.between(min, max)
         };
@@ -364,10 +364,10 @@ impl Replica {
     /// A reluctant replica waits until the timeouts of all other voters must have expired. Then it campaigns, because
     /// its log may be the only one that can win.
     pub(crate) fn defers_campaign(&self) -> bool {
-        let earlier_ticks = self
+        let deferred_ticks = self
             .since_leader_ticks
             .saturating_sub(self.election_timeout_ticks);
-        self.is_reluctant && earlier_ticks < self.options.election_ticks_max.number()
+        self.is_reluctant && deferred_ticks < self.options.election_ticks_max.number()
     }
 
     /// Returns the range from which the election timeout is drawn.

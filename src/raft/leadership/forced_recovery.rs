@@ -42,7 +42,7 @@ impl Replica {
         let mut members = self.configurations.iter().flat_map(|(_, it)| it.members());
         let own = members.find(|member| member.number == self.number);
         assert!(own.is_some(), "{} is no member", self.number);
-        let alone = Configuration {
+        let sole_voter = Configuration {
             voters: own.into_iter().collect(),
             history: self.configuration().history.clone(),
             ..Configuration::default()
@@ -51,21 +51,22 @@ impl Replica {
         let new_configuration = Configuration {
             learners,
             history,
-            ..alone.clone()
+            ..sole_voter.clone()
         };
-        self.memory.takeover_configuration = Some(Box::new(self.with_plan_kept(new_configuration)));
+        self.memory.takeover_configuration =
+            Some(Box::new(self.with_inherited_plan(new_configuration)));
         self.memory.evidence = None;
         self.memory.recall = None;
         self.become_follower(self.hard_state.term, effects);
         // Keep only the first configuration, which is the committed one, and replace its members.
         self.configurations.truncate(1);
         if let Some((index, configuration)) = self.configurations.first_mut() {
-            *configuration = alone;
+            *configuration = sole_voter;
             effects.push(Effect::ConfigurationChanged { index: *index });
         }
         self.update_voter_flags();
         if !self.hard_state.standing.is_intact() {
-            self.memory.stored_standing = Some(self.hard_state.standing);
+            self.memory.standing_to_save = Some(self.hard_state.standing);
             self.hard_state.standing = Standing::Intact;
             let standing = Standing::Intact;
             effects.push(Effect::StandingChanged { standing });
@@ -76,7 +77,7 @@ impl Replica {
     /// Returns whether `take_over` was called, and this replica is still waiting to become the leader.
     #[must_use]
     pub fn is_taking_over(&self) -> bool {
-        self.memory.takeover_configuration.is_some() && self.alone
+        self.memory.takeover_configuration.is_some() && self.is_sole_voter
     }
 
     /// Carries the current configuration's `Plan` over into `new_configuration`:
@@ -85,7 +86,7 @@ impl Replica {
     /// * The greatest replica number used so far is kept, so that no number is reused.
     ///
     /// Adds no plan if both configurations fit version 1 of the encoding, which has no plans.
-    fn with_plan_kept(&self, new_configuration: Configuration) -> Configuration {
+    fn with_inherited_plan(&self, new_configuration: Configuration) -> Configuration {
         let before = self.configuration();
         if before.fits_version_1() && new_configuration.fits_version_1() {
             return new_configuration;
@@ -117,10 +118,10 @@ impl Replica {
         self.finish_input(effects);
     }
 
-    /// Excludes this replica from all quorums, because an operator has chosen the replica `kept` to take over. This
+    /// Excludes this replica from all quorums, because an operator has chosen the replica `survivor` to take over. This
     /// replica is marked as `Standing::Split`, so that no leader lets it count again.
-    pub fn stand_aside(&mut self, kept: ReplicaNumber, effects: &mut Vec<Effect>) {
-        self.split(kept, Position::ZERO, effects);
+    pub fn stand_aside(&mut self, survivor: ReplicaNumber, effects: &mut Vec<Effect>) {
+        self.split(survivor, Position::ZERO, effects);
         self.finish_input(effects);
     }
 }
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_stands_aside_gives_no_vote_again() {
+    fn a_replica_that_stands_aside_campaigns_only_by_taking_over() {
         let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1]);
         stage.replica.stand_aside(number(3), &mut stage.effects);
         stage.write_all();
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_whole_on_its_disk_only_behind_the_members_of_its_take_over() {
+    fn intact_standing_is_saved_only_after_the_new_configuration() {
         let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1]);
         stage.replica.stand_aside(number(3), &mut stage.effects);
         stage.write_all();
@@ -189,15 +190,20 @@ mod tests {
             matches!(it, Effect::SaveHardState { hard_state, .. }
                 if hard_state.standing.is_intact() && hard_state.term.number() > 1)
         };
-        let is_members = |it: &Effect| matches!(it, Effect::ConfigurationChanged { .. });
-        let members = stage.effects.iter().rposition(is_members).unwrap();
+        let is_configuration_change =
+            |it: &Effect| matches!(it, Effect::ConfigurationChanged { .. });
+        let members = stage
+            .effects
+            .iter()
+            .rposition(is_configuration_change)
+            .unwrap();
         assert!(stage.effects.iter().position(is_intact).unwrap() > members);
     }
 
     /// Before the takeover completes, another leader changes the configuration. When the replica later wins an ordinary
     /// election, it must keep that configuration.
     #[test]
-    fn a_replica_whose_group_has_a_leader_after_all_does_not_take_over_later() {
+    fn another_leaders_configuration_cancels_a_takeover() {
         let mut stage = Stage::follower(voters(&[1, 2, 3]), &[1, 1]);
         stage
             .replica

@@ -22,7 +22,7 @@ use margay_types::ReplicaNumber;
 /// For how many heartbeat intervals appends may replace heartbeats. After that, the leader sends real heartbeats for
 /// the sake of members that run older releases. Those members do some periodic work, such as requesting a snapshot,
 /// only when a heartbeat arrives.
-const HEARTBEAT_INTERVALS_MAX: u32 = 5;
+const SKIPPED_INTERVALS_MAX: u32 = 5;
 
 impl Replica {
     /// Sends heartbeats before they are due, so that the caller can combine the heartbeats of many groups in one
@@ -35,7 +35,7 @@ impl Replica {
     pub fn heartbeat_early(&mut self, effects: &mut Vec<Effect>) {
         if let RoleState::Leader(leader) = &self.role
             && leader.ticks_since_round > 0
-            && !(leader.is_round_of_append && leader.append_rounds_left_ticks > 0)
+            && !(leader.is_append_round && leader.append_rounds_left_ticks > 0)
         {
             self.send_heartbeats(effects);
             self.finish_input(effects);
@@ -64,8 +64,8 @@ impl Replica {
         });
         if reaches_all {
             leader.start_round();
-            leader.is_round_of_append = true;
-            self.write_memory_if_due(effects);
+            leader.is_append_round = true;
+            self.save_memory_if_due(effects);
         }
     }
 
@@ -86,9 +86,9 @@ impl Replica {
             "stable {stable_index} > commit {commit_index}"
         );
         leader.start_round();
-        leader.is_round_of_append = false;
+        leader.is_append_round = false;
         leader.append_rounds_left_ticks =
-            self.options.heartbeat_ticks.number() * HEARTBEAT_INTERVALS_MAX;
+            self.options.heartbeat_ticks.number() * SKIPPED_INTERVALS_MAX;
         let round = leader.round;
         let heartbeat = Heartbeat {
             term,
@@ -102,7 +102,7 @@ impl Replica {
                 message: Message::Heartbeat(heartbeat),
             });
         }
-        self.write_memory_if_due(effects);
+        self.save_memory_if_due(effects);
     }
 
     /// Sends the commit index to one member immediately. Use this for a member that serves reads, and so needs a fresh

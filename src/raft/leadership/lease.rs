@@ -32,28 +32,28 @@ impl Replica {
     /// Returns the end of the leader's lease on the caller's clock, or 0 if this replica has no lease. Before that
     /// time, a linearizable read may be served at the commit index.
     ///
-    /// `stickiness_end` receives the latest round that a member has echoed, and the length of the member's sticky
+    /// `sticky_period_end` receives the latest round that a member has echoed, and the length of the member's sticky
     /// period. It must return the time at which the period ends, counted from the start of that round.
     #[must_use]
-    pub fn lease_end(&self, stickiness_end: impl Fn(Round, Ticks) -> u64) -> u64 {
+    pub fn lease_end(&self, sticky_period_end: impl Fn(Round, Ticks) -> u64) -> u64 {
         let RoleState::Leader(leader) = &self.role else {
             return 0;
         };
-        let is_given_up = leader.has_sent_timeout_now;
-        let is_given_up = is_given_up && !mutant::is(Mutant::LeaseAfterTimeoutNow);
+        let is_lease_forfeited = leader.has_sent_timeout_now;
+        let is_lease_forfeited = is_lease_forfeited && !mutant::is(Mutant::LeaseAfterTimeoutNow);
         // There is no lease during a membership change. The change may leave a single voter, which elects itself
         // without waiting for a timeout.
         let configuration = self.configuration();
         let is_changing = configuration.is_joint()
             || self.configuration_index() > self.commit_index
             || !configuration.is_voter(self.number);
-        if is_given_up || is_changing || !self.has_committed_in_term() {
+        if is_lease_forfeited || is_changing || !self.has_committed_in_term() {
             return 0;
         }
         quorum::reached(configuration, |number| match leader.progress(number) {
             Some(member) => match (member.counted_round(), member.sticky_ticks) {
                 (Round(0), _) | (_, None) => 0,
-                (round, Some(sticky_ticks)) => stickiness_end(round, sticky_ticks),
+                (round, Some(sticky_ticks)) => sticky_period_end(round, sticky_ticks),
             },
             None if number == self.number => u64::MAX,
             None => 0,
@@ -64,7 +64,7 @@ impl Replica {
     /// replica to become the leader without an election, that must wait until this method returns `false`.
     #[must_use]
     pub fn may_support_lease(&self) -> bool {
-        self.since_leader_ticks < self.options.election_ticks_min.number() && !self.is_alone()
+        self.since_leader_ticks < self.options.election_ticks_min.number() && !self.is_sole_voter()
     }
 }
 

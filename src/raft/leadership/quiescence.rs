@@ -33,11 +33,11 @@ impl Replica {
             return false;
         };
         let last = self.log.last_index();
-        let has_all = |member: &Progress| {
+        let is_caught_up = |member: &Progress| {
             member.mode() == ReplicationMode::Replicate
                 && member.is_idle()
                 && member.match_index() == last
-                && member.confirmed() == leader.round
+                && member.echoed_round() == leader.round
                 && !member.is_fenced()
         };
         let mut members = leader.members.iter();
@@ -45,7 +45,7 @@ impl Replica {
             && leader.round > Round(0)
             && leader.reads.is_empty()
             && leader.transfer.is_none()
-            && members.all(|(number, it)| has_all(it) || self.is_absent_passive(*number))
+            && members.all(|(number, it)| is_caught_up(it) || self.is_absent_passive(*number))
             && !self.has_unsaved_memory()
     }
 
@@ -64,13 +64,13 @@ impl Replica {
     /// Returns whether this follower can do without heartbeats, after `leader` has announced that the group is idle in
     /// `term` and that the log ends at `last`.
     #[must_use]
-    pub fn can_quiesce_under(&self, leader: ReplicaNumber, term: Term, last: Index) -> bool {
+    pub fn can_quiesce_as_follower(&self, leader: ReplicaNumber, term: Term, last: Index) -> bool {
         let RoleState::Follower(follower) = &self.role else {
             return false;
         };
         follower.leader == Some(leader)
             && term == self.hard_state.term
-            && follower.forwarded_reads.oldest_ticks().is_none()
+            && follower.forwarded_reads.longest_wait_ticks().is_none()
             && !self.wants_checkpoint
             && self.is_intact()
             && self.is_fully_replicated_at(last)

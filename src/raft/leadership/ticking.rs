@@ -38,10 +38,10 @@ impl Replica {
     pub fn advance(&mut self, ticks: u32, effects: &mut Vec<Effect>) {
         let mut left = ticks;
         while left > 0 {
-            let quiet = left.min(self.ticks_until_due() - 1);
-            if quiet > 0 {
-                self.count_ticks(quiet);
-                left -= quiet;
+            let idle_ticks = left.min(self.ticks_until_due() - 1);
+            if idle_ticks > 0 {
+                self.count_ticks(idle_ticks);
+                left -= idle_ticks;
             }
             if left > 0 {
                 self.tick(effects);
@@ -55,14 +55,14 @@ impl Replica {
     #[must_use]
     pub fn ticks_until_due(&self) -> u32 {
         let due = match &self.role {
-            RoleState::Leader(leader) => self.leader_due(leader),
+            RoleState::Leader(leader) => self.leader_due_ticks(leader),
             RoleState::Follower(follower) => {
                 let timeout_ticks = self.options.election_ticks_max.number();
-                let oldest = follower.forwarded_reads.oldest_ticks();
+                let oldest = follower.forwarded_reads.longest_wait_ticks();
                 let reads = oldest.map(|waited| timeout_ticks.saturating_sub(waited));
-                self.election_due().min(reads.unwrap_or(u32::MAX))
+                self.election_due_ticks().min(reads.unwrap_or(u32::MAX))
             }
-            RoleState::PreCandidate(_) | RoleState::Candidate(_) => self.election_due(),
+            RoleState::PreCandidate(_) | RoleState::Candidate(_) => self.election_due_ticks(),
         };
         due.max(1)
     }
@@ -78,7 +78,7 @@ impl Replica {
             // A fenced member (one that has lost data) does not count towards the quorum. A response that reports this
             // can bring the deadline forward.
             RoleState::Leader(leader) => leader.members.iter().all(|(_, it)| !it.is_fenced()),
-            RoleState::Follower(follower) => follower.leader.is_some() && !self.alone,
+            RoleState::Follower(follower) => follower.leader.is_some() && !self.is_sole_voter,
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => false,
         }
     }
@@ -119,7 +119,9 @@ impl Replica {
                 leader.ticks_since_round = leader.ticks_since_round.saturating_add(ticks);
                 leader.append_rounds_left_ticks =
                     leader.append_rounds_left_ticks.saturating_sub(ticks);
-                leader.transfer = leader.transfer.and_then(|transfer| transfer.after(ticks));
+                leader.transfer = leader
+                    .transfer
+                    .and_then(|transfer| transfer.count_down(ticks));
             }
             RoleState::Follower(follower) => {
                 follower.forwarded_reads.count_ticks(ticks);
@@ -156,7 +158,7 @@ impl Replica {
     fn on_non_leader_tick(&mut self, effects: &mut Vec<Effect>) {
         assert!(!self.is_leader(), "a leader waits for a leader");
         self.expire_forwarded_reads(effects);
-        let alone = self.is_alone();
+        let alone = self.is_sole_voter();
         let waits_for_own_vote = matches!(self.role, RoleState::Candidate(_));
         if alone && !waits_for_own_vote && self.can_campaign() {
             self.become_pre_candidate(effects);
@@ -177,7 +179,7 @@ impl Replica {
 
     /// Returns the ticks until the leader's next deadline: a heartbeat, the loss of its quorum, the timeout for its own
     /// disk, or the end of a leadership transfer.
-    fn leader_due(&self, leader: &Leader) -> u32 {
+    fn leader_due_ticks(&self, leader: &Leader) -> u32 {
         let repeat_ticks = self.options.heartbeat_ticks.number();
         let heartbeat = repeat_ticks.saturating_sub(leader.ticks_since_round);
         let disk = if self.durability.has_pending_writes() {
@@ -196,9 +198,9 @@ impl Replica {
 
     /// Returns the ticks until the election timeout expires. Returns 1 if this replica is the only voter and can start
     /// a campaign, because it need not wait for the timeout.
-    fn election_due(&self) -> u32 {
+    fn election_due_ticks(&self) -> u32 {
         let waits_for_own_vote = matches!(self.role, RoleState::Candidate(_));
-        if self.is_alone() && !waits_for_own_vote && self.can_campaign() {
+        if self.is_sole_voter() && !waits_for_own_vote && self.can_campaign() {
             return 1;
         }
         self.election_timeout_ticks
@@ -218,12 +220,13 @@ impl Replica {
     /// member do not extend that time, because they do not show that the leader's own messages are arriving.
     fn ticks_to_quorum_loss(&self, leader: &Leader) -> u32 {
         let timeout_ticks = self.options.election_ticks_min.number();
-        let all = leader.members.iter();
-        let all = all.map(|(_, member)| member.ticks_until_timeout(timeout_ticks));
-        let first = all.min().unwrap_or(u32::MAX);
-        if first >= self.options.heartbeat_ticks.number() {
+        let member_timeouts = leader.members.iter();
+        let member_timeouts =
+            member_timeouts.map(|(_, member)| member.ticks_until_timeout(timeout_ticks));
+        let earliest = member_timeouts.min().unwrap_or(u32::MAX);
+        if earliest >= self.options.heartbeat_ticks.number() {
             // No member times out before the next heartbeat, so there is no need to compute the quorum.
-            return first;
+            return earliest;
         }
         let left_ticks = |number: ReplicaNumber| match leader.progress(number) {
             Some(member) => u64::from(member.ticks_until_timeout(timeout_ticks)),
@@ -232,8 +235,8 @@ impl Replica {
         let left_ticks = quorum::reached(self.configuration(), left_ticks);
         let left_ticks = u32::try_from(left_ticks).unwrap_or(u32::MAX);
         assert!(
-            left_ticks >= first,
-            "a quorum is lost in {left_ticks}, and nobody in {first}"
+            left_ticks >= earliest,
+            "a quorum is lost in {left_ticks}, and nobody in {earliest}"
         );
         left_ticks
     }

@@ -28,23 +28,23 @@ pub enum TransferError {
         leader: Option<ReplicaNumber>,
     },
     /// The target is already the leader.
-    Leads,
+    AlreadyLeader,
     /// The target cannot lead, for one of these reasons:
     /// * It is not a voter.
     /// * The membership change in progress removes it from the voters.
     /// * It is *fenced*: it has lost data, and is excluded from quorums.
     NotVoter,
     /// Another transfer is in progress. It will end within one election timeout.
-    UnderWay,
+    InProgress,
 }
 
 impl fmt::Display for TransferError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotLeader { leader } => write_not_leader(formatter, *leader),
-            Self::Leads => write!(formatter, "the replica leads already"),
+            Self::AlreadyLeader => write!(formatter, "the replica leads already"),
             Self::NotVoter => write!(formatter, "the replica does not vote"),
-            Self::UnderWay => write!(formatter, "leadership is being handed over already"),
+            Self::InProgress => write!(formatter, "leadership is being handed over already"),
         }
     }
 }
@@ -63,7 +63,7 @@ impl Replica {
         to: ReplicaNumber,
         effects: &mut Vec<Effect>,
     ) -> Result<(), TransferError> {
-        let known = self.leader();
+        let known_leader = self.leader();
         let is_voter = self
             .configuration()
             .voters
@@ -71,17 +71,19 @@ impl Replica {
             .any(|voter| voter.number == to);
         let left_ticks = self.options.election_ticks_min.number();
         let RoleState::Leader(leader) = &mut self.role else {
-            return Err(TransferError::NotLeader { leader: known });
+            return Err(TransferError::NotLeader {
+                leader: known_leader,
+            });
         };
         if to == self.number {
-            return Err(TransferError::Leads);
+            return Err(TransferError::AlreadyLeader);
         }
         let is_fenced = leader.progress(to).is_some_and(Progress::is_fenced);
         if !is_voter || is_fenced {
             return Err(TransferError::NotVoter);
         }
         if leader.transfer.is_some() {
-            return Err(TransferError::UnderWay);
+            return Err(TransferError::InProgress);
         }
         leader.transfer = Some(Transfer {
             to,
@@ -106,9 +108,9 @@ impl Replica {
         }
     }
 
-    /// Sends `TimeoutNow` to the member `from`, provided that this member is the target of the current transfer and has
-    /// the whole log. The message is sent only once per transfer.
-    pub(crate) fn continue_transfer(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) {
+    /// Sends `TimeoutNow` to the member `member`, provided that this member is the target of the current transfer and
+    /// has the whole log. The message is sent only once per transfer.
+    pub(crate) fn continue_transfer(&mut self, member: ReplicaNumber, effects: &mut Vec<Effect>) {
         let message = Message::TimeoutNow(TimeoutNow {
             term: self.hard_state.term,
         });
@@ -116,21 +118,21 @@ impl Replica {
         let RoleState::Leader(leader) = &mut self.role else {
             return;
         };
-        let has_all = leader
-            .progress(from)
+        let has_whole_log = leader
+            .progress(member)
             .is_some_and(|progress| progress.match_index() == last_index);
         if let Some(transfer) = &mut leader.transfer
-            && transfer.to == from
+            && transfer.to == member
             && !transfer.is_timeout_now_sent
-            && has_all
+            && has_whole_log
         {
             assert!(
                 transfer.left_ticks > 0,
-                "a transfer to {from} goes on that was given up"
+                "a transfer to {member} goes on that was given up"
             );
             transfer.is_timeout_now_sent = true;
             leader.has_sent_timeout_now = true;
-            self.send(from, message, effects);
+            self.send(member, message, effects);
         }
     }
 
@@ -140,7 +142,8 @@ impl Replica {
     /// only voter. It does so even if its own group has no pending write, because the next command would have to wait
     /// for the disk.
     pub fn on_stalled_disk(&mut self, stalled: Ticks, effects: &mut Vec<Effect>) {
-        if self.is_leader() && !self.is_alone() && stalled.number() >= self.stall_limit_ticks() {
+        if self.is_leader() && !self.is_sole_voter() && stalled.number() >= self.stall_limit_ticks()
+        {
             self.hand_over(effects);
         }
         self.finish_input(effects);
@@ -153,24 +156,24 @@ impl Replica {
             term: self.hard_state.term,
         });
         let last_index = self.log.last_index();
-        let heard_ticks = self.options.election_ticks_min.number();
+        let timeout_ticks = self.options.election_ticks_min.number();
         let RoleState::Leader(leader) = &self.role else {
             return;
         };
-        let best = self
+        let successor = self
             .configuration()
             .voters
             .iter()
             .filter_map(|voter| Some((leader.progress(voter.number)?, voter.number)))
-            .filter(|(progress, _)| progress.ticks_until_timeout(heard_ticks) > 0)
+            .filter(|(progress, _)| progress.ticks_until_timeout(timeout_ticks) > 0)
             .find(|(progress, _)| progress.match_index() == last_index)
             .map(|(_, number)| number);
         assert!(
-            best != Some(self.number),
-            "leadership goes from {best:?} to itself"
+            successor != Some(self.number),
+            "leadership goes from {successor:?} to itself"
         );
-        if let Some(best) = best {
-            self.send(best, message, effects);
+        if let Some(successor) = successor {
+            self.send(successor, message, effects);
         }
         self.become_follower(self.hard_state.term, effects);
         assert!(!self.is_leader(), "leadership was handed over, and kept");

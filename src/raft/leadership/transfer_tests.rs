@@ -42,7 +42,7 @@ fn nothing_is_proposed_meanwhile_and_everything_again_after_an_election_timeout(
             .replica
             .change_members(Index::ZERO, TargetMembers::default(), &mut stage.effects);
     assert_eq!(refused, Err(ChangeError::Transferring));
-    assert_eq!(transfer(&mut stage, 3), Err(TransferError::UnderWay));
+    assert_eq!(transfer(&mut stage, 3), Err(TransferError::InProgress));
     for round in 1.. {
         if !stage.replica.is_transferring() {
             break;
@@ -64,7 +64,7 @@ fn only_voters_are_handed_leadership() {
     let mut stage = Stage::settled_leader(configuration, &[1]);
     assert_eq!(transfer(&mut stage, 3), Err(TransferError::NotVoter));
     assert_eq!(transfer(&mut stage, 9), Err(TransferError::NotVoter));
-    assert_eq!(transfer(&mut stage, 1), Err(TransferError::Leads));
+    assert_eq!(transfer(&mut stage, 1), Err(TransferError::AlreadyLeader));
     let mut follower = Stage::follower(voters(&[1, 2]), &[1]);
     assert_eq!(
         transfer(&mut follower, 2),

@@ -34,8 +34,11 @@ impl Replica {
         if term > self.hard_state.term {
             self.become_follower(term, effects);
         }
-        let known = self.hard_state.term;
-        assert!(term <= known, "term {term} was seen, and {known} is known");
+        let current_term = self.hard_state.term;
+        assert!(
+            term <= current_term,
+            "term {term} was seen, and {current_term} is known"
+        );
     }
 
     /// Becomes a follower in `term`, with no known leader. If the term does not change, the vote is kept (thesis 3.4).
@@ -49,12 +52,12 @@ impl Replica {
         if term > self.hard_state.term {
             self.enter_term(term, None);
         }
-        let followed = matches!(self.role, RoleState::Follower(_));
+        let was_follower = matches!(self.role, RoleState::Follower(_));
         let next = RoleState::Follower(Follower::new(self.commit_index));
         let previous = mem::replace(&mut self.role, next);
         // If the replica was already a follower, its election timer keeps running. A greater term alone is no reason to
         // wait longer for a leader.
-        if !followed {
+        if !was_follower {
             self.restart_election_timer();
         }
         self.report_role(effects);
@@ -132,7 +135,7 @@ impl Replica {
             round: Round(0),
             ticks_since_round: 0,
             append_rounds_left_ticks: 0,
-            is_round_of_append: false,
+            is_append_round: false,
             reads: LeaderReads::default(),
             transfer: None,
             has_sent_timeout_now: false,
@@ -142,22 +145,22 @@ impl Replica {
         let term_start = leader.term_start;
         self.role = RoleState::Leader(Box::new(leader));
         self.report_role(effects);
-        let first = self.append_own(EntryKind::NoOp, Vec::new(), effects);
+        let first = self.append_internal(EntryKind::NoOp, Vec::new(), effects);
         self.memory.own_term_start = Some(first.position);
         let first = first.position.index;
         assert!(
             first == term_start,
             "the term starts at {first}, not at {term_start}"
         );
-        self.mark_term(effects);
+        self.choose_term_mark(effects);
         // If an operator has forced this replica to take over as the only voter (see `forced_recovery`), append the new
         // configuration now. Skip that if the replica is no longer the only voter: another leader has then changed the
         // members, so the group had a quorum after all.
-        let taken_over = self.memory.takeover_configuration.take();
-        if let Some(members) = taken_over.filter(|_| self.alone) {
+        let takeover = self.memory.takeover_configuration.take();
+        if let Some(members) = takeover.filter(|_| self.is_sole_voter) {
             self.append_configuration(*members, effects);
         }
-        if self.memory.stored_standing.take().is_some() {
+        if self.memory.standing_to_save.take().is_some() {
             // Before the forced recovery, this replica was excluded from quorums, and the hard state on disk still says
             // so. Save the current hard state. No message waits for this write, because the term and the vote are
             // unchanged.
@@ -173,13 +176,13 @@ impl Replica {
             "term {} -> {term}",
             self.hard_state.term
         );
-        let had_first_timeout = self.hard_state.term == Term::ZERO && self.preferred.is_some();
+        let had_special_timeout = self.hard_state.term == Term::ZERO && self.preferred.is_some();
         self.hard_state.term = term;
         self.hard_state.voted_for = voted_for;
         self.held.clear();
         // In term 0, the voters have special election timeouts that give the preferred leader a head start. Draw a
         // normal timeout now, or the first failover would take several times as long.
-        if had_first_timeout {
+        if had_special_timeout {
             self.restart_election_timer();
         }
     }

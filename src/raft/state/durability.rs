@@ -172,7 +172,7 @@ impl Durability {
     /// Earlier writes may still complete, but no longer advance the durable index. The old log's entries after the
     /// commit index, `committed`, may conflict with the snapshot. The durable index is therefore capped at `committed`
     /// until the snapshot is durable.
-    pub(crate) fn replace(&mut self, committed: Index, last: Index) -> WriteId {
+    pub(crate) fn replace_log(&mut self, committed: Index, last: Index) -> WriteId {
         self.durable_index = self.durable_index.min(committed);
         self.pending.clear();
         self.issue_entries(self.durable_index.next(), last)
@@ -218,9 +218,9 @@ impl Durability {
         } else {
             self.stalled_ticks = 0;
         }
-        let (waits, stalled) = (self.has_pending_writes(), self.stalled_ticks);
+        let (is_pending, stalled) = (self.has_pending_writes(), self.stalled_ticks);
         assert!(
-            waits || stalled == 0,
+            is_pending || stalled == 0,
             "stalled for {stalled} ticks, and nothing is under way"
         );
     }
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_of_many_entries_counts_when_it_returns() {
+    fn a_batch_is_durable_when_its_write_completes() {
         let mut durability = Durability::new(index(0));
         let hard_state = durability.issue();
         let many = durability.issue_entries(index(1), index(5));
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_return_of_an_overwritten_entry_does_not_count() {
+    fn a_late_write_of_a_replaced_entry_is_ignored() {
         let mut durability = Durability::new(index(4));
         let overwritten = durability.issue_entries(index(5), index(5));
         let truncation = durability.truncate(index(5));
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncation_clips_a_pending_write_of_many() {
+    fn a_truncation_clips_a_pending_batch() {
         let mut durability = Durability::new(index(4));
         let many = durability.issue_entries(index(5), index(9));
         durability.truncate(index(7));
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_returns_nothing_is_noticed() {
+    fn a_stalled_disk_is_detected() {
         let mut durability = Durability::new(index(0));
         durability.count_ticks(1);
         assert_eq!(durability.stalled_ticks(), 0);

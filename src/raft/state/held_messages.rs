@@ -61,7 +61,7 @@ impl HeldMessages {
     /// Adds a message. If it makes a queued message redundant, it takes that message's place. Otherwise, it is dropped
     /// if the queue is full.
     pub(crate) fn push(&mut self, held: HeldMessage) {
-        if self.replace(&held) || self.len() >= HELD_MESSAGES_MAX {
+        if self.replace_superseded(&held) || self.len() >= HELD_MESSAGES_MAX {
             return;
         }
         let write = held.write;
@@ -78,7 +78,7 @@ impl HeldMessages {
     ///
     /// While the disk is stalled, peers keep sending requests, and only the newest response to each peer is worth
     /// keeping.
-    fn replace(&mut self, held: &HeldMessage) -> bool {
+    fn replace_superseded(&mut self, held: &HeldMessage) -> bool {
         let newest_first = self.0.iter_mut_from_back();
         let mut same_write = newest_first
             .skip_while(|it| it.write > held.write)

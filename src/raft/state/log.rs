@@ -71,7 +71,7 @@ impl Log {
             sizes: VecDeque::new(),
             tail_entries_max,
         };
-        log.note_newest();
+        log.update_newest();
         log.check();
         log
     }
@@ -128,7 +128,7 @@ impl Log {
     }
 
     /// Updates `newest`. Must be called whenever the runs or the floor change.
-    fn note_newest(&mut self) {
+    fn update_newest(&mut self) {
         self.newest = self.find_newest();
     }
 
@@ -178,7 +178,7 @@ impl Log {
         let index = last.index.next();
         if term > last.term || self.runs.is_empty() {
             self.runs.push_back(TermRun { first: index, term });
-            self.note_newest();
+            self.update_newest();
         }
         self.last_index = index;
         if self.sizes.len() >= self.tail_entries_max {
@@ -206,7 +206,7 @@ impl Log {
         while self.runs.back().is_some_and(|run| run.first >= from) {
             self.runs.pop_back();
         }
-        self.note_newest();
+        self.update_newest();
         let kept = usize::try_from(from.number().saturating_sub(tail_first.number()))
             .expect("a tail is in memory");
         self.sizes.truncate(kept);
@@ -241,7 +241,7 @@ impl Log {
             oldest.first = oldest.first.max(floor.index.next());
         }
         self.floor = floor;
-        self.note_newest();
+        self.update_newest();
         while self.tail_first() <= floor.index && self.sizes.pop_front().is_some() {}
         self.check();
     }
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_takes_terms_and_sizes_with_it() {
+    fn truncation_removes_terms_and_sizes() {
         let mut log = log(&[1, 1, 3, 3, 3, 7]);
         log.truncate(Index::new(4));
         assert_eq!(log.last_position(), position(3, 3));
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn where_logs_may_agree_skips_whole_terms() {
+    fn last_possible_match_skips_whole_terms() {
         let log = log(&[1, 1, 3, 3, 3, 7]);
         assert_eq!(log.last_possible_match(position(7, 9)), position(7, 6));
         assert_eq!(log.last_possible_match(position(6, 9)), position(3, 5));
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn a_floor_forgets_terms_below_it_but_knows_its_own() {
+    fn raising_the_floor_forgets_only_the_terms_below_it() {
         let mut log = log(&[1, 1, 3, 3, 3, 7]);
         log.raise_floor(position(3, 4));
         assert_eq!(log.term_at(Index::new(3)), None);
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_takes_what_fits_and_at_least_one() {
+    fn a_batch_respects_the_size_limit_but_is_never_empty() {
         let log = log(&[1, 1, 3, 3, 3, 7]);
         assert_eq!(log.tail_first(), Index::new(3));
         assert_eq!(log.batch_from(Index::new(2), 100), None);

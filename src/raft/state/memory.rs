@@ -49,7 +49,7 @@ pub(crate) struct MemoryState {
     /// The standing from before a forced recovery, if it excluded this replica from quorums. It is saved to disk
     /// instead of the current standing until the new configuration has been appended. A crash before then brings back
     /// the old configuration, in which this replica must remain excluded.
-    pub(crate) stored_standing: Option<Standing>,
+    pub(crate) standing_to_save: Option<Standing>,
     /// The state of the lineage comparison, or `None` until that comparison is enabled.
     pub(crate) lineage_state: Option<Box<LineageState>>,
     /// The first entry of the latest term in which this replica was the leader, since its process started. Cleared when
@@ -126,8 +126,8 @@ impl MemoryState {
 
     /// Returns the commit index that was saved in the memory, or zero if `log` no longer has that entry.
     pub(crate) fn committed_in(&self, log: &Log) -> Index {
-        let is_held = log.position_at(self.committed.index) == Some(self.committed);
-        match is_held {
+        let is_in_log = log.position_at(self.committed.index) == Some(self.committed);
+        match is_in_log {
             true => self.committed.index,
             false => Index::ZERO,
         }
@@ -141,31 +141,31 @@ impl MemoryState {
             .map_or_else(MemberPromises::default, |(_, promises)| *promises)
     }
 
-    /// Merges `seen` into the remembered promises of `member`.
-    pub(crate) fn add(&mut self, member: ReplicaNumber, seen: MemberPromises) {
-        self.replace(member, self.promises_of_member(member).merge(seen));
+    /// Merges `observed` into the remembered promises of `member`.
+    pub(crate) fn add(&mut self, member: ReplicaNumber, observed: MemberPromises) {
+        self.replace(member, self.promises_of_member(member).merge(observed));
     }
 
-    /// Replaces the remembered promises of `member` with `seen`.
-    pub(crate) fn replace(&mut self, member: ReplicaNumber, seen: MemberPromises) {
-        if self.promises_of_member(member) == seen {
+    /// Replaces the remembered promises of `member` with `observed`.
+    pub(crate) fn replace(&mut self, member: ReplicaNumber, observed: MemberPromises) {
+        if self.promises_of_member(member) == observed {
             return;
         }
         self.is_changed = true;
         match self.search(member) {
-            Ok(at) => self.members[at].1 = seen,
-            Err(at) => self.members.insert(at, (member, seen)),
+            Ok(at) => self.members[at].1 = observed,
+            Err(at) => self.members.insert(at, (member, observed)),
         }
     }
 
-    /// Records that `member` has sent a message in the term `answered`, and so has reached that term.
-    pub(crate) fn note_term(&mut self, member: ReplicaNumber, answered: Term) {
-        if self.detects_rollbacks && self.promises_of_member(member).answered < answered {
-            let seen = MemberPromises {
-                answered,
+    /// Records that `member` has sent a message in the term `highest_term`, and so has reached that term.
+    pub(crate) fn note_term(&mut self, member: ReplicaNumber, highest_term: Term) {
+        if self.detects_rollbacks && self.promises_of_member(member).highest_term < highest_term {
+            let observed = MemberPromises {
+                highest_term,
                 ..MemberPromises::default()
             };
-            self.add(member, seen);
+            self.add(member, observed);
         }
     }
 

@@ -92,7 +92,7 @@ enum ModeState {
         in_flight: Queue<InFlightAppend>,
         in_flight_bytes: u64,
         /// Ticks for which requests have been in flight without the match index advancing.
-        quiet_ticks: u32,
+        stalled_ticks: u32,
     },
     Stream,
 }
@@ -110,7 +110,7 @@ pub(crate) struct Progress {
     next_index: Index,
     state: ModeState,
     /// The latest round that the member has echoed.
-    confirmed: Round,
+    echoed_round: Round,
     /// Ticks since the member last echoed a new round.
     silent_ticks: u32,
     pub(crate) sticky_ticks: Option<Ticks>,
@@ -124,7 +124,7 @@ pub(crate) struct Progress {
     pub(crate) awaits_first_response: bool,
     /// The index that a fenced member's log must reach before the member is readmitted. It is chosen once, and does not
     /// rise as the leader's log grows.
-    readmission: Option<Index>,
+    readmission_index: Option<Index>,
     send_limit: SendLimit,
 }
 
@@ -145,14 +145,14 @@ impl Progress {
             match_index: Index::ZERO,
             next_index: last_index.next(),
             state: NEW_PROBE,
-            confirmed: Round(0),
+            echoed_round: Round(0),
             silent_ticks: 0,
             sticky_ticks: None,
             applies: false,
             is_fenced: false,
             is_passive: false,
             awaits_first_response: false,
-            readmission: None,
+            readmission_index: None,
             send_limit: SendLimit::UNLIMITED,
         }
     }
@@ -176,18 +176,18 @@ impl Progress {
 
     pub(crate) fn set_fenced(&mut self, is_fenced: bool) {
         self.is_fenced = is_fenced;
-        self.readmission = None;
+        self.readmission_index = None;
     }
 
-    pub(crate) fn readmission(&self) -> Option<Index> {
-        self.readmission
+    pub(crate) fn readmission_index(&self) -> Option<Index> {
+        self.readmission_index
     }
 
     /// Sets the index that a fenced member's log must reach before the member is readmitted. `index` must cover every
     /// committed entry that the member may have acknowledged and then lost.
-    pub(crate) fn set_readmission(&mut self, index: Index) {
+    pub(crate) fn set_readmission_index(&mut self, index: Index) {
         assert!(self.is_fenced, "a member that counts needs no readmission");
-        self.readmission = Some(index);
+        self.readmission_index = Some(index);
     }
 
     /// Returns the index of the first entry of the next request.
@@ -196,8 +196,8 @@ impl Progress {
     }
 
     /// Returns the latest round that the member has echoed.
-    pub(crate) fn confirmed(&self) -> Round {
-        self.confirmed
+    pub(crate) fn echoed_round(&self) -> Round {
+        self.echoed_round
     }
 
     /// Returns the latest echoed round for the purpose of confirming reads and leases, which is zero for a fenced
@@ -205,7 +205,7 @@ impl Progress {
     pub(crate) fn counted_round(&self) -> Round {
         match self.is_fenced {
             true => Round(0),
-            false => self.confirmed,
+            false => self.echoed_round,
         }
     }
 
@@ -283,7 +283,7 @@ impl Progress {
             ModeState::Replicate {
                 in_flight,
                 in_flight_bytes,
-                quiet_ticks,
+                stalled_ticks,
             } => {
                 assert!(
                     last >= self.next_index,
@@ -291,7 +291,7 @@ impl Progress {
                     self.next_index
                 );
                 if in_flight.is_empty() {
-                    *quiet_ticks = 0;
+                    *stalled_ticks = 0;
                 }
                 in_flight.push_back(InFlightAppend { last, bytes });
                 *in_flight_bytes += bytes;
@@ -305,8 +305,8 @@ impl Progress {
     /// before, because a duplicate or delayed response does not show that it is still alive.
     pub(crate) fn on_response(&mut self, header: ResponseHeader) {
         self.awaits_first_response = false;
-        if header.round > self.confirmed {
-            self.confirmed = header.round;
+        if header.round > self.echoed_round {
+            self.echoed_round = header.round;
             self.silent_ticks = 0;
             self.sticky_ticks = Some(header.sticky_ticks);
             self.applies = header.applies;
@@ -318,7 +318,7 @@ impl Progress {
     pub(crate) fn on_accepted(&mut self, proven: Index) {
         let has_advanced = proven > self.match_index;
         self.match_index = self.match_index.max(proven);
-        let agrees_before_next = proven.next() >= self.next_index;
+        let matches_up_to_next = proven.next() >= self.next_index;
         let took_entries = proven >= self.next_index;
         self.next_index = self.next_index.max(proven.next());
         if took_entries {
@@ -334,17 +334,17 @@ impl Progress {
             ModeState::Probe { has_entries, .. } if *has_entries && !took_entries => {
                 self.send_limit = SendLimit::ONE_ENTRY;
             }
-            ModeState::Probe { .. } if agrees_before_next => self.become_replicate(),
-            ModeState::Stream if agrees_before_next => self.become_probe(self.next_index),
+            ModeState::Probe { .. } if matches_up_to_next => self.become_replicate(),
+            ModeState::Stream if matches_up_to_next => self.become_probe(self.next_index),
             ModeState::Replicate {
                 in_flight,
                 in_flight_bytes,
-                quiet_ticks,
+                stalled_ticks,
             } => {
                 // A request may be delivered in several pieces, each with its own response. So any advance counts as
                 // progress, even if it completes no request.
                 if has_advanced {
-                    *quiet_ticks = 0;
+                    *stalled_ticks = 0;
                     self.send_limit.grow();
                 }
                 while let Some(oldest) = in_flight.pop_front_if(|it| it.last <= proven) {
@@ -386,14 +386,14 @@ impl Progress {
         match &mut self.state {
             ModeState::Replicate {
                 in_flight,
-                quiet_ticks,
+                stalled_ticks,
                 ..
             } => {
                 if in_flight.is_empty() && agreed < self.match_index {
                     // The member lost contact with the leader for a while, and no longer knows how far the logs match.
                     // It cannot commit further entries until a probe has proven the match again.
                     self.become_probe(self.match_index.next());
-                } else if !in_flight.is_empty() && *quiet_ticks >= timeout_ticks {
+                } else if !in_flight.is_empty() && *stalled_ticks >= timeout_ticks {
                     let agreed = agreed.min(self.next_index.previous()).max(self.match_index);
                     self.become_probe(agreed.next());
                     self.note_received();
@@ -449,8 +449,8 @@ impl Progress {
                     .map(|ticks| ticks.saturating_add(passed))
                     .filter(|ticks| *ticks < repeat_ticks);
             }
-            ModeState::Replicate { quiet_ticks, .. } => {
-                *quiet_ticks = quiet_ticks.saturating_add(passed);
+            ModeState::Replicate { stalled_ticks, .. } => {
+                *stalled_ticks = stalled_ticks.saturating_add(passed);
             }
             ModeState::Stream => {}
         }
@@ -464,14 +464,14 @@ impl Progress {
     }
 
     /// Switches to `Stream` mode, because the leader's log no longer has the entries that the member needs. Entries can
-    /// be sent again once the member has everything before `first_held`, the first entry of the leader's log.
-    pub(crate) fn become_stream(&mut self, first_held: Index) {
+    /// be sent again once the member has everything before `log_start`, the first entry of the leader's log.
+    pub(crate) fn become_stream(&mut self, log_start: Index) {
         let next = self.next_index;
         assert!(
-            next < first_held,
-            "{next} is next, and entries are held from {first_held} on"
+            next < log_start,
+            "{next} is next, and entries are held from {log_start} on"
         );
-        self.next_index = self.next_index.max(first_held);
+        self.next_index = self.next_index.max(log_start);
         self.state = ModeState::Stream;
         self.check();
     }
@@ -498,7 +498,7 @@ impl Progress {
         self.state = ModeState::Replicate {
             in_flight,
             in_flight_bytes: 0,
-            quiet_ticks: 0,
+            stalled_ticks: 0,
         };
     }
 

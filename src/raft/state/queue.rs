@@ -126,7 +126,7 @@ mod tests {
 
     /// Each operation has the same effect on the queue as on a plain list.
     #[test]
-    fn it_keeps_the_order_of_what_came() {
+    fn behaves_like_a_plain_list() {
         let (mut queue, mut list) = (Queue::new(), VecDeque::new());
         let mut random = Random::new(1);
         for number in 0..10_000_u32 {

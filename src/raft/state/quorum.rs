@@ -19,22 +19,22 @@ pub(crate) enum Tally {
     Open,
 }
 
-/// Returns the greatest value that a quorum has reached or exceeded, where `number_of` gives each voter's value.
+/// Returns the greatest value that a quorum has reached or exceeded, where `value_of` gives each voter's value.
 /// Returns 0 if there are no voters.
 pub(crate) fn reached(
     configuration: &Configuration,
-    number_of: impl Fn(ReplicaNumber) -> u64,
+    value_of: impl Fn(ReplicaNumber) -> u64,
 ) -> u64 {
-    let incoming = reached_by(&configuration.voters, &number_of);
+    let incoming = reached_by(&configuration.voters, &value_of);
     if configuration.is_joint() {
-        incoming.min(reached_by(&configuration.outgoing_voters, &number_of))
+        incoming.min(reached_by(&configuration.outgoing_voters, &value_of))
     } else {
         incoming
     }
 }
 
 /// Returns whether the voters for which `is_true_of` returns `true` form a quorum.
-pub(crate) fn holds(
+pub(crate) fn is_quorum(
     configuration: &Configuration,
     is_true_of: impl Fn(ReplicaNumber) -> bool,
 ) -> bool {
@@ -46,28 +46,28 @@ pub(crate) fn tally(
     configuration: &Configuration,
     vote_of: impl Fn(ReplicaNumber) -> Option<bool>,
 ) -> Tally {
-    if holds(configuration, |number| vote_of(number) == Some(true)) {
+    if is_quorum(configuration, |number| vote_of(number) == Some(true)) {
         Tally::Won
-    } else if holds(configuration, |number| vote_of(number) != Some(false)) {
+    } else if is_quorum(configuration, |number| vote_of(number) != Some(false)) {
         Tally::Open
     } else {
         Tally::Lost
     }
 }
 
-fn reached_by(voters: &[Member], number_of: &impl Fn(ReplicaNumber) -> u64) -> u64 {
+fn reached_by(voters: &[Member], value_of: &impl Fn(ReplicaNumber) -> u64) -> u64 {
     assert!(
         voters.is_sorted_by(|a, b| a.number < b.number),
         "a voter counts twice in {voters:?}"
     );
-    reached_by_majority(voters.iter().map(|voter| number_of(voter.number)))
+    reached_by_majority(voters.iter().map(|voter| value_of(voter.number)))
 }
 
 /// Returns the greatest value that more than half of the voters have reached or exceeded, given one value per voter.
 /// Returns 0 if there are no values.
-pub(crate) fn reached_by_majority(each: impl Iterator<Item = u64>) -> u64 {
+pub(crate) fn reached_by_majority(values: impl Iterator<Item = u64>) -> u64 {
     let (mut numbers, mut count) = ([0; VOTERS_MAX], 0);
-    for number in each {
+    for number in values {
         let slot = numbers.get_mut(count);
         *slot.unwrap_or_else(|| panic!("more than {VOTERS_MAX} voters in one half")) = number;
         count += 1;
@@ -91,7 +91,7 @@ mod tests {
     use alloc::vec::Vec;
     use margay_types::NodeId;
 
-    fn half(numbers: &[u16]) -> Vec<Member> {
+    fn voter_set(numbers: &[u16]) -> Vec<Member> {
         let member = |&n| Member {
             number: ReplicaNumber::new(n),
             node: NodeId::new(n),
@@ -101,8 +101,8 @@ mod tests {
 
     fn configuration(voters: &[u16], outgoing: &[u16]) -> Configuration {
         Configuration {
-            voters: half(voters),
-            outgoing_voters: half(outgoing),
+            voters: voter_set(voters),
+            outgoing_voters: voter_set(outgoing),
             learners: Vec::new(),
             ..Configuration::default()
         }
@@ -128,11 +128,11 @@ mod tests {
     }
 
     #[test]
-    fn a_joint_configuration_needs_both_halves() {
+    fn a_joint_configuration_needs_both_majorities() {
         let joint = configuration(&[4, 5, 6], &[1, 2, 3]);
-        assert!(!holds(&joint, |number| number.number() >= 4));
-        assert!(!holds(&joint, |number| number.number() <= 3));
-        assert!(holds(&joint, |number| number.number() != 1
+        assert!(!is_quorum(&joint, |number| number.number() >= 4));
+        assert!(!is_quorum(&joint, |number| number.number() <= 3));
+        assert!(is_quorum(&joint, |number| number.number() != 1
             && number.number() != 6));
     }
 

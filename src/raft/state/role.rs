@@ -53,7 +53,7 @@ pub(crate) struct Leader {
     /// Ticks since the latest round started.
     pub(crate) ticks_since_round: u32,
     /// Whether the latest round was started by append requests, which then took the place of heartbeats.
-    pub(crate) is_round_of_append: bool,
+    pub(crate) is_append_round: bool,
     /// For how many more ticks append requests may take the place of heartbeats. Sending real heartbeats restarts this
     /// countdown.
     pub(crate) append_rounds_left_ticks: u32,
@@ -67,7 +67,7 @@ pub(crate) struct Leader {
 }
 
 impl RoleState {
-    pub(crate) fn name(&self) -> Role {
+    pub(crate) fn kind(&self) -> Role {
         match self {
             Self::Follower(_) => Role::Follower,
             Self::PreCandidate(_) => Role::PreCandidate,
@@ -203,7 +203,7 @@ pub(crate) struct Transfer {
 
 impl Transfer {
     /// Counts down `ticks`, and returns the updated transfer. Returns `None` if the transfer has timed out.
-    pub(crate) fn after(self, ticks: u32) -> Option<Self> {
+    pub(crate) fn count_down(self, ticks: u32) -> Option<Self> {
         let left_ticks = self.left_ticks.saturating_sub(ticks);
         (left_ticks > 0).then_some(Self { left_ticks, ..self })
     }

@@ -12,7 +12,7 @@
 const STEP_BYTES: u64 = 2 << 10;
 /// The number of steps after which the limit is lifted. By then, the limit is far larger than the default flow control
 /// window.
-/// Tests: `it_grows_by_proof_from_one_entry_to_no_limit`,
+/// Tests: `the_limit_grows_from_one_entry_to_unlimited`,
 /// `a_member_that_takes_single_entries_is_sent_little_more_than_it_takes`.
 const STEPS: u8 = 16;
 
@@ -31,7 +31,7 @@ impl SendLimit {
         match self.0 {
             0 => 1,
             STEPS => u64::MAX,
-            proofs => STEP_BYTES << proofs,
+            steps => STEP_BYTES << steps,
         }
     }
 
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_grows_by_proof_from_one_entry_to_no_limit() {
+    fn the_limit_grows_from_one_entry_to_unlimited() {
         let mut appetite = SendLimit::ONE_ENTRY;
         let mut limits = alloc::vec![];
         while appetite != SendLimit::UNLIMITED {

@@ -162,7 +162,7 @@ impl ForwardedReads {
     }
 
     /// Returns for how many ticks the oldest read has waited, or `None` if no read is waiting.
-    pub(crate) fn oldest_ticks(&self) -> Option<u32> {
+    pub(crate) fn longest_wait_ticks(&self) -> Option<u32> {
         let oldest = self.waiting.front().map(|forwarded| forwarded.waited_ticks);
         let newest = self.waiting.back().map(|forwarded| forwarded.waited_ticks);
         assert!(

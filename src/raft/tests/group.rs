@@ -235,7 +235,7 @@ impl Group {
                     node.entries.extend(entries.iter().cloned());
                     node.writes.push_back((write, Operation::Append(entries)));
                 }
-                Effect::StoreOwn {
+                Effect::StoreInternal {
                     write,
                     position,
                     kind,

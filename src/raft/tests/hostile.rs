@@ -94,7 +94,7 @@ impl Hostile {
                 outcome: self.outcome(),
                 round: self.round(),
                 sticky_ticks: self.ticks(),
-                applies: self.flag(),
+                is_applying: self.flag(),
                 fenced: false,
             }),
             5 => Message::Heartbeat(Heartbeat {
@@ -108,7 +108,7 @@ impl Hostile {
                 round: self.round(),
                 proven: self.index(),
                 sticky_ticks: self.ticks(),
-                applies: self.flag(),
+                is_applying: self.flag(),
                 wants_checkpoint: self.flag(),
                 fenced: false,
             }),

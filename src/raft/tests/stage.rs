@@ -308,7 +308,7 @@ impl Stage {
             outcome,
             round: Round(0),
             sticky_ticks: Ticks::new(ELECTION_TICKS),
-            applies: true,
+            is_applying: true,
             fenced,
         };
         self.step(from, Message::AppendResponse(response));
@@ -320,7 +320,7 @@ impl Stage {
             round,
             proven: index(proven),
             sticky_ticks: Ticks::new(ELECTION_TICKS),
-            applies: true,
+            is_applying: true,
             wants_checkpoint: false,
             fenced: false,
         };

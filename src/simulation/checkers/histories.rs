@@ -35,7 +35,7 @@ struct LogPrefix {
 impl LogPrefix {
     /// Returns whether this prefix has all entries of `other`.
     fn includes(&self, other: &Self) -> bool {
-        self.last >= other.last && self.lineage.contradiction(&other.lineage).is_none()
+        self.last >= other.last && self.lineage.find_divergence(&other.lineage).is_none()
     }
 }
 

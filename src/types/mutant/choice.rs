@@ -57,8 +57,8 @@ pub fn demand_noticed<'a>(guards: impl IntoIterator<Item = Guard<'a>>) {
             guard.passes(None),
             "{test} {script} fails with no rule broken"
         );
-        let is_allowed = guard.passes(Some(mutant));
-        assert!(!is_allowed, "{test} {script} allows {}", mutant.name());
+        let is_undetected = guard.passes(Some(mutant));
+        assert!(!is_undetected, "{test} {script} allows {}", mutant.name());
         noticed(mutant, &[test, script].join(" "));
     }
 }
@@ -102,7 +102,7 @@ impl Guard<'_> {
     }
 
     /// Runs the test in a child process with the given mutant active, and returns whether the test passed.
-    fn passes(&self, broken: Option<Mutant>) -> bool {
+    fn passes(&self, active: Option<Mutant>) -> bool {
         let program = env::current_exe().expect("a test knows its own file");
         let mut command = Command::new(program);
         command
@@ -111,7 +111,7 @@ impl Guard<'_> {
         if !self.script.is_empty() {
             command.env("MARGAY_SCRIPT", self.script);
         }
-        command.envs(broken.map(|broken| ("MARGAY_MUTANT", broken.name())));
+        command.envs(active.map(|active| ("MARGAY_MUTANT", active.name())));
         let output = command.output().expect("a test can be run");
         output.status.success()
     }

@@ -157,12 +157,12 @@ impl AccessChange {
     /// pattern may have a `*` only at its end. The role `Backup` requires the pattern `*`.
     #[must_use]
     pub fn is_valid(&self) -> bool {
-        let is_fit = |name: &str| {
+        let is_valid_name = |name: &str| {
             (1..=GRANT_NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
         };
         let prefix = self.keyspaces.strip_suffix('*').unwrap_or(&self.keyspaces);
-        is_fit(&self.principal)
-            && is_fit(&self.keyspaces)
+        is_valid_name(&self.principal)
+            && is_valid_name(&self.keyspaces)
             && !prefix.contains('*')
             && (self.role != Some(Role::Backup) || self.keyspaces == ALL_KEYSPACES)
     }

@@ -26,7 +26,7 @@ mod tests {
     use super::is_elsewhere;
 
     #[test]
-    fn only_an_address_that_cannot_be_the_same_is_another_one() {
+    fn an_address_is_elsewhere_only_if_it_certainly_differs() {
         for (listens, known, expected) in [
             ("10.0.0.1:7400", "10.0.0.1:7400", false),
             ("10.0.0.1:7401", "10.0.0.1:7400", true),

@@ -49,12 +49,12 @@ impl AuditAppend {
     /// Returns whether the number of records and the lengths of their texts are within the limits.
     #[must_use]
     pub fn is_valid(&self) -> bool {
-        let is_short = |it: &AuditRecord| {
+        let has_short_texts = |it: &AuditRecord| {
             let texts = [&it.address, &it.action, &it.outcome].into_iter();
             let mut texts = texts.chain(&it.principal);
             texts.all(|text| text.len() <= AUDIT_TEXT_BYTES_MAX)
         };
-        self.records.len() <= AUDIT_PAGE_RECORDS && self.records.iter().all(is_short)
+        self.records.len() <= AUDIT_PAGE_RECORDS && self.records.iter().all(has_short_texts)
     }
 
     /// Returns a `PeerAudit` frame with these records, to be sent to the leader of group 0. The result is empty if the

@@ -158,7 +158,7 @@ impl Survivor {
     pub fn lacks_committed_of(&self, other: &Self) -> bool {
         let lineage = |bytes: &[u8]| Lineage::decode(bytes).unwrap_or_default();
         let contradiction =
-            lineage(&self.lineage).contradiction(&lineage(&other.committed_lineage));
+            lineage(&self.lineage).find_divergence(&lineage(&other.committed_lineage));
         let last = self.remains.last;
         other.committed.index > last.index
             || other.committed.term > last.term

@@ -64,19 +64,20 @@ impl Census {
     /// Returns the stamp of `group`, or `None` if no group with this id exists.
     #[must_use]
     pub fn stamp_of(&self, group: GroupId) -> Option<Stamp> {
-        find(&self.living, group).map(|origin| origin.stamp)
+        find_range(&self.living, group).map(|origin| origin.stamp)
     }
 
     /// Returns whether a group with this id is listed as deleted, whatever its stamp.
     #[must_use]
     pub fn is_deleted(&self, group: GroupId) -> bool {
-        find(&self.deleted, group).is_some()
+        find_range(&self.deleted, group).is_some()
     }
 
     /// Returns the status of the group that has both this id and this stamp.
     #[must_use]
     pub fn standing_of(&self, group: GroupId, stamp: Stamp) -> Standing {
-        let is_in = |origins| find(origins, group).is_some_and(|origin| origin.stamp == stamp);
+        let is_in =
+            |origins| find_range(origins, group).is_some_and(|origin| origin.stamp == stamp);
         if is_in(&self.living) {
             Standing::Living
         } else if is_in(&self.deleted) {
@@ -110,7 +111,7 @@ impl Census {
 }
 
 /// Returns the range that contains `group`.
-fn find(origins: &[Origin], group: GroupId) -> Option<&Origin> {
+fn find_range(origins: &[Origin], group: GroupId) -> Option<&Origin> {
     let at = origins.partition_point(|origin| origin.last < group);
     origins.get(at).filter(|origin| origin.first <= group)
 }
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_its_number_and_its_stamp() {
+    fn a_group_is_identified_by_its_id_and_stamp() {
         let census = Census {
             changed: Index::new(9),
             taken: Index::new(9),
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_is_another_one_if_it_created_other_groups() {
+    fn fits_compares_the_creation_index_and_the_stamp() {
         let mut census = Census {
             living: vec![origin(6, 6, 8)],
             deleted: vec![origin(3, 5, 5)],

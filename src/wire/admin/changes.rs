@@ -95,8 +95,8 @@ impl FromStr for Cause {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const WRONG: &str = "a change has a name such as move-7, leave-4 or rebalance";
-        let node = |number: &str| number.parse().map(NodeId::new).map_err(|_| WRONG);
+        const PARSE_ERROR: &str = "a change has a name such as move-7, leave-4 or rebalance";
+        let node = |number: &str| number.parse().map(NodeId::new).map_err(|_| PARSE_ERROR);
         Ok(match text.split_once('-') {
             None if text == "rebalance" => Self::Rebalance,
             None if text == "refill" => Self::Refill,
@@ -106,9 +106,11 @@ impl FromStr for Cause {
             Some(("remove", number)) => Self::Remove(node(number)?),
             Some(("replace", number)) => Self::Replace(node(number)?),
             Some(("dead", number)) => Self::Dead(node(number)?),
-            Some(("move", number)) => Self::Move(GroupId::new(number.parse().map_err(|_| WRONG)?)),
+            Some(("move", number)) => {
+                Self::Move(GroupId::new(number.parse().map_err(|_| PARSE_ERROR)?))
+            }
             Some(("alter", name)) if !name.is_empty() => Self::Alter(name.to_owned()),
-            Some(_) | None => return Err(WRONG),
+            Some(_) | None => return Err(PARSE_ERROR),
         })
     }
 }
@@ -327,7 +329,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_of_a_change_can_be_typed() {
+    fn the_name_of_a_change_can_be_parsed() {
         let node = NodeId::new(4);
         for cause in [
             Cause::Join(node),

@@ -101,16 +101,16 @@ impl MapFields {
     /// Returns a request for all fields that a server with the given protocol version has.
     #[must_use]
     pub fn of_protocol(protocol: u16) -> Self {
-        let known = SINCE.iter().take_while(|since| since.number() <= protocol);
-        Self(u8::try_from(known.count()).expect("the table is short"))
+        let supported = SINCE.iter().take_while(|since| since.number() <= protocol);
+        Self(u8::try_from(supported.count()).expect("the table is short"))
     }
 
     /// Appends the request to `out`, as a frame with the request number `number`. The body is empty for zero fields,
     /// and otherwise holds the count of fields minus 1.
     pub fn write_request(self, out: &mut Vec<u8>, number: u64) {
         let mut frame = FrameWriter::begin(out, FrameKind::Map, number);
-        if let Some(last) = self.0.checked_sub(1) {
-            encode(frame.body(), &u32::from(last)).expect("a number can be encoded");
+        if let Some(last_field) = self.0.checked_sub(1) {
+            encode(frame.body(), &u32::from(last_field)).expect("a number can be encoded");
         }
         frame.finish();
     }
@@ -120,12 +120,12 @@ impl MapFields {
         if body.is_empty() {
             return Ok(Self(0));
         }
-        let last: u32 = decode("operator request", body)?;
-        match u8::try_from(last) {
-            Ok(last) if usize::from(last) < SINCE.len() => Ok(Self(last + 1)),
+        let last_field: u32 = decode("operator request", body)?;
+        match u8::try_from(last_field) {
+            Ok(last_field) if usize::from(last_field) < SINCE.len() => Ok(Self(last_field + 1)),
             Ok(_) | Err(_) => Err(WireError::BadNumber {
                 what: "field of the map",
-                number: u64::from(last),
+                number: u64::from(last_field),
             }),
         }
     }
@@ -137,7 +137,7 @@ mod tests {
 
     /// A request names only a count of fields, so the table must be sorted by protocol version.
     #[test]
-    fn the_fields_of_a_protocol_are_the_first_of_the_table() {
+    fn the_fields_are_sorted_by_protocol_version() {
         assert!(SINCE.is_sorted());
         let newest = MapFields::of_protocol(Rules::NEWEST.number());
         assert_eq!(usize::from(newest.0), SINCE.len());

@@ -84,12 +84,13 @@ impl KeptNodes {
     pub fn end_if_forgotten(&mut self, own: Incarnation, promised: Ballot) {
         let table = &self.table;
         let row = self.former.iter_mut().find(|it| it.incarnation == own);
-        let (Some(row), Some(last)) = (row, table.revision.history.recoveries().last()) else {
+        let (Some(row), Some(recovery)) = (row, table.revision.history.recoveries().last()) else {
             return;
         };
-        let has_gone_on = table.revision.index > last.kept && promised < last.ballot;
-        let is_taken = (table.members()).any(|it| it.node == row.node && it.since > last.kept);
-        if table.row_of(own).is_none() && (has_gone_on || is_taken) {
+        let has_continued = table.revision.index > recovery.kept && promised < recovery.ballot;
+        let is_number_taken =
+            (table.members()).any(|it| it.node == row.node && it.since > recovery.kept);
+        if table.row_of(own).is_none() && (has_continued || is_number_taken) {
             row.end_as(NodeEnd::Forgotten);
         }
     }
@@ -114,13 +115,13 @@ impl KeptNodes {
         let before = std::mem::replace(&mut self.table, table);
         let table = &self.table;
         if before.revision.history < table.revision.history {
-            let is_newer = |row: &NodeRow| before.row_of(row.incarnation).is_none();
-            self.former.retain(is_newer);
+            let is_not_in_before = |row: &NodeRow| before.row_of(row.incarnation).is_none();
+            self.former.retain(is_not_in_before);
             self.former.extend(before.rows);
         }
         self.former.retain(|row| {
-            table.row_of(row.incarnation).is_none_or(|now| {
-                !now.is_gone() && (row.is_gone() || now.move_count < row.move_count)
+            table.row_of(row.incarnation).is_none_or(|current| {
+                !current.is_gone() && (row.is_gone() || current.move_count < row.move_count)
             })
         });
         let excess = self.former.len().saturating_sub(FORMER_ROWS_MAX);
@@ -139,9 +140,9 @@ mod tests {
     const OWN: Incarnation = Incarnation::new([4; 16]);
     const BALLOT: Ballot = Ballot::new(7);
 
-    /// Returns a table at `index` with node 1. If `fourth` is given, that data directory is node 4. If `is_recovered`,
+    /// Returns a table at `index` with node 1. If `node_4` is given, that data directory is node 4. If `is_recovered`,
     /// the table's history has one forced recovery, which kept the entries up to index 10.
-    fn table(is_recovered: bool, index: u64, fourth: Option<Incarnation>) -> NodeTable {
+    fn table(is_recovered: bool, index: u64, node_4: Option<Incarnation>) -> NodeTable {
         let row = |node, incarnation| NodeRow {
             since: Index::new(index),
             ..NodeRow::from(&MapNode {
@@ -153,13 +154,13 @@ mod tests {
             })
         };
         let mut rows = vec![row(1, Incarnation::new([1; 16]))];
-        rows.extend(fourth.map(|it| row(4, it)));
+        rows.extend(node_4.map(|it| row(4, it)));
         let history = History::FIRST.and(BALLOT, Index::new(10));
         let history = history.filter(|_| is_recovered).unwrap_or_default();
         NodeTable::new(Revision::new(history, Index::new(index)), rows)
     }
 
-    fn end_after(promised: Ballot, tables: &[&NodeTable]) -> Option<NodeEnd> {
+    fn end_after_adopting(promised: Ballot, tables: &[&NodeTable]) -> Option<NodeEnd> {
         let mut kept = KeptNodes::default();
         for table in tables {
             kept.adopt((*table).clone());
@@ -169,24 +170,30 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_forgotten_once_the_recovery_has_gone_on_without_it() {
-        let (joined, absent) = (table(false, 20, Some(OWN)), Ballot::default());
+    fn a_node_is_forgotten_once_the_cluster_continues_without_it() {
+        let (joined, no_promise) = (table(false, 20, Some(OWN)), Ballot::default());
         let (kept, later) = (table(true, 5, None), table(true, 12, None));
-        assert_eq!(end_after(absent, &[&joined, &kept]), None);
+        assert_eq!(end_after_adopting(no_promise, &[&joined, &kept]), None);
         let forgotten = Some(NodeEnd::Forgotten);
-        assert_eq!(end_after(absent, &[&joined, &kept, &later]), forgotten);
+        assert_eq!(
+            end_after_adopting(no_promise, &[&joined, &kept, &later]),
+            forgotten
+        );
         let merged = table(true, 12, Some(OWN));
-        assert_eq!(end_after(absent, &[&joined, &kept, &merged]), None);
+        assert_eq!(
+            end_after_adopting(no_promise, &[&joined, &kept, &merged]),
+            None
+        );
         // A node that took part in the recovery waits for its row to be merged back, unless its number is taken.
-        assert_eq!(end_after(BALLOT, &[&joined, &later]), None);
+        assert_eq!(end_after_adopting(BALLOT, &[&joined, &later]), None);
         let taken = table(true, 13, Some(Incarnation::new([5; 16])));
-        assert_eq!(end_after(BALLOT, &[&joined, &taken]), forgotten);
+        assert_eq!(end_after_adopting(BALLOT, &[&joined, &taken]), forgotten);
     }
 
     #[test]
-    fn a_new_node_outlives_tables_from_before_its_join() {
+    fn tables_from_before_its_join_do_not_end_a_new_node() {
         let replaced = table(true, 12, Some(Incarnation::new([5; 16])));
         let older = [&table(false, 20, None), &table(true, 11, None), &replaced];
-        assert_eq!(end_after(Ballot::default(), &older), None);
+        assert_eq!(end_after_adopting(Ballot::default(), &older), None);
     }
 }

@@ -98,9 +98,9 @@ impl Actual {
 
     /// Returns the nodes of all members, including learners. A node may appear twice.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
-        let whole = self.voters.iter().chain(&self.passive);
-        let whole = whole.map(|(_, node)| *node);
-        whole.chain(self.learners.iter().copied())
+        let non_learners = self.voters.iter().chain(&self.passive);
+        let non_learners = non_learners.map(|(_, node)| *node);
+        non_learners.chain(self.learners.iter().copied())
     }
 }
 

@@ -114,9 +114,9 @@ impl TryFrom<Vec<SlotRange>> for Slots {
     type Error = &'static str;
 
     fn try_from(ranges: Vec<SlotRange>) -> Result<Self, Self::Error> {
-        let begins = ranges.first().is_some_and(|range| range.first == 0);
+        let starts_at_zero = ranges.first().is_some_and(|range| range.first == 0);
         let ends = ranges.last().is_some_and(|range| range.first < SLOT_COUNT);
-        if begins && ends && ranges.is_sorted_by(|one, next| one.first < next.first) {
+        if starts_at_zero && ends && ranges.is_sorted_by(|one, next| one.first < next.first) {
             Ok(Self(ranges))
         } else {
             Err("slot ranges must start at 0, ascend, and end below 16,384")
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn every_slot_has_one_group_and_groups_have_as_many_give_or_take_one() {
+    fn even_gives_each_group_an_equal_share_of_the_slots() {
         for count in [1, 2, 3, 7, 48, 2_048, u32::from(SLOT_COUNT)] {
             let slots = Slots::even(&groups(count)).unwrap();
             let ranges: Vec<_> = slots.ranges().collect();
@@ -243,14 +243,14 @@ mod tests {
     }
 
     #[test]
-    fn slots_are_not_spread_over_no_group_nor_over_more_groups_than_there_are_slots() {
+    fn even_refuses_zero_groups_and_more_groups_than_slots() {
         assert_eq!(Slots::even(&[]), None);
         assert_eq!(Slots::even(&groups(u32::from(SLOT_COUNT) + 1)), None);
     }
 
     /// Every key must have exactly one group.
     #[test]
-    fn ranges_that_leave_a_slot_out_or_contradict_each_other_are_not_read() {
+    fn decoding_rejects_ranges_with_gaps_or_overlaps() {
         let read = |firsts: &[u16]| {
             let range = |first: &u16| (*first, GroupId::new(1));
             let mut bytes = Vec::new();

@@ -57,14 +57,14 @@ impl CommandTimes {
     }
 
     /// Applies a function to each pair of corresponding fields.
-    fn combine(self, other: Self, by: fn(u64, u64) -> u64) -> Self {
+    fn combine(self, other: Self, operation: fn(u64, u64) -> u64) -> Self {
         Self {
-            commands: by(self.commands, other.commands),
-            batch_ns: by(self.batch_ns, other.batch_ns),
-            paced_ns: by(self.paced_ns, other.paced_ns),
-            disk_ns: by(self.disk_ns, other.disk_ns),
-            quorum_ns: by(self.quorum_ns, other.quorum_ns),
-            apply_ns: by(self.apply_ns, other.apply_ns),
+            commands: operation(self.commands, other.commands),
+            batch_ns: operation(self.batch_ns, other.batch_ns),
+            paced_ns: operation(self.paced_ns, other.paced_ns),
+            disk_ns: operation(self.disk_ns, other.disk_ns),
+            quorum_ns: operation(self.quorum_ns, other.quorum_ns),
+            apply_ns: operation(self.apply_ns, other.apply_ns),
         }
     }
 }

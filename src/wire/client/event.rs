@@ -71,7 +71,7 @@ impl Event<'_> {
 /// Fails if the body is too short, or if its reserved bytes are not zero.
 pub fn event(body: &[u8]) -> Result<Event<'_>, WireError> {
     let (layout, payload) = layout::take::<Layout>("event", body)?;
-    layout::zeros("event", layout.zero.as_bytes())?;
+    layout::check_zeros("event", layout.zero.as_bytes())?;
     Ok(Event {
         attachment: Attachment(layout.attachment.get()),
         number: layout.number.get(),
@@ -130,7 +130,7 @@ impl Listen {
 /// # Errors
 /// Fails if the body has the wrong length.
 pub fn listen(body: &[u8]) -> Result<Listen, WireError> {
-    let layout: &ListenLayout = layout::exactly("listen", body)?;
+    let layout: &ListenLayout = layout::view_exact("listen", body)?;
     Ok(Listen {
         attachment: Attachment(layout.attachment.get()),
         binding: layout.binding.get(),

@@ -22,7 +22,7 @@ use super::event::Listen;
 use super::request::{Attachment, Query, query};
 use crate::error::WireError;
 use crate::frame::{AnyKind, FrameWriter};
-use crate::layout::{exactly, flag, take, zeros};
+use crate::layout::{check_zeros, read_flag, take, view_exact};
 use margay_types::{GroupId, Index, NodeId, Stamp};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -170,9 +170,9 @@ impl Renew {
     }
 
     pub(super) fn read(body: &[u8]) -> Result<Self, WireError> {
-        let layout: &RenewLayout = exactly("renew", body)?;
-        zeros("renew", &layout.zero)?;
-        let is_urgent = flag("renew", layout.is_urgent)?;
+        let layout: &RenewLayout = view_exact("renew", body)?;
+        check_zeros("renew", &layout.zero)?;
+        let is_urgent = read_flag("renew", layout.is_urgent)?;
         Ok(Self::new(Attachment(layout.attachment.get()), is_urgent))
     }
 }
@@ -198,8 +198,8 @@ impl Receipt {
     }
 
     pub(super) fn read(body: &[u8]) -> Result<Self, WireError> {
-        let layout: &ReceiptLayout = exactly("receipt", body)?;
-        zeros("receipt", &layout.zero)?;
+        let layout: &ReceiptLayout = view_exact("receipt", body)?;
+        check_zeros("receipt", &layout.zero)?;
         let listen = Listen {
             attachment: Attachment(layout.attachment.get()),
             binding: layout.binding.get(),
@@ -228,7 +228,7 @@ impl<'a> RecentQuery<'a> {
 
     pub(super) fn read(body: &'a [u8]) -> Result<Self, WireError> {
         let ([age_ms_max, zero], rest) = take::<[U32; 2]>("query", body)?;
-        zeros("query", zero.as_bytes())?;
+        check_zeros("query", zero.as_bytes())?;
         Ok(Self::new(query(rest)?, age_ms_max.get()))
     }
 }
@@ -274,8 +274,8 @@ impl Identify {
     }
 
     pub(super) fn read(body: &[u8]) -> Result<Self, WireError> {
-        let layout: &IdentifyLayout = exactly("identify", body)?;
-        zeros("identify", layout.zero.as_bytes())?;
+        let layout: &IdentifyLayout = view_exact("identify", body)?;
+        check_zeros("identify", layout.zero.as_bytes())?;
         let (group, index) = (layout.group.get(), layout.index.get());
         Ok(Self::new(GroupId::new(group), Index::new(index)))
     }
@@ -309,7 +309,7 @@ impl<'a> Identity<'a> {
     /// Fails if the output is too short, or if its reserved bytes are not zero.
     pub fn decode(output: &'a [u8]) -> Result<Self, WireError> {
         let (layout, name) = take::<IdentityLayout>("identity", output)?;
-        zeros("identity", layout.zero.as_bytes())?;
+        check_zeros("identity", layout.zero.as_bytes())?;
         let machine = str::from_utf8(name).ok().filter(|name| !name.is_empty());
         let stamp = Stamp::new(layout.stamp.get());
         Ok(Self::new(stamp, layout.recovery.get(), machine))
@@ -324,7 +324,7 @@ mod tests {
     use margay_types::{OperationId, SequenceNumber};
 
     #[test]
-    fn each_frame_is_read_as_it_was_written_and_refused_if_it_is_cut_off() {
+    fn frames_round_trip_and_truncated_frames_are_rejected() {
         let attachment = Attachment(7);
         let listen = Listen {
             attachment,

@@ -23,7 +23,7 @@
 
 use crate::error::WireError;
 use crate::frame::{AnyKind, FRAME_BYTES_MAX, FrameKind, FrameWriter, HEADER_BYTES};
-use crate::layout::{end, exactly, take, zeros};
+use crate::layout::{check_zeros, end, take, view_exact};
 use margay_types::Overflow;
 use margay_types::{ClientId, GroupId, Index, OperationId, SequenceNumber, SessionId};
 use zerocopy::little_endian::{U16, U32, U64};
@@ -234,7 +234,7 @@ impl Open {
     /// session's events. Servers that do not support events accept only the default policy.
     pub fn write_with_overflow(&self, out: &mut Vec<u8>, request: u64, overflow: Overflow) {
         let number = U32::new(overflow as u32);
-        let more = match overflow == Overflow::default() {
+        let overflow_bytes = match overflow == Overflow::default() {
             true => &[],
             false => number.as_bytes(),
         };
@@ -244,7 +244,12 @@ impl Open {
             group: U32::new(self.group.number()),
             timeout_ms: U32::new(self.timeout_ms),
         };
-        write(out, FrameKind::Open, request, [layout.as_bytes(), more]);
+        write(
+            out,
+            FrameKind::Open,
+            request,
+            [layout.as_bytes(), overflow_bytes],
+        );
     }
 }
 
@@ -375,7 +380,7 @@ impl KeepAlive {
 /// # Errors
 /// Fails if the body has the wrong length.
 pub fn open(body: &[u8]) -> Result<Open, WireError> {
-    let layout: &OpenLayout = exactly("open", body)?;
+    let layout: &OpenLayout = view_exact("open", body)?;
     Ok(Open {
         client: ClientId::new(layout.client),
         attempt: layout.attempt.get(),
@@ -390,10 +395,10 @@ pub fn open(body: &[u8]) -> Result<Open, WireError> {
 /// # Errors
 /// Fails if the body has the wrong length, or if the policy is unknown.
 pub fn open_with_overflow(body: &[u8]) -> Result<(Open, Overflow), WireError> {
-    let (layout, more) = take::<OpenLayout>("open", body)?;
-    let number = match more {
+    let (layout, overflow_bytes) = take::<OpenLayout>("open", body)?;
+    let number = match overflow_bytes {
         [] => 0,
-        _ => exactly::<U32>("open", more)?.get(),
+        _ => view_exact::<U32>("open", overflow_bytes)?.get(),
     };
     let unknown = WireError::BadNumber {
         what: "overflow",
@@ -411,7 +416,7 @@ pub fn open_with_overflow(body: &[u8]) -> Result<(Open, Overflow), WireError> {
 /// Fails if the body is too short, or if its reserved bytes are not zero.
 pub fn loose_command(body: &[u8]) -> Result<LooseCommand<'_>, WireError> {
     let ([group, zero], payload) = take::<[U32; 2]>("command", body)?;
-    zeros("command", zero.as_bytes())?;
+    check_zeros("command", zero.as_bytes())?;
     let group = GroupId::new(group.get());
     Ok(LooseCommand { group, payload })
 }
@@ -421,7 +426,7 @@ pub fn loose_command(body: &[u8]) -> Result<LooseCommand<'_>, WireError> {
 /// # Errors
 /// Fails if the body has the wrong length.
 pub fn attach(body: &[u8]) -> Result<Attach, WireError> {
-    let layout: &AttachLayout = exactly("attach", body)?;
+    let layout: &AttachLayout = view_exact("attach", body)?;
     Ok(Attach {
         client: ClientId::new(layout.client),
         session: SessionId::new(layout.session.get()),
@@ -437,7 +442,7 @@ pub fn attach(body: &[u8]) -> Result<Attach, WireError> {
 /// Fails if the body is too short, or if its reserved bytes are not zero.
 pub fn command(body: &[u8]) -> Result<Command<'_>, WireError> {
     let (layout, payload) = take::<AttachmentLayout>("command", body)?;
-    zeros("command", layout.zero.as_bytes())?;
+    check_zeros("command", layout.zero.as_bytes())?;
     Ok(Command {
         attachment: Attachment(layout.attachment.get()),
         payload,
@@ -450,7 +455,7 @@ pub fn command(body: &[u8]) -> Result<Command<'_>, WireError> {
 /// Fails if the body is too short, if its reserved bytes are not zero, or if the level is unknown.
 pub fn query(body: &[u8]) -> Result<Query<'_>, WireError> {
     let (layout, payload) = take::<QueryLayout>("query", body)?;
-    zeros("query", &layout.zero)?;
+    check_zeros("query", &layout.zero)?;
     Ok(Query {
         attachment: Attachment(layout.attachment.get()),
         group: GroupId::new(layout.group.get()),
@@ -465,8 +470,8 @@ pub fn query(body: &[u8]) -> Result<Query<'_>, WireError> {
 /// Decodes the items in the body of a [`FrameKind::KeepAlive`] frame. The caller should stop at the first error.
 pub fn keep_alive(body: &[u8]) -> impl Iterator<Item = Result<KeepAliveItem, WireError>> + '_ {
     body.chunks(size_of::<KeepAliveLayout>()).map(|chunk| {
-        let layout: &KeepAliveLayout = exactly("keep-alive", chunk)?;
-        zeros("keep-alive", layout.zero.as_bytes())?;
+        let layout: &KeepAliveLayout = view_exact("keep-alive", chunk)?;
+        check_zeros("keep-alive", layout.zero.as_bytes())?;
         Ok(KeepAliveItem {
             attachment: Attachment(layout.attachment.get()),
             acknowledged_below: SequenceNumber::new(layout.acknowledged_below.get()),
@@ -481,7 +486,7 @@ pub fn keep_alive(body: &[u8]) -> impl Iterator<Item = Result<KeepAliveItem, Wir
 /// Fails if the body has the wrong length, or if its reserved bytes are not zero.
 pub fn close(body: &[u8]) -> Result<Close, WireError> {
     let (layout, remainder) = take::<AttachmentLayout>("close", body)?;
-    zeros("close", layout.zero.as_bytes())?;
+    check_zeros("close", layout.zero.as_bytes())?;
     end("close", remainder)?;
     Ok(Close {
         attachment: Attachment(layout.attachment.get()),

@@ -22,7 +22,7 @@ use super::request::Attachment;
 use crate::code::{AnyCode, Code};
 use crate::error::WireError;
 use crate::frame::{FRAME_BYTES_MAX, FrameKind, FrameWriter, HEADER_BYTES};
-use crate::layout::{exactly, take, zeros};
+use crate::layout::{check_zeros, take, view_exact};
 use crate::refusal::Refusal;
 use margay_types::{Index, NodeId, SequenceNumber, SessionId, Term};
 use zerocopy::little_endian::{U16, U32, U64};
@@ -132,7 +132,7 @@ const _: () = assert!(size_of::<AttachedLayout>() == 32 && size_of::<DetachedLay
 pub const OUTPUT_BYTES_MAX: usize = FRAME_BYTES_MAX - HEADER_BYTES - size_of::<HeadLayout>();
 
 /// The value of the head's `flag` if some session did not receive a command's events in time.
-const UNRECEIVED: U16 = U16::new(0x8000);
+const EVENTS_UNRECEIVED: U16 = U16::new(0x8000);
 
 impl HeadLayout {
     fn new(code: AnyCode, head: ResponseHead) -> Self {
@@ -194,7 +194,7 @@ pub fn write_done(out: &mut Vec<u8>, request: u64, head: ResponseHead, output: &
 pub fn write_unreceived(out: &mut Vec<u8>, request: u64, head: ResponseHead, output: &[u8]) {
     let mut frame = FrameWriter::begin(out, FrameKind::Response, request);
     let head = HeadLayout {
-        flag: UNRECEIVED,
+        flag: EVENTS_UNRECEIVED,
         ..HeadLayout::new(AnyCode::Done, head)
     };
     frame.body().extend_from_slice(head.as_bytes());
@@ -206,7 +206,7 @@ pub fn write_unreceived(out: &mut Vec<u8>, request: u64, head: ResponseHead, out
 /// command's events in time.
 #[must_use]
 pub fn is_unreceived(body: &[u8]) -> bool {
-    take::<HeadLayout>("response", body).is_ok_and(|(head, _)| head.flag == UNRECEIVED)
+    take::<HeadLayout>("response", body).is_ok_and(|(head, _)| head.flag == EVENTS_UNRECEIVED)
 }
 
 /// Appends a response with `refusal` to `out`. If the refusal has a leader hint, the hint's term replaces the term in
@@ -286,8 +286,8 @@ pub fn write_detached(out: &mut Vec<u8>, request: u64, detached: impl Iterator<I
 /// a refusal is malformed.
 pub fn response(body: &[u8]) -> Result<Response<'_>, WireError> {
     let (layout, output) = take::<HeadLayout>("response", body)?;
-    if layout.flag != UNRECEIVED {
-        zeros("response", layout.flag.as_bytes())?;
+    if layout.flag != EVENTS_UNRECEIVED {
+        check_zeros("response", layout.flag.as_bytes())?;
     }
     let head = ResponseHead {
         term: Term::new(layout.term.get()),
@@ -309,8 +309,8 @@ pub fn response(body: &[u8]) -> Result<Response<'_>, WireError> {
 /// Fails if the output has the wrong length, if its reserved bytes are not zero, or if the session id is 0. A session
 /// id is the index of a log entry, so it is at least 1.
 pub fn attached(output: &[u8]) -> Result<Attached, WireError> {
-    let layout: &AttachedLayout = exactly("attached", output)?;
-    zeros("attached", layout.zero.as_bytes())?;
+    let layout: &AttachedLayout = view_exact("attached", output)?;
+    check_zeros("attached", layout.zero.as_bytes())?;
     if layout.session == U64::ZERO {
         return Err(WireError::BadNumber {
             what: "session",
@@ -330,8 +330,8 @@ pub fn attached(output: &[u8]) -> Result<Attached, WireError> {
 /// first error.
 pub fn detached(output: &[u8]) -> impl Iterator<Item = Result<Detached, WireError>> + '_ {
     output.chunks(size_of::<DetachedLayout>()).map(|chunk| {
-        let layout: &DetachedLayout = exactly("detached", chunk)?;
-        zeros("detached", layout.zero.as_bytes())?;
+        let layout: &DetachedLayout = view_exact("detached", chunk)?;
+        check_zeros("detached", layout.zero.as_bytes())?;
         let leader = layout.leader.get();
         Ok(Detached {
             attachment: Attachment(layout.attachment.get()),

@@ -81,12 +81,12 @@ impl Position {
 
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('.');
-        let mut next = || u64::from_str_radix(parts.next()?, 16).ok();
+        let mut next_number = || u64::from_str_radix(parts.next()?, 16).ok();
         let position = Self {
-            group: GroupId::new(next()?.try_into().ok()?),
-            stamp: Stamp::new(next()?),
-            recovery: next()?.try_into().ok()?,
-            index: Index::new(next()?),
+            group: GroupId::new(next_number()?.try_into().ok()?),
+            stamp: Stamp::new(next_number()?),
+            recovery: next_number()?.try_into().ok()?,
+            index: Index::new(next_number()?),
         };
         parts.next().is_none().then_some(position)
     }
@@ -96,9 +96,17 @@ impl fmt::Display for Token {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let cluster = u128::from_be_bytes(self.cluster.bytes());
         let mut text = format!("{PREFIX}-{cluster:032x}");
-        for it in &self.positions {
-            let (group, stamp, index) = (it.group.number(), it.stamp.number(), it.index.number());
-            write!(text, "-{group:x}.{stamp:x}.{:x}.{index:x}", it.recovery)?;
+        for position in &self.positions {
+            let (group, stamp, index) = (
+                position.group.number(),
+                position.stamp.number(),
+                position.index.number(),
+            );
+            write!(
+                text,
+                "-{group:x}.{stamp:x}.{:x}.{index:x}",
+                position.recovery
+            )?;
         }
         write!(formatter, "{text}-{:08x}", crc32c::crc32c(text.as_bytes()))
     }
@@ -130,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_read_back_whole_or_not_at_all() {
+    fn a_token_round_trips_and_a_damaged_one_is_rejected() {
         let position = |group| {
             let (stamp, index) = (Stamp::new(u64::MAX), Index::new(0x1234));
             Position::new(GroupId::new(group), stamp, 3, index)

@@ -23,7 +23,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 /// The size of an append's head, the part of the body before the log records.
 pub const APPEND_HEAD_BYTES: usize = size_of::<AppendHead>();
 
-const WHAT: &str = "append head";
+const LAYOUT_NAME: &str = "append head";
 
 /// The flag that allows the records to end before the index `last`.
 const MAY_SHORTEN: u32 = 1;
@@ -77,7 +77,7 @@ impl AppendHead {
     }
 
     /// Converts this head to an `AppendEntries`, which describes the request but contains no records.
-    fn entries(&self) -> AppendEntries {
+    fn request(&self) -> AppendEntries {
         AppendEntries {
             term: Term::new(self.term.get()),
             previous: Position {
@@ -100,8 +100,8 @@ impl AppendHead {
 /// Fails if the head is too short, if it has unknown flags or non-zero reserved bytes, or if `last` is below the
 /// previous index.
 pub fn append(body: &[u8]) -> Result<(Envelope, AppendEntries, &[u8]), WireError> {
-    let (head, records) = layout::take::<AppendHead>(WHAT, body)?;
-    layout::zeros(WHAT, head.zero.as_bytes())?;
+    let (head, records) = layout::take::<AppendHead>(LAYOUT_NAME, body)?;
+    layout::check_zeros(LAYOUT_NAME, head.zero.as_bytes())?;
     let flags = head.flags.get();
     if flags & !MAY_SHORTEN != 0 {
         return Err(WireError::BadNumber {
@@ -114,7 +114,7 @@ pub fn append(body: &[u8]) -> Result<(Envelope, AppendEntries, &[u8]), WireError
             what: "append head: last before previous",
         });
     }
-    Ok((head.envelope.into(), head.entries(), records))
+    Ok((head.envelope.into(), head.request(), records))
 }
 
 #[cfg(test)]
@@ -132,7 +132,7 @@ mod tests {
         }
     }
 
-    fn entries() -> AppendEntries {
+    fn request() -> AppendEntries {
         AppendEntries {
             term: Term::new(5),
             previous: Position {
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn the_layout_is_the_one_drawn_above() {
-        let mut body = AppendHead::new(envelope(), &entries()).as_bytes().to_vec();
+        let mut body = AppendHead::new(envelope(), &request()).as_bytes().to_vec();
         let mut expected = vec![
             7, 0, 0, 0, 1, 0, 2, 0, 5, 0, 0, 0, 1, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0,
         ];
@@ -158,13 +158,13 @@ mod tests {
         }
         assert_eq!(body, expected);
         body.extend_from_slice(b"records");
-        assert_eq!(append(&body), Ok((envelope(), entries(), &b"records"[..])));
+        assert_eq!(append(&body), Ok((envelope(), request(), &b"records"[..])));
     }
 
     #[test]
-    fn a_frame_whose_records_were_appended_apart_is_whole() {
+    fn a_head_and_separately_written_records_form_a_valid_frame() {
         let mut stream = Vec::new();
-        AppendHead::new(envelope(), &entries()).write(&mut stream, 16);
+        AppendHead::new(envelope(), &request()).write(&mut stream, 16);
         stream.extend_from_slice(&[0xab; 16]);
         let mut splitter = Splitter::default();
         let frames: Vec<_> = splitter.split(&stream).collect();
@@ -181,7 +181,7 @@ mod tests {
     fn an_append_that_ends_before_it_starts_is_refused() {
         let backwards = AppendEntries {
             last: Index::new(9),
-            ..entries()
+            ..request()
         };
         let body = AppendHead::new(envelope(), &backwards).as_bytes().to_vec();
         assert!(append(&body).is_err());

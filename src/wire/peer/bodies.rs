@@ -15,7 +15,7 @@
 //! * `stable_index`: the index up to which the log is durable on the members that the group waits for.
 
 use crate::error::WireError;
-use crate::layout::{flag, take, zeros};
+use crate::layout::{check_zeros, read_flag, take};
 use margay_raft::message::{
     AppendOutcome, AppendResponse, Heartbeat, HeartbeatResponse, ReadIndexResponse, Recollection,
 };
@@ -107,7 +107,7 @@ pub(super) fn accepted_body(response: &AppendResponse, proven: Index) -> AppendA
         proven: U64::new(proven.number()),
         round: U64::new(response.round.0),
         sticky_ticks: U32::new(response.sticky_ticks.number()),
-        applies: u8::from(response.applies),
+        applies: u8::from(response.is_applying),
         fenced: u8::from(response.fenced),
         zero: [0; 2],
     }
@@ -124,7 +124,7 @@ pub(super) fn refused_body(
         round: U64::new(response.round.0),
         hint_term: U32::new(hint.term.number()),
         sticky_ticks: U32::new(response.sticky_ticks.number()),
-        applies: u8::from(response.applies),
+        applies: u8::from(response.is_applying),
         fenced: u8::from(response.fenced),
         zero: [0; 6],
     }
@@ -146,7 +146,7 @@ impl From<&HeartbeatResponse> for HeartbeatResponseBody {
             round: U64::new(answer.round.0),
             proven: U64::new(answer.proven.number()),
             sticky_ticks: U32::new(answer.sticky_ticks.number()),
-            applies: u8::from(answer.applies),
+            applies: u8::from(answer.is_applying),
             wants_checkpoint: u8::from(answer.wants_checkpoint),
             fenced: u8::from(answer.fenced),
             zero: 0,
@@ -166,13 +166,13 @@ impl From<&ReadIndexResponse> for ReadIndexResponseBody {
 }
 
 impl From<&MemberPromises> for RecollectionBody {
-    fn from(it: &MemberPromises) -> Self {
+    fn from(source: &MemberPromises) -> Self {
         Self {
-            committed_index: U64::new(it.committed.index.number()),
-            matched_index: U64::new(it.matched.index.number()),
-            committed_term: U32::new(it.committed.term.number()),
-            matched_term: U32::new(it.matched.term.number()),
-            answered: U32::new(it.answered.number()),
+            committed_index: U64::new(source.committed.index.number()),
+            matched_index: U64::new(source.matched.index.number()),
+            committed_term: U32::new(source.committed.term.number()),
+            matched_term: U32::new(source.matched.term.number()),
+            answered: U32::new(source.highest_term.number()),
             zero: [0; 4],
         }
     }
@@ -180,7 +180,7 @@ impl From<&MemberPromises> for RecollectionBody {
 
 pub(super) fn read_position(body: &[u8]) -> Result<(Position, &[u8]), WireError> {
     let (layout, remainder) = take::<PositionBody>("entry", body)?;
-    zeros("entry", &layout.zero)?;
+    check_zeros("entry", &layout.zero)?;
     Ok((position(layout.term, layout.index), remainder))
 }
 
@@ -192,12 +192,12 @@ pub(super) fn position(term: U32, index: U64) -> Position {
 }
 
 pub(super) fn read_recollection(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
-    let (it, remainder) = take::<RecollectionBody>("recollection", body)?;
-    zeros("recollection", &it.zero)?;
+    let (source, remainder) = take::<RecollectionBody>("recollection", body)?;
+    check_zeros("recollection", &source.zero)?;
     let promises = MemberPromises {
-        committed: position(it.committed_term, it.committed_index),
-        matched: position(it.matched_term, it.matched_index),
-        answered: Term::new(it.answered.get()),
+        committed: position(source.committed_term, source.committed_index),
+        matched: position(source.matched_term, source.matched_index),
+        highest_term: Term::new(source.answered.get()),
     };
     let recollection = Recollection { term, promises };
     Ok((Message::Recollection(recollection), remainder))
@@ -206,14 +206,14 @@ pub(super) fn read_recollection(term: Term, body: &[u8]) -> Result<(Message, &[u
 /// Returns the candidate's last log position, the `transfer` flag, and the remaining bytes.
 pub(super) fn read_vote_request(body: &[u8]) -> Result<(Position, bool, &[u8]), WireError> {
     let (request, remainder) = take::<VoteRequestBody>("vote request", body)?;
-    zeros("vote request", &request.zero)?;
+    check_zeros("vote request", &request.zero)?;
     let last = Position {
         term: Term::new(request.last_term.get()),
         index: Index::new(request.last_index.get()),
     };
     Ok((
         last,
-        flag("vote request transfer", request.transfer)?,
+        read_flag("vote request transfer", request.transfer)?,
         remainder,
     ))
 }
@@ -221,13 +221,13 @@ pub(super) fn read_vote_request(body: &[u8]) -> Result<(Position, bool, &[u8]), 
 /// Returns whether the vote was granted, and the remaining bytes.
 pub(super) fn read_vote_response(body: &[u8]) -> Result<(bool, &[u8]), WireError> {
     let (response, remainder) = take::<VoteResponseBody>("vote", body)?;
-    zeros("vote", &response.zero)?;
-    Ok((flag("vote granted", response.granted)?, remainder))
+    check_zeros("vote", &response.zero)?;
+    Ok((read_flag("vote granted", response.granted)?, remainder))
 }
 
 pub(super) fn read_accepted(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
     let (accepted, remainder) = take::<AppendAcceptedBody>("append accepted", body)?;
-    zeros("append accepted", &accepted.zero)?;
+    check_zeros("append accepted", &accepted.zero)?;
     let response = AppendResponse {
         term,
         outcome: AppendOutcome::Accepted {
@@ -235,15 +235,15 @@ pub(super) fn read_accepted(term: Term, body: &[u8]) -> Result<(Message, &[u8]),
         },
         round: Round(accepted.round.get()),
         sticky_ticks: Ticks::new(accepted.sticky_ticks.get()),
-        applies: flag("append accepted applies", accepted.applies)?,
-        fenced: flag("append accepted fenced", accepted.fenced)?,
+        is_applying: read_flag("append accepted applies", accepted.applies)?,
+        fenced: read_flag("append accepted fenced", accepted.fenced)?,
     };
     Ok((Message::AppendResponse(response), remainder))
 }
 
 pub(super) fn read_refused(term: Term, body: &[u8]) -> Result<(Message, &[u8]), WireError> {
     let (refused, remainder) = take::<AppendRefusedBody>("append refused", body)?;
-    zeros("append refused", &refused.zero)?;
+    check_zeros("append refused", &refused.zero)?;
     let hint = Position {
         term: Term::new(refused.hint_term.get()),
         index: Index::new(refused.hint_index.get()),
@@ -256,8 +256,8 @@ pub(super) fn read_refused(term: Term, body: &[u8]) -> Result<(Message, &[u8]), 
         },
         round: Round(refused.round.get()),
         sticky_ticks: Ticks::new(refused.sticky_ticks.get()),
-        applies: flag("append refused applies", refused.applies)?,
-        fenced: flag("append refused fenced", refused.fenced)?,
+        is_applying: read_flag("append refused applies", refused.applies)?,
+        fenced: read_flag("append refused fenced", refused.fenced)?,
     };
     Ok((Message::AppendResponse(response), remainder))
 }
@@ -278,18 +278,18 @@ pub(super) fn read_heartbeat_response(
     body: &[u8],
 ) -> Result<(Message, &[u8]), WireError> {
     let (answer, remainder) = take::<HeartbeatResponseBody>("heartbeat response", body)?;
-    zeros("heartbeat response", &[answer.zero])?;
+    check_zeros("heartbeat response", &[answer.zero])?;
     let response = HeartbeatResponse {
         term,
         round: Round(answer.round.get()),
         proven: Index::new(answer.proven.get()),
         sticky_ticks: Ticks::new(answer.sticky_ticks.get()),
-        applies: flag("heartbeat response applies", answer.applies)?,
-        wants_checkpoint: flag(
+        is_applying: read_flag("heartbeat response applies", answer.applies)?,
+        wants_checkpoint: read_flag(
             "heartbeat response wants checkpoint",
             answer.wants_checkpoint,
         )?,
-        fenced: flag("heartbeat response fenced", answer.fenced)?,
+        fenced: read_flag("heartbeat response fenced", answer.fenced)?,
     };
     Ok((Message::HeartbeatResponse(response), remainder))
 }
@@ -299,8 +299,8 @@ pub(super) fn read_read_index_response(
     body: &[u8],
 ) -> Result<(Message, &[u8]), WireError> {
     let (answer, remainder) = take::<ReadIndexResponseBody>("read index response", body)?;
-    zeros("read index response", &answer.zero)?;
-    let known = flag("read index response known", answer.known)?;
+    check_zeros("read index response", &answer.zero)?;
+    let known = read_flag("read index response known", answer.known)?;
     let response = ReadIndexResponse {
         term,
         request: answer.request.get(),

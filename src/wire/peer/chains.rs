@@ -109,7 +109,7 @@ mod tests {
     use margay_types::{GroupId, ReplicaNumber};
 
     #[test]
-    fn words_are_read_as_they_were_written() {
+    fn chain_messages_round_trip() {
         let message = |number: u16, says| ChainWord {
             envelope: Envelope {
                 group: GroupId::new(7),

@@ -40,7 +40,7 @@ mod tests {
     use crate::splitter::Splitter;
 
     #[test]
-    fn room_is_read_as_it_was_written() {
+    fn a_free_space_report_round_trips() {
         for has_space in [true, false] {
             let mut bytes = Vec::new();
             write_room(&mut bytes, has_space);

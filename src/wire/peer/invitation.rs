@@ -19,7 +19,7 @@ use margay_types::Index;
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-const WHAT: &str = "an invitation";
+const FORMAT_NAME: &str = "an invitation";
 
 /// A leader's request that the receiving node create a replica of the leader's group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub fn write_invitation(out: &mut Vec<u8>, invitation: &Invitation<'_>) -> Resul
     let machine = invitation.machine.as_bytes();
     let have = size_of::<Layout>() + machine.len() + invitation.description.len();
     let max = FRAME_BYTES_MAX - HEADER_BYTES;
-    let what = WHAT;
+    let what = FORMAT_NAME;
     if have > max {
         return Err(WireError::TooLong { what, have, max });
     }
@@ -81,15 +81,15 @@ pub fn write_invitation(out: &mut Vec<u8>, invitation: &Invitation<'_>) -> Resul
 /// # Errors
 /// Fails if the body is too short, or if the name of the state machine is not UTF-8.
 pub fn invitation(body: &[u8]) -> Result<Invitation<'_>, WireError> {
-    let bad = || WireError::BadBody { what: WHAT };
-    let (layout, remainder) = layout::take::<Layout>(WHAT, body)?;
-    let length = usize::try_from(layout.machine_length.get()).map_err(|_| bad())?;
-    let (machine, description) = remainder.split_at_checked(length).ok_or_else(bad)?;
+    let bad_body = || WireError::BadBody { what: FORMAT_NAME };
+    let (layout, remainder) = layout::take::<Layout>(FORMAT_NAME, body)?;
+    let length = usize::try_from(layout.machine_length.get()).map_err(|_| bad_body())?;
+    let (machine, description) = remainder.split_at_checked(length).ok_or_else(bad_body)?;
     Ok(Invitation {
         envelope: layout.envelope.into(),
         recovery_number: layout.recovery_number.get(),
         configuration: Index::new(layout.configuration.get()),
-        machine: core::str::from_utf8(machine).map_err(|_| bad())?,
+        machine: core::str::from_utf8(machine).map_err(|_| bad_body())?,
         description,
     })
 }

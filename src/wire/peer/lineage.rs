@@ -13,7 +13,7 @@
 //! * `Request`: no content.
 //! * `Leader`: the encoded lineage of the leader's whole log.
 //! * `Committed`: the encoded lineage of a follower's committed entries.
-//! * `Started`: the last index (`u64`) and the term (`u32`) that the sender found on its disk at startup.
+//! * `StartupPosition`: the last index (`u64`) and the term (`u32`) that the sender found on its disk at startup.
 
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
@@ -37,10 +37,10 @@ struct Layout {
     zero: [u8; 3],
 }
 
-/// The content of a `Started` message.
+/// The content of a `StartupPosition` message.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
-struct StartLayout {
+struct StartedLayout {
     index: U64,
     term: U32,
 }
@@ -48,19 +48,19 @@ struct StartLayout {
 const _: () = assert!(size_of::<Layout>() == 16, "as drawn above");
 
 // The values of `Layout::says`, the type of the message.
-const ASK: u8 = 1;
+const REQUEST: u8 = 1;
 const LEADER: u8 = 2;
 const COMMITTED: u8 = 3;
 const STARTED: u8 = 4;
 
 /// Appends a `PeerLineage` frame with `message` to `out`.
 pub fn write_lineage(out: &mut Vec<u8>, envelope: Envelope, message: &LineageMessage) {
-    let (says, rest) = match &message.body {
-        LineageBody::Request => (ASK, Vec::new()),
+    let (says, content) = match &message.body {
+        LineageBody::Request => (REQUEST, Vec::new()),
         LineageBody::Leader(lineage) => (LEADER, lineage.encode()),
         LineageBody::Committed(lineage) => (COMMITTED, lineage.encode()),
-        LineageBody::Started(found) => {
-            let start = StartLayout {
+        LineageBody::StartupPosition(found) => {
+            let start = StartedLayout {
                 index: found.index.number().into(),
                 term: found.term.number().into(),
             };
@@ -75,7 +75,7 @@ pub fn write_lineage(out: &mut Vec<u8>, envelope: Envelope, message: &LineageMes
     };
     let mut frame = FrameWriter::begin(out, AnyKind::PeerLineage, 0);
     frame.body().extend_from_slice(layout.as_bytes());
-    frame.body().extend_from_slice(&rest);
+    frame.body().extend_from_slice(&content);
     frame.finish();
 }
 
@@ -84,14 +84,14 @@ pub fn write_lineage(out: &mut Vec<u8>, envelope: Envelope, message: &LineageMes
 /// # Errors
 /// Fails if the body is malformed, or if this version does not know the type of the message.
 pub fn lineage(body: &[u8]) -> Result<(Envelope, LineageMessage), WireError> {
-    let (head, rest) = layout::take::<Layout>(WHAT, body)?;
-    layout::zeros(WHAT, &head.zero)?;
+    let (head, content) = layout::take::<Layout>(WHAT, body)?;
+    layout::check_zeros(WHAT, &head.zero)?;
     let says = match head.says {
-        ASK => rest.is_empty().then_some(LineageBody::Request),
-        LEADER => Lineage::decode(rest).map(LineageBody::Leader),
-        COMMITTED => Lineage::decode(rest).map(LineageBody::Committed),
-        STARTED => StartLayout::ref_from_bytes(rest).ok().map(|start| {
-            LineageBody::Started(Position {
+        REQUEST => content.is_empty().then_some(LineageBody::Request),
+        LEADER => Lineage::decode(content).map(LineageBody::Leader),
+        COMMITTED => Lineage::decode(content).map(LineageBody::Committed),
+        STARTED => StartedLayout::ref_from_bytes(content).ok().map(|start| {
+            LineageBody::StartupPosition(Position {
                 term: Term::new(start.term.get()),
                 index: Index::new(start.index.get()),
             })
@@ -124,7 +124,7 @@ mod tests {
             LineageBody::Request,
             LineageBody::Leader(terms.clone()),
             LineageBody::Committed(terms),
-            LineageBody::Started(Position { term, index }),
+            LineageBody::StartupPosition(Position { term, index }),
         ] {
             let (mut bytes, message) = (Vec::new(), LineageMessage { term, body: says });
             write_lineage(&mut bytes, envelope, &message);

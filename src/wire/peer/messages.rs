@@ -22,7 +22,7 @@ use super::bodies::{
 use super::envelope::{Envelope, EnvelopeLayout};
 use crate::error::WireError;
 use crate::frame::{self, FRAME_BYTES_MAX, FrameKind, HEADER_BYTES};
-use crate::layout::{take, zeros};
+use crate::layout::{check_zeros, take};
 use margay_raft::message::{
     AppendOutcome, AppendResponse, Contradiction, LeaderProgress, PreVote, PreVoteResponse,
     ReadIndex, Readmission, Recall, RequestVote, RequestVoteResponse, TimeoutNow,
@@ -184,14 +184,14 @@ fn write(out: &mut Vec<u8>, envelope: Envelope, message: &Message) {
             heartbeat.term,
             HeartbeatBody::from(heartbeat).as_bytes(),
         ),
-        Message::HeartbeatResponse(answer) => {
+        Message::HeartbeatResponse(response) => {
             put(
                 Kind::HeartbeatResponse,
-                answer.term,
-                HeartbeatResponseBody::from(answer).as_bytes(),
+                response.term,
+                HeartbeatResponseBody::from(response).as_bytes(),
             );
         }
-        Message::TimeoutNow(now) => put(Kind::TimeoutNow, now.term, &[]),
+        Message::TimeoutNow(timeout_now) => put(Kind::TimeoutNow, timeout_now.term, &[]),
         Message::ReadIndex(it) => {
             let request = U64::new(it.request);
             put(
@@ -200,18 +200,18 @@ fn write(out: &mut Vec<u8>, envelope: Envelope, message: &Message) {
                 ReadIndexBody { request }.as_bytes(),
             );
         }
-        Message::ReadIndexResponse(answer) => {
+        Message::ReadIndexResponse(response) => {
             put(
                 Kind::ReadIndexResponse,
-                answer.term,
-                ReadIndexResponseBody::from(answer).as_bytes(),
+                response.term,
+                ReadIndexResponseBody::from(response).as_bytes(),
             );
         }
         Message::Recall(_)
         | Message::Recollection(_)
         | Message::LeaderProgress(_)
         | Message::Readmission(_)
-        | Message::Contradiction(_) => write_loss_message(message, &mut put),
+        | Message::Contradiction(_) => write_data_loss_message(message, &mut put),
     }
 }
 
@@ -230,7 +230,7 @@ fn write_append_response(response: &AppendResponse, put: &mut impl FnMut(Kind, T
 
 /// Encodes one of the messages that detect and handle a replica that has lost votes or entries. Panics for any other
 /// message.
-fn write_loss_message(message: &Message, put: &mut impl FnMut(Kind, Term, &[u8])) {
+fn write_data_loss_message(message: &Message, put: &mut impl FnMut(Kind, Term, &[u8])) {
     match message {
         Message::Recall(it) => put(Kind::Recall, it.term, &[]),
         Message::Recollection(it) => {
@@ -314,7 +314,7 @@ impl Iterator for Messages<'_> {
 /// Decodes the message at the start of `bytes`. Also returns the bytes that follow the message.
 fn read(bytes: &[u8]) -> Result<(Envelope, Message, &[u8]), WireError> {
     let (head, body) = take::<Head>("message head", bytes)?;
-    zeros("message head", &head.zero)?;
+    check_zeros("message head", &head.zero)?;
     let envelope = head.envelope.into();
     let (message, remainder) = read_body(
         Kind::from_number(head.kind)?,

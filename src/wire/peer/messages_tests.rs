@@ -36,11 +36,11 @@ fn recollections() -> impl Strategy<Value = Message> {
     prop_oneof![
         term().prop_map(|term| Message::Recall(Recall { term })),
         (term(), position(), position(), term()).prop_map(
-            |(term, committed, matched, answered)| {
+            |(term, committed, matched, highest_term)| {
                 let promises = MemberPromises {
                     committed,
                     matched,
-                    answered,
+                    highest_term,
                 };
                 Message::Recollection(Recollection { term, promises })
             }
@@ -77,13 +77,13 @@ fn message() -> impl Strategy<Value = Message> {
             RequestVoteResponse { term, granted }
         )),
         (term(), outcome(), round(), ticks(), any::<bool>()).prop_map(
-            |(term, outcome, round, sticky_ticks, applies)| {
+            |(term, outcome, round, sticky_ticks, is_applying)| {
                 Message::AppendResponse(AppendResponse {
                     term,
                     outcome,
                     round,
                     sticky_ticks,
-                    applies,
+                    is_applying,
                     fenced: false,
                 })
             }
@@ -103,7 +103,7 @@ fn message() -> impl Strategy<Value = Message> {
                     round,
                     proven,
                     sticky_ticks: honoured,
-                    applies,
+                    is_applying: applies,
                     wants_checkpoint,
                     fenced,
                 })
@@ -180,7 +180,7 @@ fn every_kind_has_the_bytes_it_always_had() {
             outcome,
             round: Round(3),
             sticky_ticks: Ticks::new(30),
-            applies: true,
+            is_applying: true,
             fenced: false,
         })
     };
@@ -224,7 +224,7 @@ fn heartbeats_and_reads_have_the_bytes_they_always_had() {
         round: Round(3),
         proven: Index::new(9),
         sticky_ticks: Ticks::new(30),
-        applies: false,
+        is_applying: false,
         wants_checkpoint: true,
         fenced: false,
     };
@@ -338,7 +338,7 @@ fn recollections_have_the_bytes_they_always_had() {
     let promises = MemberPromises {
         committed: at(3, 8),
         matched: at(4, 9),
-        answered: Term::new(5),
+        highest_term: Term::new(5),
     };
     let recollection = Message::Recollection(Recollection { term, promises });
     let terms = [3, 0, 0, 0, 4, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0];

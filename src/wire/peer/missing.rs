@@ -44,9 +44,9 @@ pub struct Missing {
 #[repr(C)]
 struct Layout {
     group: U32,
-    term: U32,
+    last_term: U32,
     first: U64,
-    index: U64,
+    last_index: U64,
     created: U64,
     stamp: U64,
 }
@@ -58,9 +58,9 @@ pub fn write_missing(out: &mut Vec<u8>, missing: &Missing, records: &[u8]) {
     let (created, stamp) = missing.origin;
     let layout = Layout {
         group: missing.group.number().into(),
-        term: missing.last.term.number().into(),
+        last_term: missing.last.term.number().into(),
         first: missing.first.number().into(),
-        index: missing.last.index.number().into(),
+        last_index: missing.last.index.number().into(),
         created: created.number().into(),
         stamp: stamp.number().into(),
     };
@@ -83,8 +83,8 @@ pub fn missing(body: &[u8]) -> Result<(Missing, &[u8]), WireError> {
         origin: (Index::new(head.created.get()), Stamp::new(head.stamp.get())),
         first: Index::new(head.first.get()),
         last: Position {
-            term: Term::new(head.term.get()),
-            index: Index::new(head.index.get()),
+            term: Term::new(head.last_term.get()),
+            index: Index::new(head.last_index.get()),
         },
     };
     if missing.first == Index::ZERO || missing.first > missing.last.index {
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
     use crate::splitter::Splitter;
 
-    fn entries(first: u64, last: u64) -> Missing {
+    fn missing_range(first: u64, last: u64) -> Missing {
         Missing {
             group: GroupId::new(7),
             origin: (Index::new(3), Stamp::new(99)),
@@ -114,24 +114,24 @@ mod tests {
     }
 
     #[test]
-    fn questions_and_answers_are_read_as_they_were_written() {
+    fn requests_and_responses_round_trip() {
         for records in [&b""[..], b"records"] {
             let mut bytes = Vec::new();
-            write_missing(&mut bytes, &entries(5, 9), records);
+            write_missing(&mut bytes, &missing_range(5, 9), records);
             let mut splitter = Splitter::default();
             let frame = splitter.split(&bytes).next().expect("a frame");
             let frame = frame.expect("whole");
             assert_eq!(frame.kind, FrameKind::PeerMissing);
-            assert_eq!(missing(frame.body), Ok((entries(5, 9), records)));
+            assert_eq!(missing(frame.body), Ok((missing_range(5, 9), records)));
             assert!(missing(&frame.body[..39]).is_err(), "cut off");
         }
     }
 
     #[test]
-    fn a_question_for_no_entries_is_refused() {
+    fn a_request_for_no_entries_is_refused() {
         for (first, last) in [(0, 4), (5, 4)] {
             let mut bytes = Vec::new();
-            write_missing(&mut bytes, &entries(first, last), b"");
+            write_missing(&mut bytes, &missing_range(first, last), b"");
             let mut splitter = Splitter::default();
             let frame = splitter.split(&bytes).next().expect("a frame");
             assert!(missing(frame.expect("whole").body).is_err());

@@ -103,7 +103,7 @@ mod tests {
     use margay_types::{GroupId, ReplicaNumber};
 
     #[test]
-    fn words_are_read_as_they_were_written() {
+    fn messages_round_trip() {
         let message = |number, says| RestWord {
             envelope: Envelope {
                 group: GroupId::new(7),

@@ -68,7 +68,7 @@ mod tests {
     use crate::splitter::Splitter;
 
     #[test]
-    fn pleas_are_read_as_they_were_written() {
+    fn repair_requests_round_trip() {
         let request = |group, replica| Plea {
             group: GroupId::new(group),
             replica,

@@ -44,7 +44,7 @@ mod tests {
     use margay_types::{Incarnation, Index, NodeId};
 
     #[test]
-    fn places_are_read_as_they_were_written() {
+    fn node_replacements_round_trip() {
         let written = [Placed {
             node: MapNode {
                 node: NodeId::new(2),

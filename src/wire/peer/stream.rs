@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_read_as_they_were_written() {
+    fn messages_round_trip() {
         let offer = StreamOffer {
             chunks: 3,
             bytes: 700_000,

@@ -160,11 +160,15 @@ fn show_recollection(formatter: &mut fmt::Formatter<'_>, it: &Recollection) -> f
     let MemberPromises {
         committed,
         matched,
-        answered,
+        highest_term,
     } = it.promises;
     write!(formatter, "Recollection @{} ", it.term)?;
     write!(formatter, "committed={} ", At(committed))?;
-    write!(formatter, "matched={} answered=@{answered}", At(matched))
+    write!(
+        formatter,
+        "matched={} answered=@{highest_term}",
+        At(matched)
+    )
 }
 
 fn fenced(fenced: bool) -> &'static str {

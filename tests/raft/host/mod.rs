@@ -318,7 +318,7 @@ impl Cluster {
         }
         if self.heals && known != Some(life) {
             self.input(number, &[], |core, effects| {
-                core.on_connected(other, effects)
+                core.resend_after_connect(other, effects)
             });
         }
         known != Some(life)
@@ -388,7 +388,7 @@ impl Cluster {
                 );
                 self.append(number, write, records);
             }
-            Effect::StoreOwn {
+            Effect::StoreInternal {
                 write,
                 position,
                 kind,

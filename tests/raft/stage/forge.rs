@@ -64,7 +64,7 @@ fn forge(arguments: &mut Arguments) -> Answer<Content> {
 fn forge_message(kind: &str, term: Term, arguments: &mut Arguments) -> Answer<Message> {
     let granted = arguments.take_word("granted");
     let round = Round(arguments.number("round")?.unwrap_or(0));
-    let (sticky_ticks, applies) = (HONOURED, true);
+    let (sticky_ticks, is_applying) = (HONOURED, true);
     Ok(match kind {
         "prevote" => Message::PreVote(PreVote {
             term,
@@ -84,7 +84,7 @@ fn forge_message(kind: &str, term: Term, arguments: &mut Arguments) -> Answer<Me
             },
             round,
             sticky_ticks,
-            applies,
+            is_applying,
             fenced: false,
         }),
         "heartbeat" => Message::Heartbeat(Heartbeat {
@@ -98,7 +98,7 @@ fn forge_message(kind: &str, term: Term, arguments: &mut Arguments) -> Answer<Me
             round,
             proven: arguments.index("proven")?,
             sticky_ticks,
-            applies,
+            is_applying,
             wants_checkpoint: false,
             fenced: false,
         }),

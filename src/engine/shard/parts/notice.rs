@@ -224,10 +224,10 @@ impl Notice {
         let by = by.map_or_else(|| "another node".to_owned(), |node| format!("node {node}"));
         let last = replica.last_index();
         let evidence = replica.evidence();
-        // The evidence is what another member remembers of this replica. `answered` is the highest term that it
+        // The evidence is what another member remembers of this replica. `highest_term` is the highest term that it
         // recorded from this replica. Zero means that this replica was removed from the group, because members keep no
         // term for a removed replica.
-        let has_left = evidence.is_some_and(|it| it.promises.answered.number() == 0);
+        let has_left = evidence.is_some_and(|it| it.promises.highest_term.number() == 0);
         if code == Code::ReplicaForgot && has_left {
             let (code, group) = (Code::ReplicasLeft, Some(group));
             let text = format!("{by} says that the group goes on without this replica");

@@ -160,7 +160,7 @@ impl Group {
         let from = message.envelope.from;
         let is_same_here = self
             .replica
-            .can_quiesce_under(from, message.term, message.last);
+            .can_quiesce_as_follower(from, message.term, message.last);
         if is_same_here && !self.is_busy(context) && context.try_rely_on(&[node], self.id()) {
             self.quiescence.is_quiescent = true;
             self.clear_alarm();

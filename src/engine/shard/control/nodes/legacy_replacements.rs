@@ -121,9 +121,9 @@ impl<D: Disk> NodeTableCopy<D> {
         if is_changed {
             self.update_peers(system, manifest, repairs);
             // After a restart, the node finds its peers from the entries of group 0 up to the saved commit index.
-            // `write_memory_soon` makes the replica save its current commit index.
+            // `save_memory_soon` makes the replica save its current commit index.
             if let Some(group) = system.replica_mut() {
-                group.replica.write_memory_soon();
+                group.replica.save_memory_soon();
             }
         }
     }

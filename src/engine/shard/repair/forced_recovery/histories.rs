@@ -323,7 +323,7 @@ impl LocalHistory {
         let winner = Lineage::decode(&remote.lineage).unwrap_or_default();
         let is_lacking = self.last.index > kept.index
             || self.last.term > kept.term
-            || winner.contradiction(&self.lineage).is_some();
+            || winner.find_divergence(&self.lineage).is_some();
         Some(match is_lacking {
             true => ConflictOutcome::SetAside(kept.index),
             false => ConflictOutcome::Replaceable,

@@ -193,7 +193,7 @@ impl Group {
         }
         self.drop_incoming(context);
         self.step(context, |core, effects| {
-            core.expect_first_snapshot(at, effects)
+            core.adopt_snapshot_term(at, effects)
         });
         // The two hashes, `hash` and `effect_chain`, are filled in once the whole state has arrived.
         let offer = StreamOffer {

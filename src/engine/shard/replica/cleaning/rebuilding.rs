@@ -116,7 +116,7 @@ impl Group {
         });
         self.set_rebuilding(self.is_rebuilding());
         if self.is_rebuilding() {
-            self.replica.set_applies(ApplyStatus::Stopped);
+            self.replica.set_apply_status(ApplyStatus::Stopped);
             context.queue_cleaning(self.id());
         }
     }
@@ -195,7 +195,7 @@ impl Group {
         self.set_rebuilding(false);
         self.resume_log_time(context);
         if self.machine.state.is_running() {
-            self.replica.set_applies(ApplyStatus::Running);
+            self.replica.set_apply_status(ApplyStatus::Running);
         }
         self.mark_ready(context);
         // Another group may be waiting to rebuild, because only a few may do so at a time.

@@ -90,7 +90,9 @@ impl Group {
         member: ReplicaNumber,
     ) {
         if !self.replica.is_recall_complete() || self.replica.is_leader() {
-            self.step(context, |core, effects| core.on_connected(member, effects));
+            self.step(context, |core, effects| {
+                core.resend_after_connect(member, effects)
+            });
         }
     }
 }

@@ -329,7 +329,7 @@ impl Group {
                 let is_new = self.replica.compares_lineages();
                 let waits = is_new && !context.format.request(Rules::MEMBERS);
                 if waits || !context.save_recollections(group, memory) {
-                    self.replica.on_memory_dropped();
+                    self.replica.on_memory_save_failed();
                 }
             }
             Effect::Truncate { write, from } => {
@@ -340,7 +340,7 @@ impl Group {
             Effect::Store { write, first, last } => {
                 self.store_received(context, write, first, last, received);
             }
-            Effect::StoreOwn {
+            Effect::StoreInternal {
                 write,
                 position,
                 kind,

@@ -141,7 +141,7 @@ impl Group {
         context.attachments.retain_sessions(self.id, is_open);
         self.recheck_listeners(context);
         self.skips.announce(&mut self.machine.host);
-        self.replica.set_applies(ApplyStatus::Running);
+        self.replica.set_apply_status(ApplyStatus::Running);
         self.on_new_machine(context);
         context.memory.on_new_machine(self);
         self.sync_log_clock(context);
@@ -191,7 +191,7 @@ impl Group {
         }
         self.machine.state = state;
         self.sync_log_clock(context);
-        self.replica.set_applies(ApplyStatus::Stopped);
+        self.replica.set_apply_status(ApplyStatus::Stopped);
         if let Some(mut leader) = self.as_leader() {
             leader.refuse_all(context, &Refusal::StoppedMachine);
         }

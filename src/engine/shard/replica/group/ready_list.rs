@@ -159,7 +159,7 @@ impl Group {
                 | Effect::SaveMemory { .. }
                 | Effect::Truncate { .. }
                 | Effect::Store { .. }
-                | Effect::StoreOwn { .. } => {}
+                | Effect::StoreInternal { .. } => {}
                 Effect::Commit { .. } | Effect::ReadReady { .. } | Effect::ReadRefused { .. } => {
                     applies = true;
                 }

@@ -106,7 +106,8 @@ impl Group {
             "the lineage of group {group} has another term for its last entry {last:?}: {lineage:?}"
         );
         assert!(
-            self.replica.standing() == Standing::Split || lineage.contradiction(&lineage).is_none(),
+            self.replica.standing() == Standing::Split
+                || lineage.find_divergence(&lineage).is_none(),
             "group {group} takes part with a lineage that contradicts itself: {lineage:?}"
         );
     }

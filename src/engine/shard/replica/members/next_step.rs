@@ -120,7 +120,7 @@ impl StepPlanner<'_> {
     /// voter or demoted voter is silent.
     fn with_learners_for(&self, request: &Wishes) -> Result<TargetMembers, Hold> {
         let mut target = TargetMembers::of(self.configuration);
-        target.wanted_at = request.wanted_at.clone();
+        target.revision = request.wanted_at.clone();
         let voting = request
             .voters
             .iter()

@@ -75,7 +75,7 @@ impl Walk {
         let plan = Plan {
             greatest_number: self.configuration.greatest_number(),
             intents: target.intents,
-            wanted_at: target.wanted_at,
+            wanted_at: target.revision,
         };
         let next = Configuration {
             voters: target.voters,

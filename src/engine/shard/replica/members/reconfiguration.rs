@@ -250,21 +250,21 @@ impl Group {
         self.hand_over(context, |it| is_stopped && is_fit(it.number));
     }
 
-    /// Proposes the configuration `target`. Fails with `TooEarly` if a backup has paused the leader's appends, or if
-    /// the log has no space.
+    /// Proposes the configuration `target`. Fails with `NoCommitInTerm` if a backup has paused the leader's appends, or
+    /// if the log has no space.
     pub(super) fn change_members_to<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         target: TargetMembers,
     ) -> Result<(), ChangeError> {
         if self.is_holding(context) {
-            return Err(ChangeError::TooEarly);
+            return Err(ChangeError::NoCommitInTerm);
         }
         // A node with a full disk needs membership changes to get rid of its replicas, so the entries may use the log's
         // reserved space.
         let (log, bytes) = (&mut context.log, 2 * CONFIGURATION_BYTES_MAX);
         if !log.make_space(bytes) && !log.make_space_using_reserve(bytes) {
-            return Err(ChangeError::TooEarly);
+            return Err(ChangeError::NoCommitInTerm);
         }
         let expected = self.replica.configuration_index();
         let changed = self.call_core(context, |core, effects| {

@@ -55,7 +55,7 @@ impl Group {
         let lineage = Lineage::decode(&proof.lineage).unwrap_or_default();
         let own = self.replica.committed_lineage();
         let configuration = self.replica.configuration();
-        lineage.contradiction(&own).is_some()
+        lineage.find_divergence(&own).is_some()
             || self.replica.is_leader() && configuration.is_only_voter(self.replica.number())
     }
 }

@@ -461,7 +461,7 @@ fn facts(
         raft: Options {
             window: Window {
                 messages_max: limits::FOLLOWER_WINDOW_MESSAGES,
-                bytes_max: limits::GROUP_WINDOW_BYTES as u64,
+                bytes_max: limits::FOLLOWER_WINDOW_BYTES as u64,
             },
             ..Options::default()
         },

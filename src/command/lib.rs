@@ -46,7 +46,7 @@ const ERROR_PRINT_TIMEOUT: Duration = Duration::from_secs(5);
 pub fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>) -> Exit {
     let words: Vec<OsString> = arguments.into_iter().collect();
     if let Some(name) = words.first() {
-        program::remember(name);
+        program::set_started_as(name);
     }
     let arguments = match Arguments::read(&words, program.version) {
         Ok(arguments) => arguments,

@@ -479,7 +479,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_ascend_and_so_are_given_once() {
+    fn numbers_are_ascending_and_unique() {
         let numbers: Vec<u16> = Code::ALL.iter().map(|code| code.number()).collect();
         assert!(
             numbers.windows(2).all(|pair| pair[0] < pair[1]),
@@ -496,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn titles_fit_on_a_line_and_tell_situations_apart() {
+    fn titles_are_short_and_unique() {
         let mut titles: Vec<&str> = Code::ALL.iter().map(|code| code.title()).collect();
         assert!(
             titles

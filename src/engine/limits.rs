@@ -179,10 +179,10 @@ pub const UNFILLED_DIVISOR: u64 = 16;
 /// Number of segment switches for which filling with zeros is suspended, after the log has used spares faster than they
 /// could be filled.
 /// Test: `filling_stops_while_the_log_outruns_it`.
-pub const OUTRUN_SEGMENTS: usize = 8;
+pub const FILL_SUSPEND_SEGMENTS: usize = 8;
 
 /// Size of one unsynced write while a spare is filled with zeros. Larger writes would slow down the next durable write.
-pub const FILL_BYTES: usize = 128 * KIB;
+pub const FILL_STEP_BYTES: usize = 128 * KIB;
 /// Period, in segment switches, after which a log removes the spares that it did not need during that period. The
 /// period covers several checkpoints of a busy group, because the number of segments in use rises and falls between
 /// checkpoints.
@@ -192,7 +192,7 @@ pub const SPARES_REVIEW_SEGMENTS: usize = 8;
 /// Number of bytes that are freed at a time when a segment is removed. With the mount option `discard`, the file system
 /// passes freed space on to the device, which does nothing else meanwhile. Freeing a whole segment at once would
 /// therefore delay durable writes.
-pub const REMOVE_BYTES: u64 = 256 * KIB as u64;
+pub const REMOVE_STEP_BYTES: u64 = 256 * KIB as u64;
 /// Factor that derives the pause between two steps of a segment's removal from [`FILL_PAUSE_MS`]:
 ///
 /// * Normally the pause is `FILL_PAUSE_MS * REMOVE_PAUSE_FACTOR`, which frees 11 MB/s.
@@ -207,7 +207,7 @@ pub const SURPLUS_DIVISOR: u64 = 16;
 /// writes.
 pub const FILL_PAUSE_MS: u64 = 6;
 const _: () = assert!(
-    FILL_BYTES as u64 * 1000 / FILL_PAUSE_MS <= 24_000_000,
+    FILL_STEP_BYTES as u64 * 1000 / FILL_PAUSE_MS <= 24_000_000,
     "filling must not crowd out the foreground"
 );
 
@@ -292,14 +292,14 @@ pub const QUIESCE_AFTER_TICKS: u64 = 100;
 pub const PROPOSALS_MAX: usize = 16_384;
 /// Maximum total size of a group's commands that are appended but not yet applied. More are refused with `Overloaded`.
 /// A lower limit applies when little memory is free: see `shard::capacity::marks`.
-/// Test: `what_is_under_way_has_a_bound_in_bytes`.
+/// Test: `bytes_in_flight_are_bounded`.
 pub const PROPOSAL_BYTES_MAX: usize = 64 * MIB;
 
 /// Maximum age of a group's oldest command that is appended but not yet applied. While that command is older, new
 /// commands are refused with `Overloaded`, because their clients would give up before the response. This bounds the
 /// queueing delay even on a slow disk. A longer election timeout extends the limit.
 /// Test: `a_leader_that_is_behind_takes_nothing_that_would_wait_too_long`.
-pub const PROPOSAL_MS_MAX: u64 = 500;
+pub const PROPOSAL_AGE_MS_MAX: u64 = 500;
 /// Maximum number of requests of one group that wait for an entry to be applied. A retry of a waiting request counts as
 /// another request. More are refused with `Overloaded`.
 ///
@@ -308,11 +308,11 @@ pub const PROPOSAL_MS_MAX: u64 = 500;
 /// Test: `repeating_without_end_finds_an_end`.
 pub const WAITERS_MAX: usize = 2 * PROPOSALS_MAX;
 /// Maximum number of sessions attached to one connection. More are refused with `TooManySessions`.
-/// Test: `a_connection_carries_so_many_sessions_and_no_more`.
+/// Test: `attachments_per_connection_are_limited`.
 pub const SESSIONS_PER_CONNECTION_MAX: usize = 65_536;
 /// Maximum number of sessions attached to all connections of a shard. A session that is attached to two connections
 /// counts twice. More are refused with `TooManySessions`.
-/// Test: `all_connections_of_a_shard_carry_so_many_sessions_and_no_more`.
+/// Test: `attachments_per_shard_are_limited`.
 pub const ATTACHMENTS_MAX: usize = 1 << 20;
 const _: () = assert!(SESSIONS_PER_CONNECTION_MAX <= ATTACHMENTS_MAX);
 /// Maximum number of waiting reads of one group. More are refused with `Overloaded`.
@@ -356,7 +356,7 @@ pub const NOT_READY_RETRY_MS: u32 = 20;
 /// commands.
 pub const OVERLOADED_RETRY_MS: u32 = 10;
 /// Maximum retry delay at an overloaded leader, however many clients are refused.
-/// Test: `nobody_is_asked_to_stay_away_longer_than_the_limit`.
+/// Test: `the_retry_delay_never_exceeds_its_maximum`.
 pub const OVERLOADED_RETRY_MS_MAX: u32 = 500;
 /// Minimum period over which a leader counts accepted and refused commands to adjust the retry delay.
 pub const REFUSAL_WINDOW_NS: u64 = 100_000_000;
@@ -396,25 +396,25 @@ const _: () = assert!(
 );
 /// Maximum bytes in the send queue to one peer (a shard of another node), over all groups that use the connection.
 /// Further entries wait.
-/// Test: `what_waits_for_a_peer_that_takes_nothing_is_bounded`.
+/// Test: `the_backlog_of_a_stuck_peer_is_bounded`.
 pub const PEER_APPEND_BACKLOG_BYTES_MAX: usize = 8 * MIB;
 /// Maximum number of unanswered appends to one follower of one group. Further appends wait for responses.
 /// Test: `a_full_window_closes_and_a_proof_opens_it`.
 pub const FOLLOWER_WINDOW_MESSAGES: usize = 256;
 /// Maximum bytes of unacknowledged entries in flight to one follower of one group. Further entries wait for responses.
 /// Test: `a_window_closes_on_bytes_too`.
-pub const GROUP_WINDOW_BYTES: usize = MIB;
-const _: () = assert!(GROUP_WINDOW_BYTES <= PEER_APPEND_BACKLOG_BYTES_MAX);
+pub const FOLLOWER_WINDOW_BYTES: usize = MIB;
+const _: () = assert!(FOLLOWER_WINDOW_BYTES <= PEER_APPEND_BACKLOG_BYTES_MAX);
 /// Size of the send queue to a peer at which even small messages are dropped, as a network may drop them. It is larger
 /// than `PEER_APPEND_BACKLOG_BYTES_MAX`, so that appends never crowd out votes and heartbeats.
-/// Test: `what_waits_for_a_peer_that_takes_nothing_is_bounded`.
+/// Test: `the_backlog_of_a_stuck_peer_is_bounded`.
 pub const PEER_BACKLOG_BYTES_MAX: u64 = 2 * PEER_APPEND_BACKLOG_BYTES_MAX as u64;
 
 // Loads: reads of entries from disk.
 
 /// Maximum number of concurrent disk reads of entries, over all groups of a shard. Further reads wait for a free slot.
 /// Each read takes up to [`APPEND_BYTES_MAX`] of memory for its result, and [`LOAD_SPAN_BYTES_MAX`] more while it runs.
-/// Tests: `a_read_without_a_place_waits_for_the_end_of_another`,
+/// Tests: `a_read_without_a_slot_waits_for_another_to_finish`,
 /// `groups_that_wait_to_read_what_they_must_apply_all_have_their_turn`.
 pub const LOADS_MAX: usize = 32;
 /// Maximum number of the `LOADS_MAX` read slots that reads for followers may take. The other slots are reserved for
@@ -437,14 +437,14 @@ pub const LOAD_GAP_BYTES_MAX: usize = 64 * KIB;
 pub const CATCH_UP_PIECE_BYTES: usize = 64 * KIB;
 /// Maximum number of catch-up pieces in flight to one follower of one group. Further pieces wait for responses.
 /// Test: `a_catch_up_waits_when_enough_is_under_way`.
-pub const CATCH_UP_PIECES_MAX: usize = GROUP_WINDOW_BYTES / CATCH_UP_PIECE_BYTES;
+pub const CATCH_UP_PIECES_MAX: usize = FOLLOWER_WINDOW_BYTES / CATCH_UP_PIECE_BYTES;
 const _: () = assert!(
     CATCH_UP_PIECES_MAX > 1,
     "one is read while another is stored"
 );
 /// Lower bound of the adaptive rate limit of catch-ups, for all catch-ups of a node together. The rate is low enough
 /// not to slow down a disk noticeably.
-/// Tests: `catch_ups_keep_to_the_pace_however_late_turns_come`, `two_entries_leave_for_each_new_one`.
+/// Tests: `the_speed_is_independent_of_the_poll_interval`, `two_entries_are_sent_for_each_new_one`.
 pub const CATCH_UP_BYTES_PER_SECOND_MIN: u64 = 20_000_000;
 /// Upper bound of the adaptive rate limit of a shard's catch-ups. The limit rises while catch-ups do not slow down the
 /// log's writes.
@@ -482,7 +482,7 @@ pub const REPAIRS_MAX: usize = 16;
 /// Test: `a_replica_whose_entries_nobody_has_is_replaced`.
 pub const REPAIR_TRIES: u32 = 2;
 /// Maximum bytes of entries in one response to a damaged replica. A response always has at least one entry.
-pub const MISSING_BYTES_MAX: usize = 256 << 10;
+pub const REPAIR_RESPONSE_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of concurrent disk reads with which a shard answers requests for missing entries. Further requests
 /// are ignored, and their senders repeat them.
 ///
@@ -560,7 +560,7 @@ pub const INVITATION_PAUSE_NS: u64 = 1_000_000_000;
 
 /// Maximum bytes of frames that were forwarded to another shard of the node, and that it has not handled yet. Further
 /// requests for that shard are refused with `Overloaded`.
-/// Test: `what_is_not_taken_leaves_no_room_for_more_to_that_shard`.
+/// Test: `each_shard_has_its_own_limit_until_it_acknowledges`.
 pub const FORWARDED_BYTES_MAX: usize = 8 * MIB;
 const _: () = assert!(FRAME_BYTES_MAX <= FORWARDED_BYTES_MAX, "any frame can hop");
 /// A response up to this size is sent even under backpressure. For a larger response, the client can be told to ask
@@ -569,7 +569,7 @@ const _: () = assert!(FRAME_BYTES_MAX <= FORWARDED_BYTES_MAX, "any frame can hop
 pub const ANSWER_AT_ONCE_BYTES_MAX: usize = KIB;
 /// Maximum bytes of responses that wait for another shard to pass them on to its clients. At the limit, a further
 /// response is not queued, and its client is disconnected.
-/// Test: `a_sibling_that_takes_no_answers_is_given_so_many_and_no_more`.
+/// Test: `answers_forwarded_to_a_hung_sibling_are_limited`.
 pub const FORWARDED_ANSWER_BYTES_MAX: usize = 64 * MIB;
 /// The part of [`FORWARDED_ANSWER_BYTES_MAX`] that is reserved for responses that cannot be postponed. When only this
 /// part is left, a response above `ANSWER_AT_ONCE_BYTES_MAX` is replaced by a refusal that tells the client to retry.

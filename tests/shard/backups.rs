@@ -157,7 +157,7 @@ impl Saved {
         let (mut state, mut moved, mut listed) =
             (Stream::of(self.state.clone()), Vec::new(), records());
         Outline::copy_head(&mut state, &mut moved, &mut |_| {
-            Some(listed.next()?.checksum_in(GROUP))
+            Some(listed.next()?.checksum_for_group(GROUP))
         })
         .unwrap();
         moved.extend(state.rest());
@@ -173,7 +173,9 @@ impl Saved {
             RestoreAction::Chunk(0, Blob::new(first.to_vec())),
             RestoreAction::Chunk(1, Blob::new(second.to_vec())),
         ];
-        actions.extend(records().map(|it| RestoreAction::Entries(Blob::new(it.moved_to(GROUP)))));
+        actions.extend(
+            records().map(|it| RestoreAction::Entries(Blob::new(it.encode_for_group(GROUP)))),
+        );
         actions.push(RestoreAction::End(xxh3_128(&moved)));
         actions
     }

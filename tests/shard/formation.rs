@@ -35,7 +35,7 @@ fn an_attempt_goes_on_after_a_power_cut_and_no_other_takes_its_place() {
         let was_told = operator.answer(&world, request).is_some();
         world.crash(0);
         world.start(0);
-        let is_formed = world.shard(0).membership().is_some();
+        let is_formed = world.shard(0).cluster_and_node().is_some();
         assert!(
             is_formed || !was_told,
             "forgotten after operation {crash_after}"

@@ -248,7 +248,7 @@ fn a_stream_brings_the_live_entries_that_the_member_lacks() {
     shelves.world.carried_bytes.clear();
     shelves.world.cuts.clear();
     shelves.world.until("the state is installed", |world| {
-        (view(world, away).refills > 0).then_some(())
+        (view(world, away).received_checkpoints > 0).then_some(())
     });
     assert_eq!(shelves.world.shard(away).absent_kept_entries(GROUP), []);
     let carried = shelves.world.carried_bytes[&(leader, away)];
@@ -277,7 +277,7 @@ fn a_stream_goes_on_through_power_cuts_of_both_sides() {
     for (entries, is_sender) in [(15, false), (30, true), (45, false)] {
         let is_far = |world: &mut _| (carried(world) > entries * LARGE_BYTES).then_some(());
         shelves.world.until("the stream goes on", is_far);
-        assert_eq!(view(&mut shelves.world, away).refills, 0);
+        assert_eq!(view(&mut shelves.world, away).received_checkpoints, 0);
         let victim = if is_sender { shelves.leader() } else { away };
         shelves.world.crash(victim);
         shelves.world.start(victim);
@@ -323,7 +323,7 @@ fn an_entry_of_another_history_is_not_taken() {
     shelves.world.steps(50);
     shelves.world.cuts.clear();
     shelves.demand_whole();
-    assert_eq!(view(&mut shelves.world, old).refills, 1);
+    assert_eq!(view(&mut shelves.world, old).received_checkpoints, 1);
     shelves.restart();
     shelves.demand_whole();
 }
@@ -339,7 +339,7 @@ fn damaged_entries_come_from_other_members_at_a_start() {
     (0..3).for_each(|place| shelves.damage(place, entries[place]));
     shelves.restart();
     shelves.demand_whole();
-    (0..3).for_each(|place| assert_eq!(view(&mut shelves.world, place).refills, 0));
+    (0..3).for_each(|place| assert_eq!(view(&mut shelves.world, place).received_checkpoints, 0));
 }
 
 #[test]
@@ -409,7 +409,7 @@ fn a_damaged_entry_that_the_others_have_released_is_mended_by_their_state() {
     shelves.world.start(damaged);
     shelves.world.steps(2_000);
     shelves.demand_whole();
-    assert_eq!(view(&mut shelves.world, damaged).refills, 1);
+    assert_eq!(view(&mut shelves.world, damaged).received_checkpoints, 1);
     assert_eq!(reasons(&mut shelves, damaged), [""; 0]);
 }
 

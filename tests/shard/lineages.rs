@@ -205,7 +205,13 @@ fn a_replica_whose_log_time_goes_back_is_not_refilled() {
         [Code::StoppedMachine, Code::GroupSplit]
     );
     let mut replicas = world.shard(place).replicas();
-    assert_eq!(replicas.find(|it| it.group == GROUP).unwrap().refills, 0);
+    assert_eq!(
+        replicas
+            .find(|it| it.group == GROUP)
+            .unwrap()
+            .received_checkpoints,
+        0
+    );
 }
 
 #[test]

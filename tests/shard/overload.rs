@@ -4,8 +4,8 @@
 use crate::client::{Client, GROUP, Session, Told, formed, group, leader_of};
 use crate::world::World;
 use margay_engine::limits::{
-    COMMAND_BYTES_MAX, OVERLOADED_RETRY_MS, OVERLOADED_RETRY_MS_MAX, PROPOSAL_MS_MAX, WAITERS_MAX,
-    WAITING_READ_BYTES_MAX, WAITING_READ_MS, WAITING_READS_MAX,
+    COMMAND_BYTES_MAX, OVERLOADED_RETRY_MS, OVERLOADED_RETRY_MS_MAX, PROPOSAL_AGE_MS_MAX,
+    WAITERS_MAX, WAITING_READ_BYTES_MAX, WAITING_READ_MS, WAITING_READS_MAX,
 };
 use margay_machine::{Limits, OUTPUT_OVERHEAD_BYTES};
 use margay_types::Index;
@@ -13,7 +13,7 @@ use margay_wire::client::{Query, QueryLevel};
 use margay_wire::refusal::Refusal;
 
 /// A tick is 10 ms long.
-const TICKS_PER_PROPOSAL_MAX: usize = (PROPOSAL_MS_MAX / 10) as usize;
+const TICKS_PER_PROPOSAL_MAX: usize = (PROPOSAL_AGE_MS_MAX / 10) as usize;
 
 fn is_overloaded(told: &Told) -> bool {
     matches!(

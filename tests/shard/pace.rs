@@ -93,7 +93,10 @@ fn a_member_that_cannot_keep_up_does_not_fill_the_disks_of_the_others() {
     assert!(matches!(told, Told::Done(_)), "{told:?}");
     assert!(segments < 21, "{segments} of 24 segments were in use");
     let mut replicas = world.shard(slow).replicas();
-    let refills = replicas.find(|it| it.group == GROUP).unwrap().refills;
+    let refills = replicas
+        .find(|it| it.group == GROUP)
+        .unwrap()
+        .received_checkpoints;
     assert!(
         (1..5).contains(&refills),
         "the state came {refills} times, {segments}"

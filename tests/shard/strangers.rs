@@ -238,7 +238,10 @@ fn a_disputed_state_is_not_sent() {
         others.all(|stops| stops).then_some(())
     });
     let mut replicas = world.shard(away).replicas();
-    let refills = replicas.find(|it| it.group == GROUP).unwrap().refills;
+    let refills = replicas
+        .find(|it| it.group == GROUP)
+        .unwrap()
+        .received_checkpoints;
     assert_eq!(refills, 0, "it has the leader's state");
     mend(Mended::Nowhere);
 }

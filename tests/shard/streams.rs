@@ -42,7 +42,10 @@ fn last(world: &mut World, place: usize) -> Index {
 
 fn refills(world: &mut World, place: usize) -> u64 {
     let mut replicas = world.shard(place).replicas();
-    replicas.find(|it| it.group == GROUP).unwrap().refills
+    replicas
+        .find(|it| it.group == GROUP)
+        .unwrap()
+        .received_checkpoints
 }
 
 fn awaits_witness(world: &mut World, place: usize) -> bool {

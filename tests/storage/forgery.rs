@@ -94,7 +94,7 @@ fn forged(segment: SegmentName, offset: usize) -> Vec<u8> {
         durable_sequence: 60,
         directory_checksum: 0,
         witness_checksum: 0,
-        previous: HeaderHash::ZERO,
+        previous_hash: HeaderHash::ZERO,
     };
     header.encode().to_vec()
 }

@@ -23,7 +23,7 @@ fn start(disk: &VirtualDisk, life: u64) -> RecoveredLog<VirtualDisk> {
         batch_bytes_max: 48 << 10,
         record_bytes_max: 36 << 10,
         pool_bytes: 1 << 20,
-        retained_bytes: 0,
+        cached_bytes_max: 0,
         ..options()
     };
     let options = RecoveryOptions {
@@ -154,11 +154,11 @@ fn a_tail_that_a_stream_has_cut_stays_cut_when_its_pointer_is_damaged() {
         at: at(2, 50),
         floor: at(2, 50),
         stream_epoch: 1,
-        first_origin: 0,
+        install_sequence: 0,
         stream_bytes: 0,
-        chunks: 0,
+        chunk_count: 0,
         replica: REPLICA,
-        tail: TailAction::Cut,
+        tail_action: TailAction::Remove,
         stream_hash: [0; 16],
         live_hash: [0; 16],
         effect_chain: [0; 16],
@@ -169,7 +169,7 @@ fn a_tail_that_a_stream_has_cut_stays_cut_when_its_pointer_is_damaged() {
     append(&mut log, 2, 51..=60, b"new");
     let own = CheckpointPointer {
         at: at(2, 60),
-        tail: TailAction::Keep,
+        tail_action: TailAction::Keep,
         ..refill
     };
     log.write_pointer(GROUP, &own, Index::ZERO).unwrap();

@@ -202,7 +202,7 @@ fn a_recovery_of_a_group_outlives_the_segments_around_it() {
         }
         for round in 0..12 {
             if round == 3 {
-                log.recover_group(quiet, 1).unwrap();
+                log.record_forced_recovery(quiet, 1).unwrap();
             }
             write_checkpoint(&disk, &mut log, !restarts || !(3..6).contains(&round));
             if restarts && round == 5 {
@@ -255,11 +255,11 @@ fn write_piece(log: &mut Log<VirtualDisk>, at: Position, number: u32) {
         at,
         floor: log.floor(GROUP),
         stream_epoch: 0,
-        first_origin: 0,
+        install_sequence: 0,
         stream_bytes: 0,
-        chunks: number,
+        chunk_count: number,
         replica: ReplicaNumber::new(1),
-        tail: TailAction::Keep,
+        tail_action: TailAction::Keep,
         stream_hash: [0; 16],
         live_hash: [0; 16],
         effect_chain: [0; 16],

@@ -356,18 +356,22 @@ impl Workload {
             let written = world.log.write_chunk(group, at.index, header, &bytes);
             return written.is_ok();
         }
-        let Writing { mark, chunks, .. } = *writing;
+        let Writing {
+            mark,
+            chunks: chunk_count,
+            ..
+        } = *writing;
         self.writing.remove(&group);
         self.release(world, group);
         let pointer = CheckpointPointer {
             at,
             floor: world.log.floor(group),
             stream_epoch: 0,
-            first_origin: 0,
+            install_sequence: 0,
             stream_bytes: mark,
-            chunks,
+            chunk_count,
             replica: world.model.state()[&group].replica,
-            tail: TailAction::Keep,
+            tail_action: TailAction::Keep,
             stream_hash: [0; 16],
             live_hash: [0; 16],
             effect_chain: [0; 16],

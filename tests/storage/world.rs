@@ -26,7 +26,7 @@ pub(crate) fn options() -> LogOptions {
         batch_bytes_max: 24 << 10,
         record_bytes_max: 8 << 10,
         pool_bytes: 512 << 10,
-        retained_bytes: 64 << 10,
+        cached_bytes_max: 64 << 10,
         writes_in_flight: limits::WRITES_IN_FLIGHT,
         spares: 2,
         reserves_checkpoints: false,
@@ -146,7 +146,7 @@ fn read_checkpoint(
     let Some(checkpoint) = &group.checkpoint else {
         return Ok(());
     };
-    for number in 0..checkpoint.pointer.chunks {
+    for number in 0..checkpoint.pointer.chunk_count {
         let chunk = disk
             .run(log.load_chunk(group.group, number))
             .map_err(failed)?;
@@ -173,7 +173,8 @@ impl World {
     /// Makes the spare segments that a new log does not have yet.
     pub(crate) fn make_spares(&self) {
         let options = options();
-        while self.log.listed_segments() as u64 * options.segment_bytes < options.ready_bytes() {
+        while self.log.listed_segments() as u64 * options.segment_bytes < options.empty_log_bytes()
+        {
             self.disk
                 .advance(self.disk.now() + Duration::from_millis(1));
             self.disk.turn();

@@ -37,7 +37,7 @@ impl ShardPlan {
         if fixed_count.is_some() {
             return Ok(this);
         }
-        let log_bytes = config.log.options().ready_bytes();
+        let log_bytes = config.log.options().empty_log_bytes();
         let available = |count| available_bytes(&config.data, count).unwrap_or(u64::MAX);
         if config.cores == Cores::Auto {
             let (limits, reserved) = (raise_limits(), config.http_descriptors());

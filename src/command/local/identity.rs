@@ -12,7 +12,7 @@
 use super::data_directory::{MANIFEST_FILES, io_failure};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::storage::manifest::{
-    ManifestCopy, ManifestError, ManifestKind, NODES_FILE_NAMES, choose,
+    ManifestCopy, ManifestError, ManifestKind, NODES_FILE_NAMES, choose_current,
 };
 use margay_engine::storage::node_manifest::NodeManifest;
 use margay_types::{ClusterId, Incarnation, NodeId};
@@ -42,7 +42,8 @@ pub(crate) fn blank_manifest(incarnation: Incarnation) -> Vec<u8> {
 pub(crate) fn read(directory: &Path) -> Result<NodeManifest, Failure> {
     let [first, second] =
         MANIFEST_FILES.map(|name| read_copy(&directory.join(name), ManifestKind::Node));
-    let chosen = choose(first?, second?).map_err(|error| manifest_failure(directory, error))?;
+    let chosen =
+        choose_current(first?, second?).map_err(|error| manifest_failure(directory, error))?;
     NodeManifest::parse(&chosen.copy.body).map_err(|error| manifest_failure(directory, error))
 }
 
@@ -50,7 +51,7 @@ pub(crate) fn read(directory: &Path) -> Result<NodeManifest, Failure> {
 fn stored_nodes(directory: &Path) -> Result<Option<KeptNodes>, Failure> {
     let [first, second] =
         NODES_FILE_NAMES.map(|name| read_copy(&directory.join(name), ManifestKind::Nodes));
-    let chosen = choose(first?, second?).ok();
+    let chosen = choose_current(first?, second?).ok();
     Ok(chosen.and_then(|chosen| KeptNodes::decode(&chosen.copy.body)))
 }
 
@@ -167,7 +168,7 @@ fn read_copy(
 ) -> Result<Result<ManifestCopy, ManifestError>, Failure> {
     match fs::read(path) {
         Ok(bytes) => Ok(ManifestCopy::parse(kind, &bytes)),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Err(ManifestError::Absent)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Err(ManifestError::NotAManifest)),
         Err(error) => Err(io_failure(path, &error)),
     }
 }
@@ -180,16 +181,16 @@ fn manifest_failure(directory: &Path, error: ManifestError) -> Failure {
             .with("format", found)
             .with("known", format!("up to {known} by this binary"))
             .remedy("start the version that wrote it, or a later one"),
-        ManifestError::Absent | ManifestError::Checksum { .. } | ManifestError::Body => {
-            Failure::new(Code::IdentityDamaged)
-                .with("directory", path)
-                .with(
-                    "reason",
-                    format!("neither copy of the manifest can be used: {error}"),
-                )
-                .remedy(
-                    "leave this node down and check the others, which have its data: margay status",
-                )
-        }
+        ManifestError::NotAManifest
+        | ManifestError::Checksum { .. }
+        | ManifestError::InvalidBody => Failure::new(Code::IdentityDamaged)
+            .with("directory", path)
+            .with(
+                "reason",
+                format!("neither copy of the manifest can be used: {error}"),
+            )
+            .remedy(
+                "leave this node down and check the others, which have its data: margay status",
+            ),
     }
 }

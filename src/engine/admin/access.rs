@@ -27,17 +27,17 @@ impl Grants {
             return Err(AccessRefusal::BadName);
         }
         let key = (change.principal, change.keyspaces);
-        let before = self.roles.get(&key).copied();
+        let old_role = self.roles.get(&key).copied();
         match change.role {
-            same if same == before => return Ok((before, self.revision)),
-            Some(_) if before.is_none() && self.roles.len() >= GRANTS_MAX => {
+            same if same == old_role => return Ok((old_role, self.revision)),
+            Some(_) if old_role.is_none() && self.roles.len() >= GRANTS_MAX => {
                 return Err(AccessRefusal::Full);
             }
             Some(role) => self.roles.insert(key, role),
             None => _ = self.roles.remove(&key),
         }
         self.revision = revision;
-        Ok((before, revision))
+        Ok((old_role, revision))
     }
 
     fn table(&self) -> AccessTable {
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_stands_only_at_the_end_and_no_name_is_empty_or_has_a_line_end() {
+    fn misplaced_wildcards_empty_names_and_newlines_are_refused() {
         for (principal, keyspaces) in [
             ("a", "*b"),
             ("a", "b**"),

@@ -55,14 +55,14 @@ impl Audit {
                 self.drop_record(self.next_number().saturating_sub(AUDIT_RECORDS_MAX + 1));
             }
         }
-        self.surplus()
+        self.numbers_to_drop()
             .into_iter()
             .for_each(|number| self.drop_record(number));
     }
 
     /// Returns the numbers of the records that must be dropped to bring the log back within its limit. Each is the
     /// oldest remaining record of the principal with the most records. In a tie, the older record goes.
-    fn surplus(&self) -> Vec<u64> {
+    fn numbers_to_drop(&self) -> Vec<u64> {
         let count = (self.records.len() as u64).saturating_sub(AUDIT_RECORDS_MAX);
         let mut by_principal: BTreeMap<Option<&str>, Vec<u64>> = BTreeMap::new();
         for (number, record) in self.records.iter_rev().take_while(|_| count > 0) {

@@ -23,7 +23,7 @@ impl Apply<BackupFinished> for System {
             keyspaces,
             ..
         } = commit.command;
-        let known = self
+        let recorded = self
             .backup_times
             .0
             .iter()
@@ -39,9 +39,9 @@ impl Apply<BackupFinished> for System {
                 .is_some_and(|it| it.created == *created)
         };
         let mut times = shared::Map::new();
-        known.chain(new).filter(exists).for_each(|(name, it)| {
+        recorded.chain(new).filter(exists).for_each(|(name, it)| {
             // A slow backup may finish after a backup that was taken later, so keep the greater time.
-            let latest = times.get(&name).map_or(it, |known| it.max(*known));
+            let latest = times.get(&name).map_or(it, |recorded| it.max(*recorded));
             times.insert(name, latest);
         });
         self.backup_times = BackupTimes(times);
@@ -53,14 +53,14 @@ impl Answer<BackupTimesRequest> for System {
 
     fn answer(&self, _: BackupTimesRequest, _: &View) -> Vec<LastBackup> {
         let keyspaces = self.keyspaces.iter();
-        let last = keyspaces.map(|(name, keyspace)| {
-            let known = self
+        let backups = keyspaces.map(|(name, keyspace)| {
+            let recorded = self
                 .backup_times
                 .0
                 .get(name)
                 .filter(|(created, _)| *created == keyspace.created);
-            LastBackup::new(name.clone(), known.map(|(_, seconds)| *seconds))
+            LastBackup::new(name.clone(), recorded.map(|(_, seconds)| *seconds))
         });
-        last.collect()
+        backups.collect()
     }
 }

@@ -166,7 +166,7 @@ impl Residual for System {
                 keyspaces: frozen.keyspaces,
                 groups: frozen.groups,
                 creation_settings: frozen.founded,
-                machines: frozen.machines,
+                machine_versions: frozen.machines,
                 ..Self::new(options)
             });
         }
@@ -237,7 +237,7 @@ impl System {
                 keyspaces: self.keyspaces.clone(),
                 groups: self.groups.clone(),
                 founded: self.creation_settings.clone(),
-                machines: self.machines.clone(),
+                machines: self.machine_versions.clone(),
                 slots: self.slots.clone(),
             },
             stamps: self.stamps.clone(),
@@ -287,7 +287,7 @@ impl System {
             keyspaces: frozen.keyspaces,
             groups: frozen.groups,
             creation_settings: frozen.founded,
-            machines: frozen.machines,
+            machine_versions: frozen.machines,
             slots: frozen.slots,
             ..Self::new(options)
         }
@@ -310,7 +310,7 @@ mod tests {
         };
         let slots = Slots::even(&keyspace.groups).unwrap();
         system.slots.insert(keyspace.name.clone(), slots);
-        system.machines.insert("queue".to_owned(), 7);
+        system.machine_versions.insert("queue".to_owned(), 7);
         system.stamps.insert("jobs".to_owned(), Stamp::new(8));
         system.keyspaces.insert(keyspace.name.clone(), keyspace);
         system
@@ -318,7 +318,7 @@ mod tests {
 
     /// Without `eras`, a restarted replica would give a new keyspace other fencing tokens than its peers do.
     #[test]
-    fn every_version_that_has_eras_keeps_them_in_its_checkpoints() {
+    fn checkpoints_keep_eras_from_version_7_on() {
         let mut system = system();
         system.eras = postcard::from_bytes(&[0, 5]).unwrap();
         for version in 6..System::VERSION {
@@ -363,7 +363,7 @@ mod tests {
             System::write_old(version, &frozen, &mut bytes);
             let read = System::restore_old(version, Founding::default(), &bytes).unwrap();
             assert!(read.keyspaces.get("jobs").is_some(), "version {version}");
-            assert_eq!(read.machines.get("queue").is_some(), has_machines);
+            assert_eq!(read.machine_versions.get("queue").is_some(), has_machines);
             assert_eq!(read.slots.contains_key("jobs"), has_slots);
         }
         let read = System::restore(Founding::default(), frozen);

@@ -87,7 +87,7 @@ impl System {
     }
 
     /// Returns the index of the last entry that created or deleted a keyspace.
-    pub(super) fn changed(&self) -> Index {
+    pub(super) fn last_change(&self) -> Index {
         let created = self.groups.last().map(|(_, last)| last.created);
         let deleted = self.deletions.known.last();
         let deleted = deleted.map(|(index, _)| Index::new(*index));
@@ -128,8 +128,8 @@ impl Apply<KeyspaceDelete> for System {
         }
         for group in &keyspace.groups {
             self.groups.remove(&group.number());
-            self.placements.forget(*group);
-            self.policies.forget(*group, commit.index);
+            self.placements.remove_group(*group);
+            self.policies.remove_group(*group, commit.index);
         }
         self.keyspaces.remove(&name);
         self.creation_settings.remove(&name);
@@ -150,11 +150,11 @@ impl Apply<GroupsCountOn> for System {
     /// Their tokens should then exceed those of the lost keyspaces.
     fn apply(&mut self, commit: Commit<GroupsCountOn>, context: &mut Context<Self>) {
         if context.version() >= eras::VERSION {
-            let living = self
+            let existing = self
                 .creation_settings
                 .iter()
                 .map(|(_, it)| &it.settings[..]);
-            self.eras.on_recovered(living);
+            self.eras.on_recovered(existing);
         }
         // Cap the id in the command, so that even a huge value leaves ids for new groups.
         let last = commit.command.1.number().min(u32::MAX / 2);
@@ -176,22 +176,22 @@ impl Answer<CensusRequest> for System {
 
     /// Returns the census, or `None` if the requester already has the current one.
     fn answer(&self, query: CensusRequest, view: &View) -> Option<Census> {
-        let changed = self.changed();
+        let changed = self.last_change();
         if query.known == Some(changed) {
             return None;
         }
-        let by_number = |mut origins: Vec<Origin>| {
+        let sorted_by_group = |mut origins: Vec<Origin>| {
             origins.sort_by_key(|origin: &Origin| -> GroupId { origin.first });
             origins
         };
-        let living = self.keyspaces.iter();
-        let living = living.filter_map(|(_, keyspace)| self.origin_of(keyspace));
+        let existing = self.keyspaces.iter();
+        let existing = existing.filter_map(|(_, keyspace)| self.origin_of(keyspace));
         let deleted = self.deletions.known.iter().map(|(_, origin)| *origin);
         Some(Census {
             changed,
             taken: view.index,
-            living: by_number(living.collect()),
-            deleted: by_number(deleted.collect()),
+            living: sorted_by_group(existing.collect()),
+            deleted: sorted_by_group(deleted.collect()),
             forgotten: self.deletions.forgotten,
         })
     }

@@ -34,7 +34,7 @@ pub(super) struct Eras {
     least: u32,
 }
 
-fn hash_of(name: &str) -> u16 {
+fn name_key(name: &str) -> u16 {
     let [low, high, ..] = xxh3_64(name.as_bytes()).to_le_bytes();
     u16::from_le_bytes([low, high])
 }
@@ -58,7 +58,7 @@ impl Eras {
 
     /// Returns the lowest era in which a new keyspace with this name may begin.
     pub(super) fn next_era_for(&self, name: &str) -> u32 {
-        let next = self.next.get(&hash_of(name)).copied().unwrap_or(0);
+        let next = self.next.get(&name_key(name)).copied().unwrap_or(0);
         next.max(self.least)
     }
 
@@ -72,15 +72,15 @@ impl Eras {
     /// created. `recoveries` is the highest number of forced recoveries that any of its groups has reported.
     pub(super) fn on_deleted(&mut self, name: &str, settings: Option<&[u8]>, recoveries: usize) {
         let first = settings.and_then(Settings::decode).map_or(0, |it| it.era());
-        let next = self.next.get_or_insert_with(&hash_of(name), || 0);
+        let next = self.next.get_or_insert_with(&name_key(name), || 0);
         *next = first_era_after(first, recoveries).max(*next);
     }
 
     /// Raises the lowest era for all names after a forced recovery of group 0, which may have forgotten a keyspace of
-    /// any name. `living` yields the encoded settings of the keyspaces that group 0 still knows.
-    pub(super) fn on_recovered<'a>(&mut self, living: impl Iterator<Item = &'a [u8]>) {
-        let living = living.filter_map(Settings::decode).map(|it| it.era());
-        let known = self.next.iter().map(|(_, era)| *era).chain(living);
+    /// any name. `existing` yields the encoded settings of the keyspaces that group 0 still knows.
+    pub(super) fn on_recovered<'a>(&mut self, existing: impl Iterator<Item = &'a [u8]>) {
+        let existing = existing.filter_map(Settings::decode).map(|it| it.era());
+        let known = self.next.iter().map(|(_, era)| *era).chain(existing);
         self.least = known
             .fold(self.least, u32::max)
             .saturating_add(ERAS_SKIPPED);
@@ -92,10 +92,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_gets_no_era_again_that_a_recovered_group_0_has_forgotten() {
-        let (mut kept, mut lost) = (Eras::default(), Eras::default());
-        lost.on_deleted("a", None, 1);
-        kept.on_recovered(core::iter::empty());
-        assert!(lost.next.iter().all(|(_, era)| *era < kept.least));
+    fn eras_that_a_recovery_forgot_are_not_reused() {
+        let (mut recovered, mut forgotten) = (Eras::default(), Eras::default());
+        forgotten.on_deleted("a", None, 1);
+        recovered.on_recovered(core::iter::empty());
+        assert!(forgotten.next.iter().all(|(_, era)| *era < recovered.least));
     }
 }

@@ -65,28 +65,29 @@ impl System {
     }
 
     /// Checks the keyspace's name, its numbers of groups and replicas, and the members that the leader chose.
-    fn check(
+    fn check_request(
         &self,
-        wanted: &KeyspaceCreate,
+        request: &KeyspaceCreate,
         replicas: u16,
         chosen: ChosenMembers<'_>,
     ) -> Result<(), KeyspaceRefusal> {
-        if check_name("keyspace name", &wanted.name).is_err() {
+        if check_name("keyspace name", &request.name).is_err() {
             return Err(KeyspaceRefusal::BadName);
         }
         let max = self.groups_max(chosen);
-        if wanted.groups == 0 || wanted.groups > max {
+        if request.groups == 0 || request.groups > max {
             return Err(KeyspaceRefusal::BadGroupCount { max });
         }
         // A group starts with at most one voter per node, and at most `NODES_MAX` voters.
         let max = u16::try_from(self.nodes.len().min(NODES_MAX)).unwrap_or(u16::MAX);
-        let is_fit = |nodes: &Vec<NodeId>| {
+        let is_valid_group = |nodes: &Vec<NodeId>| {
             let members = self.chosen_members(nodes);
             (1..=usize::from(max)).contains(&nodes.len()) && members.len() == nodes.len()
         };
-        let are_fit =
-            chosen.is_none_or(|all| all.len() == wanted.groups as usize && all.iter().all(is_fit));
-        if replicas == 0 || replicas > max || !are_fit {
+        let are_groups_valid = chosen.is_none_or(|all| {
+            all.len() == request.groups as usize && all.iter().all(is_valid_group)
+        });
+        if replicas == 0 || replicas > max || !are_groups_valid {
             return Err(KeyspaceRefusal::BadReplicaCount { max });
         }
         Ok(())
@@ -95,21 +96,21 @@ impl System {
     /// Checks the size limits on names, options and settings, which version 2 of `System` introduced. The limit on the
     /// total size of all names keeps the cluster map from growing too large. Exceeding it is reported as
     /// `BadGroupCount` with a maximum of 0.
-    pub(super) fn check_bounds(
+    pub(super) fn check_size_limits(
         &self,
-        wanted: &KeyspaceCreate,
+        request: &KeyspaceCreate,
         settings: &[u8],
     ) -> Result<(), KeyspaceRefusal> {
-        if check_name("machine name", &wanted.machine).is_err() {
+        if check_name("machine name", &request.machine).is_err() {
             return Err(KeyspaceRefusal::UnknownMachine);
         }
-        if wanted.options.len() > SETTINGS_BYTES_MAX || settings.len() > SETTINGS_BYTES_MAX {
+        if request.options.len() > SETTINGS_BYTES_MAX || settings.len() > SETTINGS_BYTES_MAX {
             return Err(KeyspaceRefusal::BadOptions);
         }
-        let names = |keyspace: &str, machine: &str| keyspace.len() + machine.len();
+        let names_len = |keyspace: &str, machine: &str| keyspace.len() + machine.len();
         let known = self.keyspaces.iter();
-        let known = known.map(|(name, keyspace)| names(name, &keyspace.machine));
-        let all = known.sum::<usize>() + names(&wanted.name, &wanted.machine);
+        let known = known.map(|(name, keyspace)| names_len(name, &keyspace.machine));
+        let all = known.sum::<usize>() + names_len(&request.name, &request.machine);
         if all > NAMES_BYTES_MAX {
             return Err(KeyspaceRefusal::BadGroupCount { max: 0 });
         }
@@ -140,8 +141,8 @@ impl System {
     fn chosen_members(&self, nodes: &[NodeId]) -> Vec<CreationMember> {
         let members = (1_u16..).zip(nodes).filter_map(|(number, node)| {
             let known = self.nodes.iter().find(|known| known.node == *node)?;
-            let is_once = nodes.iter().filter(|other| *other == node).count() == 1;
-            is_once.then_some(CreationMember {
+            let is_unique = nodes.iter().filter(|other| *other == node).count() == 1;
+            is_unique.then_some(CreationMember {
                 node: *node,
                 replica: ReplicaNumber::new(number),
                 incarnation: known.incarnation,
@@ -157,44 +158,44 @@ impl System {
         last.max(self.deletions.last_group) + 1
     }
 
-    /// Creates a keyspace and its groups, unless `check` refuses the request. `created` is the index of the log entry
-    /// that is being applied. The caller must have checked that the name is free.
+    /// Creates a keyspace and its groups, unless `check_request` refuses the request. `created` is the index of the log
+    /// entry that is being applied. The caller must have checked that the name is free.
     fn create(
         &mut self,
         created: Index,
-        wanted: KeyspaceCreate,
+        request: KeyspaceCreate,
         chosen: ChosenMembers<'_>,
     ) -> KeyspaceCreated {
         let nodes = u16::try_from(self.nodes.len()).unwrap_or(u16::MAX);
-        let replicas = if wanted.replicas == 0 {
+        let replicas = if request.replicas == 0 {
             REPLICAS_DEFAULT.min(nodes)
         } else {
-            wanted.replicas
+            request.replicas
         };
-        if let Err(refusal) = self.check(&wanted, replicas, chosen) {
+        if let Err(refusal) = self.check_request(&request, replicas, chosen) {
             return KeyspaceCreated::Refused(refusal);
         }
         let first = self.next_group_id();
-        let groups: Vec<GroupId> = (first..first + wanted.groups).map(GroupId::new).collect();
-        for (at, group) in groups.iter().enumerate() {
+        let groups: Vec<GroupId> = (first..first + request.groups).map(GroupId::new).collect();
+        for (position, group) in groups.iter().enumerate() {
             let creation = Creation {
                 group: *group,
                 created,
-                keyspace: wanted.name.clone(),
-                machine: wanted.machine.clone(),
-                machine_version: wanted.machine_version,
-                options: wanted.options.clone(),
+                keyspace: request.name.clone(),
+                machine: request.machine.clone(),
+                machine_version: request.machine_version,
+                options: request.options.clone(),
                 members: match chosen {
-                    Some(all) => self.chosen_members(&all[at]),
+                    Some(all) => self.chosen_members(&all[position]),
                     None => self.default_members(*group, replicas),
                 },
             };
             self.groups.insert(group.number(), creation);
         }
         let keyspace = Keyspace {
-            name: wanted.name,
-            machine: wanted.machine,
-            machine_version: wanted.machine_version,
+            name: request.name,
+            machine: request.machine,
+            machine_version: request.machine_version,
             created,
             groups,
         };
@@ -212,39 +213,39 @@ impl System {
         &mut self,
         created: Index,
         command: KeyspaceFound,
-        keys: KeyDistribution,
+        distribution: KeyDistribution,
         chosen: ChosenMembers<'_>,
     ) -> KeyspaceCreated {
         let KeyspaceFound { asked, settings } = command;
-        let Some(in_force) = Settings::decode(&settings) else {
+        let Some(decoded) = Settings::decode(&settings) else {
             return KeyspaceCreated::Refused(KeyspaceRefusal::BadOptions);
         };
-        let options = ExpectedOptions::Both {
+        let options = ExpectedOptions::MatchEither {
             asked: &asked.options,
-            with_defaults: in_force.options,
+            with_defaults: decoded.options,
         };
-        if let Some(existing) = self.answer_if_exists(&asked, options, keys) {
+        if let Some(existing) = self.answer_if_exists(&asked, options, distribution) {
             return existing;
         }
-        if let Err(refusal) = self.check_bounds(&asked, &settings) {
+        if let Err(refusal) = self.check_size_limits(&asked, &settings) {
             return KeyspaceCreated::Refused(refusal);
         }
-        let machine_version = in_force.machine_version;
-        let later = self.eras.raised_settings(&asked.name, &in_force);
-        let settings = later.unwrap_or(settings);
-        let mut wanted = KeyspaceCreate {
+        let machine_version = decoded.machine_version;
+        let raised = self.eras.raised_settings(&asked.name, &decoded);
+        let settings = raised.unwrap_or(settings);
+        let mut request = KeyspaceCreate {
             machine_version,
             ..asked
         };
         // The options are stored once, with the keyspace, and not again for each group.
-        let asked = std::mem::take(&mut wanted.options);
-        let are_spread = keys.are_spread_over(wanted.groups);
-        let created = self.create(created, wanted, chosen);
+        let asked = std::mem::take(&mut request.options);
+        let are_spread = distribution.are_spread_over(request.groups);
+        let created = self.create(created, request, chosen);
         if let KeyspaceCreated::Created(keyspace) = &created {
-            let founded = CreationSettings { asked, settings };
+            let recorded = CreationSettings { asked, settings };
             self.creation_settings
-                .insert(keyspace.name.clone(), founded);
-            self.machines
+                .insert(keyspace.name.clone(), recorded);
+            self.machine_versions
                 .get_or_insert_with(&keyspace.machine, || machine_version);
             if are_spread && let Some(slots) = Slots::even(&keyspace.groups) {
                 self.slots.insert(keyspace.name.clone(), slots);
@@ -263,15 +264,16 @@ impl System {
         index: Index,
         time: LogTime,
         command: KeyspacePlace,
-        keys: KeyDistribution,
+        distribution: KeyDistribution,
         version: u32,
     ) -> KeyspaceCreated {
-        let is_default = command.found.asked.replicas == 0;
-        let created = self.create_with_settings(index, command.found, keys, Some(&command.members));
+        let has_default_replicas = command.found.asked.replicas == 0;
+        let created =
+            self.create_with_settings(index, command.found, distribution, Some(&command.members));
         self.stamp(&created, time, 6);
         if let KeyspaceCreated::Created(keyspace) = &created {
-            self.confirm(keyspace, command.replicas, command.ballot);
-            if is_default && version >= policies::VERSION {
+            self.confirm_placements(keyspace, command.replicas, command.ballot);
+            if has_default_replicas && version >= policies::VERSION {
                 self.policies.set_default_targets(keyspace, index);
             }
         }
@@ -282,15 +284,15 @@ impl System {
     /// request, and a refusal otherwise. Returns `None` if the name is free.
     pub(super) fn answer_if_exists(
         &self,
-        wanted: &KeyspaceCreate,
+        request: &KeyspaceCreate,
         options: ExpectedOptions<'_>,
-        keys: KeyDistribution,
+        distribution: KeyDistribution,
     ) -> Option<KeyspaceCreated> {
-        let known = self.keyspaces.get(&wanted.name)?;
-        let is_same = known.machine == wanted.machine
-            && known.groups.len() as u64 == u64::from(wanted.groups)
+        let known = self.keyspaces.get(&request.name)?;
+        let is_same = known.machine == request.machine
+            && known.groups.len() as u64 == u64::from(request.groups)
             && self.has_options(known, options)
-            && self.slots.contains_key(&known.name) == keys.are_spread_over(wanted.groups);
+            && self.slots.contains_key(&known.name) == distribution.are_spread_over(request.groups);
         Some(if is_same {
             KeyspaceCreated::Existed(known.clone())
         } else {
@@ -301,16 +303,16 @@ impl System {
     /// Returns whether the existing `keyspace` was created with `options`. If it has no recorded settings, the options
     /// of its first group are compared.
     fn has_options(&self, keyspace: &Keyspace, options: ExpectedOptions<'_>) -> bool {
-        let ExpectedOptions::Both {
+        let ExpectedOptions::MatchEither {
             asked,
             with_defaults,
         } = options
         else {
             return true;
         };
-        if let Some(founded) = self.creation_settings.get(&keyspace.name) {
-            let known = Settings::decode(&founded.settings);
-            return founded.asked == asked
+        if let Some(recorded) = self.creation_settings.get(&keyspace.name) {
+            let known = Settings::decode(&recorded.settings);
+            return recorded.asked == asked
                 || known.is_some_and(|known| known.options == with_defaults);
         }
         let first = keyspace.groups.first();
@@ -326,7 +328,7 @@ pub(super) enum ExpectedOptions<'a> {
     Ignored,
     /// One match is enough: either the options as the user gave them (`asked`), or the options with the defaults filled
     /// in.
-    Both {
+    MatchEither {
         asked: &'a [u8],
         with_defaults: &'a [u8],
     },
@@ -358,20 +360,20 @@ impl Apply<KeyspaceCreate> for System {
         commit: Commit<KeyspaceCreate>,
         context: &mut Context<Self>,
     ) -> KeyspaceCreated {
-        let wanted = commit.command;
+        let request = commit.command;
         if let Some(existing) = self.answer_if_exists(
-            &wanted,
+            &request,
             ExpectedOptions::Ignored,
             KeyDistribution::InFirstGroup,
         ) {
             return existing;
         }
         if context.version() > 1
-            && let Err(refusal) = self.check_bounds(&wanted, &[])
+            && let Err(refusal) = self.check_size_limits(&request, &[])
         {
             return KeyspaceCreated::Refused(refusal);
         }
-        let created = self.create(commit.index, wanted, None);
+        let created = self.create(commit.index, request, None);
         self.stamp(&created, commit.time, context.version());
         created
     }

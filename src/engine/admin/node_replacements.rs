@@ -31,7 +31,7 @@ impl System {
     pub(super) fn table_from_replacements(&self) -> Table {
         let mut table = Table {
             changed: Index::ZERO,
-            rows: self.founders.iter().map(NodeRow::from).collect(),
+            rows: self.initial_nodes.iter().map(NodeRow::from).collect(),
         };
         for (_, placed) in self.replacements.iter() {
             let rows = table.rows.iter_mut();
@@ -41,7 +41,7 @@ impl System {
             row.since = placed.since;
             table
                 .rows
-                .retain(|founder| founder.incarnation != row.incarnation);
+                .retain(|other| other.incarnation != row.incarnation);
             table.add(row);
             table.changed = table.changed.max(placed.since);
         }
@@ -69,12 +69,12 @@ impl System {
         old.end_as(NodeEnd::Replaced);
         let mut row = NodeRow::from(new);
         (row.zone, row.state, row.since) = (old.zone.clone(), NodeState::Joining, since);
-        let is_free = table.row(new.incarnation).is_err()
-            && table.members().all(|it| it.node != new.node)
-            && table.members().count() < CLUSTER_NODES_MAX;
+        let is_allowed = table.row(new.incarnation).is_err()
+            && table.live_rows().all(|it| it.node != new.node)
+            && table.live_rows().count() < CLUSTER_NODES_MAX;
         table.add(row);
         table.changed = since;
-        is_free.then_some(table)
+        is_allowed.then_some(table)
     }
 }
 
@@ -91,10 +91,10 @@ impl Apply<PlaceChange> for System {
             return;
         }
         let mut nodes = self.nodes.iter();
-        let is_known = nodes.any(|node| (node.node, node.incarnation) == (new.node, lost));
+        let lost_has_number = nodes.any(|node| (node.node, node.incarnation) == (new.node, lost));
         let mut nodes = self.nodes.iter();
         let is_in_use = nodes.any(|node| node.incarnation == new.incarnation);
-        if is_known && !is_in_use {
+        if lost_has_number && !is_in_use {
             let number = new.node.number();
             self.replacements
                 .insert(number, Placed { node: new, since });
@@ -113,11 +113,11 @@ impl Answer<Places> for System {
             let replacements = self.replacements.iter();
             return replacements.map(|(_, placed)| placed.clone()).collect();
         };
-        let later = table.members().filter(|row| row.since > Index::ZERO);
+        let added_later = table.live_rows().filter(|row| row.since > Index::ZERO);
         let placed = |row: &NodeRow| Placed {
             node: row.into(),
             since: row.since,
         };
-        later.map(placed).collect()
+        added_later.map(placed).collect()
     }
 }

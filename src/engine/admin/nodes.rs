@@ -55,7 +55,7 @@ impl System {
 
     /// Stores `table` as the current node table, and sets `self.nodes` to its live rows.
     pub(super) fn put_table(&mut self, table: Table) {
-        self.nodes = table.members().map(MapNode::from).collect();
+        self.nodes = table.live_rows().map(MapNode::from).collect();
         self.table = Some(table);
     }
 
@@ -64,7 +64,7 @@ impl System {
         let before = self.table();
         let mut table = before.clone();
         table.change(change, index)?;
-        if table.members().next().is_none() {
+        if table.live_rows().next().is_none() {
             return Err(NodeRefusal::LastNode);
         }
         if table.rows != before.rows {
@@ -76,7 +76,7 @@ impl System {
 
 impl Table {
     /// Returns the live rows.
-    pub(super) fn members(&self) -> impl Iterator<Item = &NodeRow> {
+    pub(super) fn live_rows(&self) -> impl Iterator<Item = &NodeRow> {
         self.rows.iter().filter(|row| !row.is_gone())
     }
 
@@ -92,9 +92,9 @@ impl Table {
         let at = self.rows.partition_point(|it| it.node <= row.node);
         self.rows.insert(at, row);
         if self.rows.len() > ROWS_MAX
-            && let Some(oldest) = self.rows.iter().position(NodeRow::is_gone)
+            && let Some(first_tombstone) = self.rows.iter().position(NodeRow::is_gone)
         {
-            self.rows.remove(oldest);
+            self.rows.remove(first_tombstone);
         }
     }
 
@@ -123,7 +123,7 @@ impl Table {
             NodeChange::Activate(node) => self.transition(node, &[Joining], Active),
             NodeChange::Zone(node, zone) => {
                 check_zone(&zone)?;
-                self.member(node)?.zone = zone;
+                self.live_row(node)?.zone = zone;
                 Ok(())
             }
             NodeChange::Move(addresses) => self.change_addresses(&addresses),
@@ -132,8 +132,8 @@ impl Table {
             NodeChange::Leave(node) if self.row(node)?.end == Some(NodeEnd::Left) => Ok(()),
             NodeChange::Leave(node) => {
                 self.transition(node, &[Joining, Active, Draining], Leaving)?;
-                let stays = self.members().any(|row| row.state != Leaving);
-                stays.then_some(()).ok_or(NodeRefusal::LastNode)
+                let any_node_stays = self.live_rows().any(|row| row.state != Leaving);
+                any_node_stays.then_some(()).ok_or(NodeRefusal::LastNode)
             }
             NodeChange::Release(node) => {
                 self.transition(node, &[], Leaving)?;
@@ -153,7 +153,7 @@ impl Table {
     }
 
     /// Returns the row of `node`. Fails if there is none, or if it is a tombstone.
-    fn member(&mut self, node: Incarnation) -> Result<&mut NodeRow, NodeRefusal> {
+    fn live_row(&mut self, node: Incarnation) -> Result<&mut NodeRow, NodeRefusal> {
         let row = self.row(node)?;
         if row.is_gone() {
             return Err(NodeRefusal::State(row.clone()));
@@ -194,15 +194,15 @@ impl Table {
         }
         let greatest = self.rows.last().map_or(0, |row| row.node.number());
         let number = greatest.checked_add(1);
-        let number = number.filter(|_| self.members().count() < CLUSTER_NODES_MAX);
+        let number = number.filter(|_| self.live_rows().count() < CLUSTER_NODES_MAX);
         new.node = NodeId::new(number.ok_or(NodeRefusal::Full)?);
         self.add(new);
         Ok(())
     }
 
-    /// Checks that no live node other than `own` has `address`.
-    fn require_free_address(&self, address: &str, own: Incarnation) -> Result<(), NodeRefusal> {
-        let mut others = self.members().filter(|row| row.incarnation != own);
+    /// Checks that no live node other than `except` has `address`.
+    fn require_free_address(&self, address: &str, except: Incarnation) -> Result<(), NodeRefusal> {
+        let mut others = self.live_rows().filter(|row| row.incarnation != except);
         match others.find(|row| row.address == address) {
             Some(row) => Err(NodeRefusal::AddressTaken(row.clone())),
             None => Ok(()),
@@ -215,7 +215,7 @@ impl Table {
         for new in addresses {
             check_address("address", &new.address).map_err(invalid)?;
             new.apply_to(&mut self.rows);
-            let row = self.member(new.incarnation)?;
+            let row = self.live_row(new.incarnation)?;
             if row.address != new.address {
                 return Err(NodeRefusal::MovedMeanwhile(row.clone()));
             }
@@ -239,26 +239,26 @@ impl Table {
         index: Index,
     ) -> Result<(), NodeRefusal> {
         rows.sort_by_key(|row| !row.is_gone());
-        for mut theirs in rows {
-            check_row(&theirs)?;
-            if let Ok(row) = self.row(theirs.incarnation) {
-                if let Some(end) = theirs.end.filter(|_| row.has_number()) {
+        for mut reported in rows {
+            check_row(&reported)?;
+            if let Ok(row) = self.row(reported.incarnation) {
+                if let Some(end) = reported.end.filter(|_| row.has_number()) {
                     row.end_as(end);
                 }
-                if row.move_count < theirs.move_count {
-                    (row.address, row.move_count) = (theirs.address, theirs.move_count);
+                if row.move_count < reported.move_count {
+                    (row.address, row.move_count) = (reported.address, reported.move_count);
                 }
                 continue;
             }
-            let has_vacancy = self.members().count() < CLUSTER_NODES_MAX
-                && self.members().all(|row| row.node != theirs.node);
-            match theirs.end {
+            let has_vacancy = self.live_rows().count() < CLUSTER_NODES_MAX
+                && self.live_rows().all(|row| row.node != reported.node);
+            match reported.end {
                 Some(_) => {}
-                None if has_vacancy => theirs.state = NodeState::Joining,
-                None => theirs.end_as(NodeEnd::Removed),
+                None if has_vacancy => reported.state = NodeState::Joining,
+                None => reported.end_as(NodeEnd::Removed),
             }
-            theirs.since = index;
-            self.add(theirs);
+            reported.since = index;
+            self.add(reported);
         }
         let members = self.rows.iter_mut().filter(|row| !row.is_gone());
         for row in members.filter(|row| lost.contains(&row.incarnation)) {

@@ -69,7 +69,7 @@ fn old_tombstones_make_room() {
     }
     assert_eq!(table.rows.len(), ROWS_MAX);
     assert_eq!(table.rows.last().unwrap().node.number(), 1_099);
-    assert_eq!(table.members().count(), 1);
+    assert_eq!(table.live_rows().count(), 1);
 }
 
 #[test]

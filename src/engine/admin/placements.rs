@@ -39,14 +39,14 @@ pub(super) struct Placements {
 }
 
 impl Placements {
-    /// Returns the initial state. `founded` is the feature version with which the cluster was formed.
+    /// Returns the initial state. `initial_rules` is the feature version with which the cluster was formed.
     ///
     /// Versions before `Rules::MEMBERS` cannot move replicas. In a cluster that was formed with such a version, the
     /// setting `dead_after` starts as `never`. Otherwise an upgrade would start to move replicas off dead nodes,
     /// although no operator asked for that.
-    pub(super) fn new(founded: Rules) -> Self {
+    pub(super) fn new(initial_rules: Rules) -> Self {
         let mut settings = shared::Map::new();
-        if founded < Rules::MEMBERS {
+        if initial_rules < Rules::MEMBERS {
             let name = ClusterSetting::DEAD_AFTER.name.to_owned();
             settings.insert(name, ClusterSetting::NEVER);
         }
@@ -58,7 +58,7 @@ impl Placements {
     }
 
     /// Removes the placement of a deleted group.
-    pub(super) fn forget(&mut self, group: GroupId) {
+    pub(super) fn remove_group(&mut self, group: GroupId) {
         self.groups.remove(&group.number());
     }
 }
@@ -78,11 +78,11 @@ fn initial_placement(creation: &Creation) -> (Wanted, Actual) {
 impl System {
     /// Returns the wanted and actual members of a group, or `None` if the group does not exist. Without a stored
     /// placement, group 0 gets an empty one, and any other group gets its initial one.
-    fn record_of(&self, group: GroupId) -> Option<(Wanted, Actual)> {
+    fn wanted_and_actual(&self, group: GroupId) -> Option<(Wanted, Actual)> {
         let known = self.placements.groups.get(&group.number()).cloned();
-        let first = || self.groups.get(&group.number()).map(initial_placement);
-        let system = || (group == GroupId::SYSTEM).then(Default::default);
-        known.or_else(first).or_else(system)
+        let initial = || self.groups.get(&group.number()).map(initial_placement);
+        let of_group_0 = || (group == GroupId::SYSTEM).then(Default::default);
+        known.or_else(initial).or_else(of_group_0)
     }
 
     /// Returns the highest number of forced recoveries that any group of `keyspace` has reported.
@@ -103,9 +103,14 @@ impl System {
     ///
     /// `made_for` records the last forced recovery of group 0, which is `ballot`, and that of the new group, which has
     /// had none.
-    pub(super) fn confirm(&mut self, keyspace: &Keyspace, replicas: u16, ballot: Ballot) {
+    pub(super) fn confirm_placements(
+        &mut self,
+        keyspace: &Keyspace,
+        replicas: u16,
+        ballot: Ballot,
+    ) {
         for group in &keyspace.groups {
-            if let Some((mut wanted, actual)) = self.record_of(*group) {
+            if let Some((mut wanted, actual)) = self.wanted_and_actual(*group) {
                 wanted.made_for = Some((ballot, Ballot::default()));
                 wanted.counts.0 = replicas;
                 let groups = &mut self.placements.groups;
@@ -118,22 +123,22 @@ impl System {
     /// directory, its replicas are lost, and are marked to be created again.
     pub(super) fn change_table(&mut self, table: Table, index: Index) {
         let before = self.table().rows;
-        let is_successor = |new: &&NodeRow| {
+        let is_replacement = |new: &&NodeRow| {
             before.iter().any(|row| row.node == new.node)
                 && before.iter().all(|row| row.incarnation != new.incarnation)
         };
-        for row in table.members().filter(is_successor) {
-            self.renew_replicas(row.node, index);
+        for row in table.live_rows().filter(is_replacement) {
+            self.mark_for_renewal(row.node, index);
         }
         self.put_table(table);
     }
 
     /// Adds `node` to `Wanted::renew`, the list of nodes that need a new replica. Does so for group 0, and for each
     /// group that has or wants a member on `node`. Also sets `is_open`, which marks a change as in progress.
-    fn renew_replicas(&mut self, node: NodeId, index: Index) {
+    fn mark_for_renewal(&mut self, node: NodeId, index: Index) {
         self.placements.replaced = index;
         for group in self.all_groups().collect::<Vec<_>>() {
-            if let Some((mut wanted, actual)) = self.record_of(group)
+            if let Some((mut wanted, actual)) = self.wanted_and_actual(group)
                 && (wanted.members.has(node)
                     || actual.nodes().any(|it| it == node)
                     || group == GroupId::SYSTEM)
@@ -169,7 +174,7 @@ impl System {
     fn placement_of(&self, group: GroupId) -> Option<Placement> {
         let mut placement = Placement::default();
         placement.group = group;
-        (placement.wanted, placement.actual) = self.record_of(group)?;
+        (placement.wanted, placement.actual) = self.wanted_and_actual(group)?;
         let creation = self.groups.get(&group.number());
         let stamp = creation.and_then(|creation| self.stamps.get(&creation.keyspace));
         placement.stamp = stamp.copied().unwrap_or_default();
@@ -188,7 +193,7 @@ impl Apply<PlacementsEdit> for System {
     fn apply(&mut self, commit: Commit<PlacementsEdit>, context: &mut Context<Self>) {
         let has_policies = context.version() >= policies::VERSION;
         for (group, edit) in commit.command.0 {
-            let Some((mut wanted, mut actual)) = self.record_of(group) else {
+            let Some((mut wanted, mut actual)) = self.wanted_and_actual(group) else {
                 continue;
             };
             match edit {
@@ -240,9 +245,9 @@ impl Answer<PlacementsRead> for System {
     /// query has a `reshaped` value that does not match it, the caller is out of date and gets all groups.
     fn answer(&self, query: PlacementsRead, _: &View) -> PlacementList {
         let mut list = PlacementList::default();
-        list.reshaped = self.changed().max(self.placements.replaced);
+        list.reshaped = self.last_change().max(self.placements.replaced);
         list.next_group = self.next_group_id();
-        list.founder_count = u16::try_from(self.founders.len()).unwrap_or(u16::MAX);
+        list.founder_count = u16::try_from(self.initial_nodes.len()).unwrap_or(u16::MAX);
         list.rows = self.table().rows;
         let settings = self.placements.settings.iter();
         list.settings = settings.map(|(name, it)| (name.clone(), *it)).collect();
@@ -260,12 +265,12 @@ impl Answer<GroupsOn> for System {
     type Output<'a> = Vec<(GroupId, Index)>;
 
     fn answer(&self, GroupsOn(node): GroupsOn, _: &View) -> Vec<(GroupId, Index)> {
-        let is_there = |creation: &&Creation| {
-            let record = self.record_of(creation.group);
+        let is_on_node = |creation: &&Creation| {
+            let record = self.wanted_and_actual(creation.group);
             record.is_some_and(|(wanted, it)| wanted.members.has(node) && it.members().has(node))
         };
         let creations = self.groups.iter().map(|(_, creation)| creation);
-        let there = creations.filter(is_there);
-        there.map(|it| (it.group, it.created)).collect()
+        let on_node = creations.filter(is_on_node);
+        on_node.map(|it| (it.group, it.created)).collect()
     }
 }

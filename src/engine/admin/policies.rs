@@ -53,7 +53,7 @@ impl StoredPolicies {
     }
 
     /// Removes the policies of a group that the entry at `index` deletes.
-    pub(super) fn forget(&mut self, group: GroupId, index: Index) {
+    pub(super) fn remove_group(&mut self, group: GroupId, index: Index) {
         let number = group.number();
         // Do not update `changed` if the group has no policy. This code also runs under versions before `VERSION`,
         // whose snapshots cannot store `changed`.
@@ -69,10 +69,11 @@ impl StoredPolicies {
 impl Answer<PoliciesRead> for System {
     type Output<'a> = Option<Policies>;
 
-    /// Returns the policies, or `None` if the caller already has them: `known` is the `changed` index that it saw last.
-    fn answer(&self, PoliciesRead(known): PoliciesRead, _: &View) -> Option<Policies> {
+    /// Returns the policies, or `None` if the caller already has them: `last_seen` is the `changed` index that it saw
+    /// last.
+    fn answer(&self, PoliciesRead(last_seen): PoliciesRead, _: &View) -> Option<Policies> {
         let stored = &self.policies;
-        (stored.changed != known).then(|| {
+        (stored.changed != last_seen).then(|| {
             let mut policies = Policies::default();
             policies.changed = stored.changed;
             let targets = stored.replica_targets.iter();

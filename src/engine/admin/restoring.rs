@@ -38,8 +38,8 @@ impl System {
         };
         let seeds = || creations().map(|it| Seed::of_options(&it.options));
         let states = seeds().map(|it| it.map(|seed| seed.state));
-        let has_states = states.eq(restore.states.iter().copied());
-        let Some(seed) = seeds().flatten().next().filter(|_| has_states) else {
+        let has_same_states = states.eq(restore.states.iter().copied());
+        let Some(seed) = seeds().flatten().next().filter(|_| has_same_states) else {
             return Some(KeyspaceRestored::Answered(KeyspaceCreated::Refused(
                 KeyspaceRefusal::Exists,
             )));
@@ -73,24 +73,24 @@ impl System {
     /// recovery after the loss of a quorum advances the era by one, and must not open the keyspace. The eras in the gap
     /// may overlap with those of other keyspaces, because no client gets a fencing token in them.
     fn opening_era(&self, restore: &KeyspaceRestore) -> u32 {
-        let own = self.eras.next_era_for(&restore.asked.name).max(restore.era);
-        let least = own
+        let lowest_for_name = self.eras.next_era_for(&restore.asked.name).max(restore.era);
+        let floor = lowest_for_name
             .saturating_add(Host::CLOSED_ERAS)
             .max(self.eras.next_era_for_any());
-        let above_all_but = |spared: Option<u32>| {
-            let living = self
+        let era_above_all_except = |ignored_era: Option<u32>| {
+            let existing = self
                 .keyspaces
                 .iter()
                 .map(|(name, it)| (self.first_era_of(name), it));
-            let others = living.filter(|(first, _)| Some(*first) != spared);
+            let others = existing.filter(|(first, _)| Some(*first) != ignored_era);
             others
                 .map(|(first, it)| eras::first_era_after(first, self.recovery_count_of(it)))
-                .fold(least, u32::max)
+                .fold(floor, u32::max)
         };
-        let shared = restore.beside.as_ref().map(|name| self.first_era_of(name));
-        shared
-            .filter(|era| *era >= above_all_but(shared))
-            .unwrap_or_else(|| above_all_but(None))
+        let shared_era = restore.beside.as_ref().map(|name| self.first_era_of(name));
+        shared_era
+            .filter(|era| *era >= era_above_all_except(shared_era))
+            .unwrap_or_else(|| era_above_all_except(None))
     }
 
     /// Returns the era in the settings with which the keyspace `name` was created, or 0 if it has no such settings.

@@ -67,7 +67,7 @@ pub struct System {
     /// The current nodes of the cluster, sorted by node number.
     pub(super) nodes: Vec<MapNode>,
     /// The nodes with which the cluster was formed.
-    pub(super) founders: Vec<MapNode>,
+    pub(super) initial_nodes: Vec<MapNode>,
     /// The table of current and former nodes. `None` until the nodes first change under version 6 or later.
     pub(super) table: Option<Table>,
     pub(super) keyspaces: shared::Map<String, Keyspace>,
@@ -77,7 +77,7 @@ pub struct System {
     /// `KeyspaceCreate`, the command of version 1, has no entry.
     pub(super) creation_settings: shared::Map<String, CreationSettings>,
     /// The version of each application state machine that all nodes support, by the machine's name.
-    pub(super) machines: shared::Map<String, u32>,
+    pub(super) machine_versions: shared::Map<String, u32>,
     /// The assignment of slots to groups for each keyspace, by name. A keyspace that stores all keys in its first group
     /// has no entry.
     pub(super) slots: shared::Map<String, Slots>,
@@ -158,12 +158,12 @@ impl Machine for System {
     fn new(options: Founding) -> Self {
         Self {
             nodes: options.nodes(),
-            founders: options.nodes(),
+            initial_nodes: options.nodes(),
             table: None,
             keyspaces: shared::Map::new(),
             groups: shared::Map::new(),
             creation_settings: shared::Map::new(),
-            machines: shared::Map::new(),
+            machine_versions: shared::Map::new(),
             slots: shared::Map::new(),
             stamps: shared::Map::new(),
             deletions: Deletions::default(),
@@ -185,7 +185,7 @@ impl Apply<MachinesRaise> for System {
     /// lowered.
     fn apply(&mut self, commit: Commit<MachinesRaise>, _: &mut Context<Self>) {
         for (name, version) in commit.command.machines {
-            let known = self.machines.get_or_insert_with(&name, || version);
+            let known = self.machine_versions.get_or_insert_with(&name, || version);
             *known = version.max(*known);
         }
     }
@@ -205,8 +205,8 @@ impl Answer<MachineVersions> for System {
     type Output<'a> = Vec<(String, u32)>;
 
     fn answer(&self, _: MachineVersions, _: &View) -> Vec<(String, u32)> {
-        let machines = self.machines.iter();
-        machines
+        let machine_versions = self.machine_versions.iter();
+        machine_versions
             .map(|(name, version)| (name.clone(), *version))
             .collect()
     }

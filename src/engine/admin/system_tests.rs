@@ -282,7 +282,7 @@ fn a_keyspace_that_is_there_is_asked_for_again_with_the_same_options_only() {
     system.groups.insert(1, creation);
     let again = |options: &[u8]| {
         let (asked, with_defaults) = (options, options);
-        let options = ExpectedOptions::Both {
+        let options = ExpectedOptions::MatchEither {
             asked,
             with_defaults,
         };
@@ -298,7 +298,7 @@ fn a_keyspace_that_is_there_is_asked_for_again_with_the_same_options_only() {
 fn options_and_names_have_a_bound() {
     let mut system = System::new(Founding::default());
     let most = vec![0; SETTINGS_BYTES_MAX];
-    let bounds = |system: &System, options: &[u8]| system.check_bounds(&wanted(options), &[]);
+    let bounds = |system: &System, options: &[u8]| system.check_size_limits(&wanted(options), &[]);
     assert_eq!(bounds(&system, &most), Ok(()));
     let more = vec![0; SETTINGS_BYTES_MAX + 1];
     assert_eq!(bounds(&system, &more), Err(KeyspaceRefusal::BadOptions));

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_has_a_whole_text_of_each_part() {
+    fn every_explanation_has_well_formed_paragraphs() {
         for code in Code::ALL {
             let explanation = code.explanation();
             for (name, text) in parts(explanation) {
@@ -263,8 +263,8 @@ mod tests {
 
     #[test]
     fn no_two_codes_have_the_same_explanation_or_remedy() {
-        for (at, code) in Code::ALL.iter().enumerate() {
-            for other in &Code::ALL[at + 1..] {
+        for (index, code) in Code::ALL.iter().enumerate() {
+            for other in &Code::ALL[index + 1..] {
                 let (left, right) = (code.explanation(), other.explanation());
                 assert_ne!(left, right, "{code} and {other}");
                 assert_ne!(left.meaning, right.meaning, "{code} and {other}");
@@ -274,13 +274,13 @@ mod tests {
     }
 
     #[test]
-    fn what_stops_no_process_names_no_exit_code() {
+    fn non_fatal_codes_do_not_mention_an_exit_code() {
         for code in Code::ALL {
-            let ends = parts(code.explanation())
+            let mentions_exit_code = parts(code.explanation())
                 .iter()
                 .any(|(_, text)| text.contains("exit code"));
-            let is_reported = code.exit() == crate::codes::Exit::Done;
-            assert!(!(ends && is_reported), "{code}");
+            let is_non_fatal = code.exit() == crate::codes::Exit::Done;
+            assert!(!(mentions_exit_code && is_non_fatal), "{code}");
         }
     }
 }

@@ -70,9 +70,9 @@ impl Failure {
     /// Returns all facts on one line, without the remedies.
     #[must_use]
     pub fn facts_line(&self) -> String {
-        let known = self.facts();
-        let known = known.map(|(key, value)| format!("{key} {}", value.replace('\n', " ")));
-        known.collect::<Vec<_>>().join(", ")
+        let pairs = self.facts();
+        let pairs = pairs.map(|(key, value)| format!("{key} {}", value.replace('\n', " ")));
+        pairs.collect::<Vec<_>>().join(", ")
     }
 
     /// Returns the first remedy, if there is any.
@@ -116,8 +116,8 @@ impl fmt::Display for Failure {
         let width = rows.iter().map(|(key, _)| key.len()).max();
         let width = width.unwrap_or_default();
         for (key, value) in rows {
-            for (number, line) in value.lines().enumerate() {
-                let key = if number == 0 { key } else { "" };
+            for (line_index, line) in value.lines().enumerate() {
+                let key = if line_index == 0 { key } else { "" };
                 write!(formatter, "\n  {key:width$}  {line}")?;
             }
         }
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn facts_stand_in_one_column_below_the_title() {
+    fn facts_are_aligned_below_the_title() {
         let failure = Failure::new(Code::OtherCluster)
             .with("directory", "data/n2")
             .remedy("give it\nan empty one");

@@ -14,7 +14,7 @@ const DEFAULT_NAME: &str = "margay";
 static STARTED_AS: OnceLock<String> = OnceLock::new();
 
 /// Stores the name that the program was started with (`argv[0]`). Only the first call has an effect.
-pub fn remember(name: &OsStr) {
+pub fn set_started_as(name: &OsStr) {
     // A process has one command line, so a second call can be ignored.
     let _ = STARTED_AS.set(name.to_string_lossy().into_owned());
 }
@@ -43,15 +43,16 @@ pub fn name() -> &'static str {
 fn renamed(text: &str, name: &str) -> String {
     let mut renamed = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some((before, behind)) = rest.split_once(DEFAULT_NAME) {
+    while let Some((before, after)) = rest.split_once(DEFAULT_NAME) {
         renamed += before;
         // `margay` counts as a command only if it starts a word and a space follows. This leaves paths such as
         // `/margay/data` unchanged.
-        let last = renamed.chars().next_back();
-        let begins = last.is_none_or(|last| last.is_whitespace() || last == '`');
-        let is_command = begins && behind.starts_with(' ');
+        let previous = renamed.chars().next_back();
+        let starts_word =
+            previous.is_none_or(|previous| previous.is_whitespace() || previous == '`');
+        let is_command = starts_word && after.starts_with(' ');
         renamed += if is_command { name } else { DEFAULT_NAME };
-        rest = behind;
+        rest = after;
     }
     renamed + rest
 }
@@ -61,8 +62,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_get_the_name_and_folders_keep_theirs() {
-        for (written, wanted) in [
+    fn commands_are_renamed_but_paths_are_not() {
+        for (written, expected) in [
             ("margay status   shows it", "./visits status   shows it"),
             ("see `margay health`", "see `./visits health`"),
             ("do:\n  margay dev", "do:\n  ./visits dev"),
@@ -75,7 +76,7 @@ mod tests {
                 "in margay-dev-1 or margay.toml",
             ),
         ] {
-            assert_eq!(renamed(written, "./visits"), wanted);
+            assert_eq!(renamed(written, "./visits"), expected);
         }
     }
 }

@@ -11,7 +11,7 @@ pub const DISK_OPERATION_BYTES: u64 = 256 << 10;
 pub const DISK_BURST_NS: u64 = 10_000_000;
 /// Maximum *debt*: the time for which a node must slow down to make up for I/O beyond its disk budget. Any further
 /// excess is forgotten.
-/// Test: `what_was_overdrawn_is_forgotten_soon`.
+/// Test: `debt_is_capped`.
 pub const DISK_DEBT_NS_MAX: u64 = 1_000_000_000;
 /// Maximum time for which a write of the log is held back to stay within the budget. The maximum is also capped at a
 /// third of the election timeout. If the budget requires a longer wait, commands are refused with `Overloaded`.

@@ -2,14 +2,14 @@
 
 /// Maximum number of groups in one page of a status response, which describes a node's replica of each. The other
 /// groups follow on later pages.
-/// Test: `a_page_has_so_many_groups_whatever_is_asked`.
+/// Test: `the_page_size_is_capped`.
 pub const GROUPS_PER_STATUS_MAX: usize = 1_024;
 /// Maximum number of scatter-gather queries in progress, which collect an answer from every shard of a node. More are
 /// refused with `Overloaded`.
 ///
 /// It is also the maximum number of such queries that one shard may leave unanswered. At that limit, the shard gets no
 /// further queries, and is reported as silent.
-/// Tests: `an_operator_who_asks_without_end_finds_an_end`, `a_shard_that_hangs_is_not_asked_without_end`.
+/// Tests: `too_many_open_gathers_are_refused`, `unanswered_queries_to_a_shard_are_limited`.
 pub const SCATTER_GATHERS_MAX: usize = 256;
 /// Time, in ticks of 10 ms, that a shard has to answer a scatter-gather query.
 pub const GATHER_TIMEOUT_TICKS: u64 = 100;

@@ -32,7 +32,9 @@ mod stored;
 mod turn;
 
 pub use control::boot;
-pub use control::boot::{BootError, BootTarget, Node, Process, RecoveredShard, boot, prepare};
+pub use control::boot::{
+    BootError, BootTarget, PreparedNode, Process, RecoveredShard, boot, prepare,
+};
 pub use control::nodes::NodeTableCopy;
 pub use parts::error::ShardError;
 pub use parts::facts::NodeFacts;

@@ -143,7 +143,7 @@ pub struct LogContents<D: Disk> {
     pub recovery_epoch: u64,
     /// The description of the restart batch, for the next *witness*. A witness is a record by which a later batch
     /// confirms that earlier batches became durable.
-    pub restart: WitnessItem,
+    pub restart_batch: WitnessItem,
     /// The sequence of the last batch whose durability is confirmed by a later durable batch. After a recovery, this is
     /// the batch just before the restart batch.
     pub covered_sequence: u64,
@@ -153,7 +153,7 @@ pub struct LogContents<D: Disk> {
     pub spares: Vec<SpareSegment<D::File>>,
     /// The *lost* segments: their files are missing or unreadable, or all their batches are lost. They are not reused.
     /// The manifest keeps listing them until `Log::release_held_segments` is called.
-    pub held: Vec<SegmentEntry>,
+    pub lost_segments: Vec<SegmentEntry>,
     /// Whether a segment is lost and it is unknown which batches it held. The log then frees segments oldest first.
     /// Freeing one out of order would leave a gap in the sequences, which the next recovery could mistake for the lost
     /// batches.

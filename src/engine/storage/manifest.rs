@@ -48,7 +48,7 @@ const FORMAT_FIRST: u16 = 1;
 const MAGIC: [u8; 8] = *b"MARGAYMF";
 /// The offset of the first byte that the checksum covers.
 const CHECKED_FROM: usize = 12;
-const _: () = assert!(size_of::<Layout>() == MANIFEST_HEADER_BYTES);
+const _: () = assert!(size_of::<HeaderLayout>() == MANIFEST_HEADER_BYTES);
 
 /// Which kind of manifest a file is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ impl ManifestKind {
 /// The on-disk layout of a manifest's header, as drawn in the module documentation.
 #[derive(Clone, Copy, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
-struct Layout {
+struct HeaderLayout {
     magic: [u8; 8],
     checksum: U32,
     format: U16,
@@ -119,12 +119,12 @@ impl ManifestCopy {
     }
 
     fn encode_as(&self, kind: ManifestKind, format: u16) -> Vec<u8> {
-        let whole = MANIFEST_HEADER_BYTES + self.body.len();
+        let total_bytes = MANIFEST_HEADER_BYTES + self.body.len();
         assert!(
-            whole <= kind.file_bytes(),
-            "a manifest of {whole} bytes does not fit its file"
+            total_bytes <= kind.file_bytes(),
+            "a manifest of {total_bytes} bytes does not fit its file"
         );
-        let layout = Layout {
+        let layout = HeaderLayout {
             magic: MAGIC,
             checksum: U32::ZERO,
             format: U16::new(format),
@@ -137,10 +137,10 @@ impl ManifestCopy {
         bytes.extend_from_slice(&self.body);
         let file_bytes = match kind {
             ManifestKind::Node | ManifestKind::Log => kind.file_bytes(),
-            ManifestKind::Nodes => whole.next_multiple_of(crate::limits::WRITE_UNIT_BYTES),
+            ManifestKind::Nodes => total_bytes.next_multiple_of(crate::limits::WRITE_UNIT_BYTES),
         };
         bytes.resize(file_bytes, 0);
-        let checksum = crc32c::crc32c(&bytes[CHECKED_FROM..whole]);
+        let checksum = crc32c::crc32c(&bytes[CHECKED_FROM..total_bytes]);
         bytes[8..CHECKED_FROM].copy_from_slice(&checksum.to_le_bytes());
         bytes
     }
@@ -148,19 +148,21 @@ impl ManifestCopy {
     /// Parses the bytes of a manifest's file, and verifies the checksum.
     ///
     /// # Errors
-    /// Fails if the copy is damaged, has a newer format, or is not of the given `kind`. The error is `Absent` if the
-    /// bytes are not recognisable as a manifest: the magic is wrong, or the header or the body is cut short.
+    /// Fails if the copy is damaged, has a newer format, or is not of the given `kind`. The error is `NotAManifest` if
+    /// the bytes are not recognisable as a manifest: the magic is wrong, or the header or the body is cut short.
     pub fn parse(kind: ManifestKind, bytes: &[u8]) -> Result<Self, ManifestError> {
-        let (layout, behind) = Layout::ref_from_prefix(bytes).map_err(|_| ManifestError::Absent)?;
+        let (layout, rest) =
+            HeaderLayout::ref_from_prefix(bytes).map_err(|_| ManifestError::NotAManifest)?;
         if layout.magic != MAGIC {
-            return Err(ManifestError::Absent);
+            return Err(ManifestError::NotAManifest);
         }
-        let length = usize::try_from(layout.length.get()).map_err(|_| ManifestError::Absent)?;
-        let body = behind.get(..length).ok_or(ManifestError::Absent)?;
-        let framed = bytes
+        let length =
+            usize::try_from(layout.length.get()).map_err(|_| ManifestError::NotAManifest)?;
+        let body = rest.get(..length).ok_or(ManifestError::NotAManifest)?;
+        let checked_header = bytes
             .get(CHECKED_FROM..MANIFEST_HEADER_BYTES)
-            .ok_or(ManifestError::Absent)?;
-        let computed = crc32c::crc32c_append(crc32c::crc32c(framed), body);
+            .ok_or(ManifestError::NotAManifest)?;
+        let computed = crc32c::crc32c_append(crc32c::crc32c(checked_header), body);
         let stored = layout.checksum.get();
         if stored != computed {
             return Err(ManifestError::Checksum { stored, computed });
@@ -173,7 +175,7 @@ impl ManifestCopy {
             });
         }
         if layout.kind.get() != kind as u16 {
-            return Err(ManifestError::Body);
+            return Err(ManifestError::InvalidBody);
         }
         Ok(Self {
             counter: layout.counter.get(),
@@ -198,7 +200,7 @@ pub struct FoundCopy {
     pub path: PathBuf,
     /// The format of the copy. `None` if the copy is missing or damaged.
     pub format: Option<u16>,
-    /// The copy, or why it cannot be used. `Absent` means that the file is missing, cannot be read, or is not
+    /// The copy, or why it cannot be used. `NotAManifest` means that the file is missing, cannot be read, or is not
     /// recognisable as a manifest.
     pub copy: Result<ManifestCopy, ManifestError>,
 }
@@ -227,10 +229,10 @@ async fn read_copy<D: Disk>(
     let bytes = read_file(disk, &path, kind.file_bytes()).await?;
     let copy = bytes
         .as_ref()
-        .ok_or(ManifestError::Absent)
+        .ok_or(ManifestError::NotAManifest)
         .and_then(|bytes| ManifestCopy::parse(kind, bytes));
     let format = match (&copy, &bytes) {
-        (Ok(_), Some(bytes)) => Layout::ref_from_prefix(bytes)
+        (Ok(_), Some(bytes)) => HeaderLayout::ref_from_prefix(bytes)
             .ok()
             .map(|(layout, _)| layout.format.get()),
         (Err(ManifestError::Newer { found, .. }), _) => Some(*found),
@@ -271,7 +273,7 @@ pub(super) fn paths(directory: &Path, kind: ManifestKind) -> [PathBuf; 2] {
 /// # Errors
 /// Returns `Newer` if either copy has a newer format. If both copies are unusable for other reasons, returns the error
 /// of `first`.
-pub fn choose(
+pub fn choose_current(
     first: Result<ManifestCopy, ManifestError>,
     second: Result<ManifestCopy, ManifestError>,
 ) -> Result<ChosenCopy, ManifestError> {
@@ -336,7 +338,7 @@ impl<D: Disk> ManifestFiles<D> {
         for path in paths(directory, kind) {
             let opened = files.disk.open(&path, OpenMode::New).await;
             let found = read_copy(&files.disk, path, kind).await?;
-            let is_blank = found.copy == Err(ManifestError::Absent);
+            let is_blank = found.copy == Err(ManifestError::NotAManifest);
             match opened {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists || !is_blank => {
                     return Err(StorageError::io("create", &found.path, error));
@@ -368,21 +370,22 @@ impl<D: Disk> ManifestFiles<D> {
             counter: 0,
             has_full_size: false,
         };
-        let before = first.copy.clone();
-        let chosen = choose(first.copy, second.copy).map_err(|cause| StorageError::Manifest {
-            directory: directory.to_owned(),
-            cause,
-        })?;
+        let first_copy = first.copy.clone();
+        let chosen =
+            choose_current(first.copy, second.copy).map_err(|cause| StorageError::Manifest {
+                directory: directory.to_owned(),
+                cause,
+            })?;
         files.counter = chosen.copy.counter;
         if !chosen.copies_agree {
             files.create_missing_files().await?;
             // Overwrite the damaged or outdated copy first. A crash during that write then leaves the current copy
             // intact.
             let mut paths = paths(directory, kind);
-            if before == Ok(chosen.copy.clone()) {
+            if first_copy == Ok(chosen.copy.clone()) {
                 paths.reverse();
             }
-            files.replace_in(&paths, chosen.copy.body.clone()).await?;
+            files.write_copies(&paths, chosen.copy.body.clone()).await?;
             files.sync_directory().await?;
         }
         Ok((files, chosen.copy.body))
@@ -394,14 +397,14 @@ impl<D: Disk> ManifestFiles<D> {
     ///
     /// # Errors
     /// Fails if a copy has a newer format, or a file exists but cannot be opened.
-    pub async fn find(
+    pub async fn open_optional(
         disk: D,
         directory: &Path,
         kind: ManifestKind,
     ) -> Result<(Self, Option<ChosenCopy>), StorageError> {
         let [first, second] = read_copies(&disk, directory, kind).await?;
         let directory = directory.to_owned();
-        let chosen = match choose(first.copy, second.copy) {
+        let chosen = match choose_current(first.copy, second.copy) {
             Err(cause @ ManifestError::Newer { .. }) => {
                 return Err(StorageError::Manifest { directory, cause });
             }
@@ -423,13 +426,13 @@ impl<D: Disk> ManifestFiles<D> {
     ///
     /// # Errors
     /// Fails if the disk fails or is full. The manifest then has either the old body or the new one.
-    pub async fn rewrite(&mut self, body: Vec<u8>) -> Result<(), StorageError> {
+    pub async fn repair_and_replace(&mut self, body: Vec<u8>) -> Result<(), StorageError> {
         self.has_full_size = false;
         self.create_missing_files().await?;
         let mut copies = read_copies(&self.disk, &self.directory, self.kind).await?;
         // Overwrite the newest intact copy last, because it may be the only intact copy.
         copies.sort_by_key(|found| found.copy.as_ref().ok().map(|copy| copy.counter));
-        self.replace_in(&copies.map(|found| found.path), body)
+        self.write_copies(&copies.map(|found| found.path), body)
             .await?;
         self.sync_directory().await
     }
@@ -453,18 +456,18 @@ impl<D: Disk> ManifestFiles<D> {
     }
 
     /// Replaces the body in both copies. The first copy is durable before the second is touched. If a file may be
-    /// missing or damaged, use `rewrite` instead.
+    /// missing or damaged, use `repair_and_replace` instead.
     ///
     /// # Errors
     /// Fails if the disk fails. The change may or may not be durable then, so the caller must not rely on either
     /// outcome.
     pub async fn replace(&mut self, body: Vec<u8>) -> Result<(), StorageError> {
         let paths = paths(&self.directory, self.kind);
-        self.replace_in(&paths, body).await
+        self.write_copies(&paths, body).await
     }
 
     /// Increments the counter, and durably writes `body` to each of `paths`, in the given order.
-    async fn replace_in(&mut self, paths: &[PathBuf], body: Vec<u8>) -> Result<(), StorageError> {
+    async fn write_copies(&mut self, paths: &[PathBuf], body: Vec<u8>) -> Result<(), StorageError> {
         self.counter += 1;
         let used_bytes = MANIFEST_HEADER_BYTES + body.len();
         let mut bytes = ManifestCopy {
@@ -529,7 +532,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_a_copy_stay_as_they_were_first_written() {
+    fn the_encoding_matches_the_golden_bytes() {
         let bytes = copy(5).encode(ManifestKind::Node);
         let golden = [
             1, 0, 1, 0, 5, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 7, 7, 7,
@@ -541,7 +544,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_version_refuses_a_raised_manifest_by_name() {
+    fn an_unknown_format_is_reported_as_newer() {
         let kind = ManifestKind::Node;
         let raised = copy(5).encode_as(kind, kind.format());
         assert_eq!(ManifestCopy::parse(kind, &raised), Ok(copy(5)));
@@ -553,22 +556,29 @@ mod tests {
     }
 
     #[test]
-    fn the_greater_counter_with_a_good_checksum_counts() {
-        let chosen = choose(Ok(copy(4)), Ok(copy(5))).unwrap();
+    fn the_intact_copy_with_the_greater_counter_wins() {
+        let chosen = choose_current(Ok(copy(4)), Ok(copy(5))).unwrap();
         assert_eq!((chosen.copy.counter, chosen.copies_agree), (5, false));
-        let chosen = choose(Ok(copy(4)), Err(ManifestError::Absent)).unwrap();
+        let chosen = choose_current(Ok(copy(4)), Err(ManifestError::NotAManifest)).unwrap();
         assert_eq!((chosen.copy.counter, chosen.copies_agree), (4, false));
-        assert!(choose(Ok(copy(4)), Ok(copy(4))).unwrap().copies_agree);
+        assert!(
+            choose_current(Ok(copy(4)), Ok(copy(4)))
+                .unwrap()
+                .copies_agree
+        );
         assert_eq!(
-            choose(Err(ManifestError::Absent), Err(ManifestError::Body)),
-            Err(ManifestError::Absent)
+            choose_current(
+                Err(ManifestError::NotAManifest),
+                Err(ManifestError::InvalidBody)
+            ),
+            Err(ManifestError::NotAManifest)
         );
     }
 
     #[test]
     fn a_newer_copy_is_refused_even_beside_a_good_old_one() {
         let newer = ManifestError::Newer { found: 9, known: 1 };
-        assert_eq!(choose(Ok(copy(4)), Err(newer)), Err(newer));
+        assert_eq!(choose_current(Ok(copy(4)), Err(newer)), Err(newer));
     }
 
     #[test]
@@ -577,7 +587,7 @@ mod tests {
         assert_eq!(ManifestCopy::parse(ManifestKind::Log, &bytes), Ok(copy(5)));
         assert_eq!(
             ManifestCopy::parse(ManifestKind::Node, &bytes),
-            Err(ManifestError::Body)
+            Err(ManifestError::InvalidBody)
         );
         bytes[33] ^= 1;
         assert!(matches!(
@@ -586,7 +596,7 @@ mod tests {
         ));
         assert_eq!(
             ManifestCopy::parse(ManifestKind::Log, &[0; 4096]),
-            Err(ManifestError::Absent)
+            Err(ManifestError::NotAManifest)
         );
     }
 }

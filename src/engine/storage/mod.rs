@@ -48,7 +48,7 @@ mod segments;
 pub use batches::open_batch;
 pub use contents::LogContents;
 pub use device::background_io::BackgroundIo;
-pub use device::background_io::BackgroundIoBudgets;
+pub use device::background_io::BackgroundIoTimelines;
 pub use device::block::{Block, Pool, Slice};
 pub use device::disk::{BlockingJob, ColdTask, Disk, FileAccess, OpenMode, WriteToken};
 pub use device::disk_budget::DiskBudget;
@@ -76,4 +76,4 @@ pub use memory::kept_addresses::EntryId;
 pub use options::{LogOptions, Sequence};
 pub use segments::filling::format_log;
 
-pub(crate) use device::disk::memory_left_for_states;
+pub(crate) use device::disk::memory_left_for_group;

@@ -31,7 +31,7 @@ pub struct LogOptions {
     /// The size of the buffer pool for all batches in memory, including written batches that are still cached.
     pub pool_bytes: usize,
     /// How many bytes of written batches may stay cached in memory.
-    pub retained_bytes: usize,
+    pub cached_bytes_max: usize,
     /// How many durable writes may be in progress at once.
     pub writes_in_flight: usize,
     /// The minimum time between the starts of two durable writes. The shard's `WritePacer` enforces it. Some writes are
@@ -63,7 +63,7 @@ impl Default for LogOptions {
             batch_bytes_max: limits::BATCH_BYTES_MAX,
             record_bytes_max: limits::RECORD_BYTES_MAX,
             pool_bytes: limits::BATCH_POOL_BYTES,
-            retained_bytes: limits::BATCH_RETAINED_BYTES,
+            cached_bytes_max: limits::BATCH_RETAINED_BYTES,
             writes_in_flight: limits::WRITES_IN_FLIGHT,
             write_interval_ns: 0,
             spares: limits::SPARE_SEGMENTS,
@@ -84,7 +84,7 @@ impl LogOptions {
             batch_bytes_max: 64 << 10,
             record_bytes_max: 16 << 10,
             pool_bytes: 2 << 20,
-            retained_bytes: 512 << 10,
+            cached_bytes_max: 512 << 10,
             ..Self::default()
         }
     }
@@ -110,8 +110,8 @@ impl LogOptions {
             batch_bytes_max,
             ..self
         };
-        let frame = OpenBatch::bytes_min(0, fitted.witness_bytes_max());
-        let record = batch_bytes_max.saturating_sub(frame + limits::WRITE_UNIT_BYTES);
+        let overhead = OpenBatch::bytes_for_one_record(0, fitted.witness_bytes_max());
+        let record = batch_bytes_max.saturating_sub(overhead + limits::WRITE_UNIT_BYTES);
         Self {
             record_bytes_max: self.record_bytes_max.min(record),
             ..fitted
@@ -141,7 +141,7 @@ impl LogOptions {
 
     /// Returns the disk space that an almost empty log takes once all its spare segments exist.
     #[must_use]
-    pub fn ready_bytes(&self) -> u64 {
+    pub fn empty_log_bytes(&self) -> u64 {
         self.segments_min() as u64 * self.segment_bytes
     }
 
@@ -149,7 +149,7 @@ impl LogOptions {
     ///
     /// # Panics
     /// Panics if they are not. The program sets these options, so an inconsistency is a bug and not a user's mistake.
-    pub fn check(&self) {
+    pub fn assert_valid(&self) {
         let segment = limits::SEGMENT_BYTES_MIN..=limits::SEGMENT_BYTES_MAX;
         assert!(
             segment.contains(&self.segment_bytes),
@@ -178,18 +178,18 @@ impl LogOptions {
             "larger than a frame"
         );
         let record = record_bytes(self.record_bytes_max);
-        let least = OpenBatch::bytes_min(record, self.witness_bytes_max());
+        let batch_bytes_min = OpenBatch::bytes_for_one_record(record, self.witness_bytes_max());
         assert!(
-            least <= self.batch_bytes_max,
-            "the largest record needs a batch of {least}"
+            batch_bytes_min <= self.batch_bytes_max,
+            "the largest record needs a batch of {batch_bytes_min}"
         );
-        let flights = 1..=limits::WRITES_IN_FLIGHT_MAX;
+        let allowed_writes = 1..=limits::WRITES_IN_FLIGHT_MAX;
         assert!(
-            flights.contains(&self.writes_in_flight),
+            allowed_writes.contains(&self.writes_in_flight),
             "{} writes",
             self.writes_in_flight
         );
-        let needed = self.retained_bytes + 4 * self.block_bytes();
+        let needed = self.cached_bytes_max + 4 * self.block_bytes();
         assert!(
             needed <= self.pool_bytes,
             "a pool of {} bytes, {needed} needed",
@@ -225,16 +225,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_and_the_small_numbers_keep_to_the_rules() {
-        LogOptions::default().check();
-        LogOptions::small().check();
+    fn the_default_and_small_options_are_valid() {
+        LogOptions::default().assert_valid();
+        LogOptions::small().assert_valid();
     }
 
     #[test]
-    fn a_log_with_small_segments_keeps_them_under_large_options() {
+    fn options_fitted_to_small_segments_are_valid() {
         for segment_bytes in [limits::SEGMENT_BYTES_MIN, 256 << 10, 1 << 20] {
             let fitted = LogOptions::default().fitted_to(segment_bytes);
-            fitted.check();
+            fitted.assert_valid();
             assert!(fitted.record_bytes_max > 16 << 10, "{fitted:?}");
         }
         let default = LogOptions::default();

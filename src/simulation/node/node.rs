@@ -137,7 +137,7 @@ pub fn log_options() -> LogOptions {
         batch_bytes_max: 640 << 10,
         record_bytes_max: 288 << 10,
         pool_bytes: 4 << 20,
-        retained_bytes: 512 << 10,
+        cached_bytes_max: 512 << 10,
         writes_in_flight: 1,
         spares: 2,
         reserves_checkpoints: false,
@@ -295,7 +295,7 @@ impl Node {
     /// if its process is down or booting.
     #[must_use]
     pub fn membership(&self) -> Option<(ClusterId, NodeId)> {
-        self.shards().next()?.membership()
+        self.shards().next()?.cluster_and_node()
     }
 
     /// Returns the numbers of the node's shards, whether or not the process is running.
@@ -478,7 +478,7 @@ impl Node {
             result.map_err(|error| self.process_exit(format!("cannot boot: {error}")))?;
         let mut cores = Vec::new();
         for (number, restored) in self.shard_ids().zip(restored) {
-            if let Some(damaged) = restored.found.damaged.first()
+            if let Some(damaged) = restored.replicas.damaged.first()
                 && !self.is_flipped
             {
                 let reason = format!("group {} is damaged: {}", damaged.group, damaged.reason);

@@ -138,7 +138,7 @@ fn report_of(world: &World, fences: u64, consistent_backups: u64) -> Report {
             .nodes
             .iter()
             .flat_map(Node::replicas)
-            .map(|view| view.refills)
+            .map(|view| view.received_checkpoints)
             .sum(),
         fences,
         flipped_bits: world.network.flip_count(),

@@ -1,7 +1,7 @@
 //! Simulates an operator who runs `margay recover`, which forces Raft groups to continue without their quorum.
 //!
 //! The operator sends the same requests as the real command, and chooses the logs to keep with the command's own logic,
-//! `Decisions`. Group 0, the *system* group with the cluster's metadata, is recovered before the other groups.
+//! `RecoveryPlanner`. Group 0, the *system* group with the cluster's metadata, is recovered before the other groups.
 //!
 //! Each attempt picks a *ballot*, a number above those of earlier attempts. Before the attempt recovers a group, the
 //! reachable nodes must promise to reject lower ballots.
@@ -9,7 +9,7 @@
 use crate::network::NetworkSlot;
 use crate::run::terminal::{PAUSE_NS, Terminal};
 use crate::world::world::ScheduledAction;
-use margay_engine::admin::recovery::decisions::{Decision, Decisions};
+use margay_engine::admin::recovery::decisions::{Decision, RecoveryPlanner};
 use margay_types::{Ballot, GroupId, NodeId, Random, Stamp};
 use margay_wire::admin::{
     GroupsCountOn, KnownNodesRequest, MapRequest, NodeChange, NodeChangeRequest, NodeInfoRequest,
@@ -70,7 +70,7 @@ impl RecoveryOperator<'_> {
         let (mut decisions, groups) = self.cluster_snapshot().await?;
         let system = self.find_survivors(&decisions, GroupId::SYSTEM, Ballot::default());
         let system = system.await?;
-        decisions.learn_system(system);
+        decisions.find_restart_nodes(system);
         let mut chosen = Vec::new();
         for group in groups.iter().copied() {
             let replicas = self.find_filled_replicas(&decisions, group).await?;
@@ -114,7 +114,7 @@ impl RecoveryOperator<'_> {
     /// never *filled*). With `recovers_all`, such replicas are also dropped, so that the group can restart empty.
     async fn find_filled_replicas(
         &mut self,
-        decisions: &Decisions,
+        decisions: &RecoveryPlanner,
         group: GroupId,
     ) -> Result<Vec<Survivor>, String> {
         let run = Run::new(decisions.cluster(), Ballot::default());
@@ -133,7 +133,9 @@ impl RecoveryOperator<'_> {
 
     /// Collects the state of the cluster from the nodes that answer. Also returns all groups that these nodes know of
     /// or have a replica of.
-    pub(crate) async fn cluster_snapshot(&self) -> Result<(Decisions, BTreeSet<GroupId>), String> {
+    pub(crate) async fn cluster_snapshot(
+        &self,
+    ) -> Result<(RecoveryPlanner, BTreeSet<GroupId>), String> {
         let (mut answers, mut groups) = (Vec::new(), BTreeSet::new());
         let status = StatusRequest {
             from_group: GroupId::SYSTEM,
@@ -150,8 +152,8 @@ impl RecoveryOperator<'_> {
         }
         let slots = 0..self.terminal.world.borrow().nodes.len();
         let lost = slots.filter(|it| !self.reachable.contains(it)).map(node_at);
-        let decisions = Decisions::new(answers, lost.collect(), self.keep.map(node_at));
-        if decisions.up().next().is_none() {
+        let decisions = RecoveryPlanner::new(answers, lost.collect(), self.keep.map(node_at));
+        if decisions.reachable_nodes().next().is_none() {
             return Err("no node answers".to_owned());
         }
         groups.extend(decisions.mapped_groups());
@@ -161,7 +163,7 @@ impl RecoveryOperator<'_> {
     /// Returns the replicas of a group on the nodes that answered `cluster_snapshot`.
     pub(crate) async fn find_survivors(
         &self,
-        decisions: &Decisions,
+        decisions: &RecoveryPlanner,
         group: GroupId,
         ballot: Ballot,
     ) -> Result<Vec<Survivor>, String> {
@@ -169,7 +171,7 @@ impl RecoveryOperator<'_> {
         let action = RecoveryAction::Step(RecoverStep::Look);
         let request = RecoveryStep::new(run, (group, Stamp::default()), action);
         let mut replicas = Vec::new();
-        for node in decisions.up() {
+        for node in decisions.reachable_nodes() {
             if let RecoveryAnswer::Found(it) = self.terminal.ask(&[slot_of(node)], &request).await?
             {
                 replicas.push(*it);
@@ -179,7 +181,7 @@ impl RecoveryOperator<'_> {
     }
 
     /// Picks a new ballot, and makes the nodes promise it. Fails if a concurrent attempt has a higher ballot.
-    async fn obtain_promises(&mut self, decisions: &Decisions) -> Result<Run, String> {
+    async fn obtain_promises(&mut self, decisions: &RecoveryPlanner) -> Result<Run, String> {
         let mut run = Run::new(decisions.cluster(), Ballot::default());
         let promised = self.request_promises(decisions, run).await?;
         run.ballot = promised.next(self.random.next_number());
@@ -192,11 +194,11 @@ impl RecoveryOperator<'_> {
     /// Asks the nodes to promise the ballot of `run`. Returns the highest ballot that any of them has promised.
     async fn request_promises(
         &mut self,
-        decisions: &Decisions,
+        decisions: &RecoveryPlanner,
         run: Run,
     ) -> Result<Ballot, String> {
         let mut greatest = Ballot::default();
-        for node in decisions.up().map(slot_of) {
+        for node in decisions.reachable_nodes().map(slot_of) {
             greatest = greatest.max(self.send_change(&[node], &RecoveryPromise(run)).await?);
         }
         Ok(greatest)
@@ -204,7 +206,7 @@ impl RecoveryOperator<'_> {
 
     async fn carry_out(
         &mut self,
-        decisions: &Decisions,
+        decisions: &RecoveryPlanner,
         run: Run,
         group: GroupId,
         what: Decision,
@@ -253,10 +255,10 @@ impl RecoveryOperator<'_> {
     /// its table of nodes, and records which nodes are lost.
     async fn update_system_group(
         &mut self,
-        decisions: &Decisions,
+        decisions: &RecoveryPlanner,
         last: GroupId,
     ) -> Result<(), String> {
-        let up: Vec<NetworkSlot> = decisions.up().map(slot_of).collect();
+        let up: Vec<NetworkSlot> = decisions.reachable_nodes().map(slot_of).collect();
         let count_on = GroupsCountOn(decisions.cluster(), last);
         self.send_change(&up, &count_on).await?;
         let nothing = NodeChangeRequest::Plan(NodeChange::Move(Vec::new()));

@@ -154,7 +154,7 @@ impl World {
 
     /// Two nodes refuse each other. If they are of one cluster, they exchange their tables of nodes.
     fn introduce(&mut self, a: usize, b: usize) {
-        let [one, other] = [a, b].map(|place| self.shard(place).membership().map(|it| it.0));
+        let [one, other] = [a, b].map(|place| self.shard(place).cluster_and_node().map(|it| it.0));
         if one != other || self.nodes[a].is_paused || self.nodes[b].is_paused {
             return;
         }

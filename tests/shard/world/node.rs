@@ -24,7 +24,7 @@ pub(crate) fn log_options() -> LogOptions {
         batch_bytes_max: 640 << 10,
         record_bytes_max: 288 << 10,
         pool_bytes: 4 << 20,
-        retained_bytes: 512 << 10,
+        cached_bytes_max: 512 << 10,
         writes_in_flight: 1,
         spares: 2,
         reserves_checkpoints: false,
@@ -193,7 +193,7 @@ impl Node {
             boot(&disk, place, parts, options).await
         };
         let restored = self.disk.run(booted).unwrap();
-        let damaged = restored.found.damaged.iter().map(|found| found.group);
+        let damaged = restored.replicas.damaged.iter().map(|found| found.group);
         let damaged: Vec<GroupId> = damaged.collect();
         if !self.is_damaged {
             assert_eq!(damaged, self.unreadable, "nothing else was damaged");

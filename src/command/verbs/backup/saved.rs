@@ -69,7 +69,7 @@ impl SavedGroup {
                 .ok()??;
             let found = (record.index(), record.checksum(), record.bytes().len());
             (found == (entry.index, entry.checksum, entry.bytes as usize))
-                .then(|| record.checksum_in(to))
+                .then(|| record.checksum_for_group(to))
         };
         let mut chunks = Chunks::new(consume);
         let copied = Outline::copy_head(&mut state, &mut chunks, &mut checksum_of);
@@ -112,7 +112,7 @@ impl SavedGroup {
             if !piece.is_empty() && piece.len() + record.bytes().len() > KEPT_PIECE_BYTES {
                 consume(std::mem::take(&mut piece))?;
             }
-            piece.extend(record.moved_to(to));
+            piece.extend(record.encode_for_group(to));
         }
         match piece.is_empty() {
             true => Ok(()),

@@ -16,7 +16,7 @@ use margay_engine::codes::{Code, Failure};
 use margay_engine::storage::Disk;
 use margay_engine::storage::log_manifest::{LOG_DIRECTORY_PREFIX, LogManifest};
 use margay_engine::storage::manifest::{
-    FoundCopy, ManifestError, ManifestKind, NODES_FILE_NAMES, choose, read_copies,
+    FoundCopy, ManifestError, ManifestKind, NODES_FILE_NAMES, choose_current, read_copies,
 };
 use margay_engine::storage::node_manifest::NodeManifest;
 use margay_engine::storage::segment::log_directory;
@@ -88,7 +88,7 @@ impl DataDirectory {
         let mut file_states = FileStates::default();
         file_states.add(&disk, &path);
         let node = read_manifest(&disk, &path, ManifestKind::Node, NodeManifest::parse)?;
-        let parse = |body: &[u8]| KeptNodes::decode(body).ok_or(ManifestError::Body);
+        let parse = |body: &[u8]| KeptNodes::decode(body).ok_or(ManifestError::InvalidBody);
         let has_nodes = NODES_FILE_NAMES.iter().any(|name| path.join(name).exists());
         let nodes = has_nodes
             .then(|| read_manifest(&disk, &path, ManifestKind::Nodes, parse))
@@ -241,7 +241,7 @@ fn read_manifest<T>(
     require_readable(disk)?;
     let copies = copies.map_err(|error| unreadable(directory, &error))?;
     let [first, second] = &copies;
-    let chosen = choose(first.copy.clone(), second.copy.clone());
+    let chosen = choose_current(first.copy.clone(), second.copy.clone());
     if let Err(ManifestError::Newer { found, known }) = chosen {
         return Err(newer(directory, found, known));
     }

@@ -149,10 +149,10 @@ fn batch_row(slot: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
         offset: slot.extent.map(|extent| extent.offset),
         bytes: slot.extent.map(|extent| extent.length),
         state: match (slot.outcome, read) {
-            (BatchOutcome::Kept, _) => "whole",
+            (BatchOutcome::Intact, _) => "whole",
             (BatchOutcome::Damaged, _) | (BatchOutcome::Lost, Some(_)) => "damaged",
             (BatchOutcome::Lost, None) => "lost",
-            (BatchOutcome::Cut, _) => "cut",
+            (BatchOutcome::CutOff, _) => "cut",
         },
         epoch: header.map(|header| header.recovery_epoch),
         durable: header.map(|header| header.durable_sequence),
@@ -164,7 +164,7 @@ fn batch_row(slot: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
 /// Returns what is wrong with the batch as a whole, if anything. Damaged records are reported in their own rows.
 fn reason(slot: &BatchOutline, read: Option<&BatchContents>) -> Option<&'static str> {
     match (slot.outcome, read) {
-        (BatchOutcome::Cut, _) => Some("never acknowledged"),
+        (BatchOutcome::CutOff, _) => Some("never acknowledged"),
         (_, None) => Some("gone, and its contents are unknown"),
         (_, Some(read)) if read.header.is_none() => {
             Some("its header is damaged, but a later batch lists its records")

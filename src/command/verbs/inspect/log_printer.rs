@@ -243,7 +243,7 @@ fn detail(content: &Content) -> String {
         Content::Chunk(chunk) => format!("chunk {}", chunk.number),
         Content::Pointer(pointer) => format!(
             "{} of {}, entries freed up to {}",
-            counted(pointer.chunks as usize, "chunk", "chunks"),
+            counted(pointer.chunk_count as usize, "chunk", "chunks"),
             size(pointer.stream_bytes),
             pointer.floor.index
         ),

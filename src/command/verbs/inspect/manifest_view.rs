@@ -287,13 +287,13 @@ mod tests {
 
     #[test]
     fn of_two_copies_the_newer_good_one_counts() {
-        let damaged = Err(ManifestError::Body);
+        let damaged = Err(ManifestError::InvalidBody);
         assert_eq!(states(Ok(4), Ok(4)), ["good", "good"]);
         assert_eq!(states(Ok(5), Ok(4)), ["counts", "stale"]);
         assert_eq!(states(Ok(4), Ok(5)), ["stale", "counts"]);
         assert_eq!(states(damaged, Ok(4)), ["damaged", "counts"]);
         assert_eq!(
-            states(damaged, Err(ManifestError::Absent)),
+            states(damaged, Err(ManifestError::NotAManifest)),
             ["damaged", "absent"]
         );
     }

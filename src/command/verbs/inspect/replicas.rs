@@ -109,7 +109,7 @@ impl FoundReplica<'_, '_> {
         mut take: impl FnMut(&RecordView<'_>) -> bool,
     ) {
         let (group, mut next) = (self.group, after.next());
-        for item in group.salvaged_from(next) {
+        for item in group.readable_items_from(next) {
             let records = record::records(self.bytes(item.segment, item.offset, item.length));
             for record in records
                 .map_while(Result::ok)

@@ -114,14 +114,14 @@ struct CheckpointView {
 pub(super) fn segments(outline: &Outline) -> Vec<SegmentView> {
     let mut spans = BTreeMap::new();
     for slot in &outline.batches {
-        if let (Some(extent), true) = (slot.extent, slot.outcome != BatchOutcome::Cut) {
+        if let (Some(extent), true) = (slot.extent, slot.outcome != BatchOutcome::CutOff) {
             let span = spans
                 .entry(extent.segment)
                 .or_insert((slot.sequence, slot.sequence));
             span.1 = slot.sequence;
         }
     }
-    let live = outline.live.iter();
+    let live = outline.segments.iter();
     live.map(|segment| SegmentView::found(segment, spans.get(&segment.entry.name).copied()))
         .collect()
 }
@@ -154,7 +154,7 @@ impl LogView {
         unnamed: &[u64],
         groups: Vec<GroupView>,
     ) -> Self {
-        let cut = outline.with_outcome(BatchOutcome::Cut).count();
+        let cut = outline.with_outcome(BatchOutcome::CutOff).count();
         let manifest = log.manifest.content.as_ref().ok();
         Self {
             log: log.id,
@@ -244,7 +244,7 @@ impl FlawView {
             FlawKind::SegmentMissing
             | FlawKind::SegmentUnreadable
             | FlawKind::SegmentHeader
-            | FlawKind::BatchGone
+            | FlawKind::BatchLost
             | FlawKind::BatchHeader
             | FlawKind::Directory
             | FlawKind::Witness => None,
@@ -289,7 +289,7 @@ fn describe(flaw: &Flaw) -> (&'static str, String) {
             "the device cannot read the whole file".to_owned(),
         ),
         FlawKind::SegmentHeader => ("segment_header", "its header is damaged".to_owned()),
-        FlawKind::BatchGone => (
+        FlawKind::BatchLost => (
             "batch_gone",
             "it is gone, and its contents are unknown".to_owned(),
         ),
@@ -406,7 +406,7 @@ impl CheckpointView {
         Self {
             index: pointer.at.index.number(),
             term: pointer.at.term.number(),
-            chunks: pointer.chunks,
+            chunks: pointer.chunk_count,
             bytes: pointer.stream_bytes,
             is_intact,
         }

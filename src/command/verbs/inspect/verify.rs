@@ -145,7 +145,7 @@ fn read(
     let findings = poll_once(analyze(disk, &log.path, manifest));
     require_readable(disk)?;
     let findings = findings.map_err(|error| unreadable(&log.path, &error))?;
-    let outline = Outline::of(&findings.chain, findings.live);
+    let outline = Outline::from_chain(&findings.chain, findings.segments);
     let mut window = ReadWindow::new(disk, &log.path, manifest);
     let damage = poll_once(flaws(&outline, &mut window));
     let groups = findings.groups.iter().map(|group| {

@@ -107,10 +107,10 @@ impl GroupReport {
         let (node, last) = match choice {
             Choice::Keep(node, last) => (node.number(), last.index.number()),
             Choice::Empty(node) => (node.number(), 0),
-            Choice::Done => return None,
+            Choice::AlreadyRecovered => return None,
         };
         let group = survivors.group.number();
-        let lost_entries = survivors.lost_entries.of(NodeId::new(node)).to_vec();
+        let lost_entries = survivors.lost_entries.lost_on(NodeId::new(node)).to_vec();
         Some(Self {
             group,
             last,
@@ -209,7 +209,8 @@ impl Apply {
         }
         // An earlier run may have recovered the groups, but ended before it gave up the lost nodes. This run must then
         // give them up, even if no group needs a recovery.
-        let is_repeated = lost.iter().any(|it| !nodes.gone.contains(it)) && nodes.has_recovered();
+        let is_repeated =
+            lost.iter().any(|it| !nodes.gone.contains(it)) && nodes.has_recovered_group();
         if kept.is_empty() && !is_repeated {
             return Ok(None);
         }
@@ -299,7 +300,10 @@ impl Apply {
             return Ok((survivors::all_of(&groups, runner)?, Vec::new()));
         }
         let stuck = survivors::all_stuck(runner)?.into_iter();
-        Ok(stuck.partition(|it| (!it.replicas.is_empty() || self.empty) && !it.has_only_new()))
+        Ok(
+            stuck
+                .partition(|it| (!it.replicas.is_empty() || self.empty) && !it.has_only_unfilled()),
+        )
     }
 }
 
@@ -347,7 +351,7 @@ fn unconfirmed(
             .iter()
             .filter(|it| it.group.number() == kept.group);
         if let Some(warning) =
-            all_survivors.find_map(|it| it.warning(NodeId::new(kept.node), nodes))
+            all_survivors.find_map(|it| it.stale_log_warning(NodeId::new(kept.node), nodes))
         {
             failure = failure.with("beware", warning);
         }
@@ -368,7 +372,7 @@ fn unconfirmed(
         }
     }
     if !lost.is_empty() {
-        failure = failure.with("would give up", nodes.names(lost));
+        failure = failure.with("would give up", nodes.labels(lost));
     }
     if nodes::has_old_rules(nodes, runner.deadline()) {
         let rules =
@@ -408,7 +412,7 @@ fn carry_out(
     match choice {
         Choice::Keep(node, last) => force_leader(runner, survivors, node, last),
         Choice::Empty(node) => start_empty(runner, survivors.group, node),
-        Choice::Done => Ok(()),
+        Choice::AlreadyRecovered => Ok(()),
     }
 }
 
@@ -421,7 +425,7 @@ fn force_leader(
     last: LogEnd,
 ) -> Result<(), Failure> {
     for (target, stamp, step) in survivors.steps_to_keep(node, last) {
-        let action = match survivors.lost_entries.of(node).first() {
+        let action = match survivors.lost_entries.lost_on(node).first() {
             Some(lost) => RecoveryAction::StepWithout(*lost, step),
             None => RecoveryAction::Step(step),
         };

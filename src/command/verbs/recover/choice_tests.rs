@@ -65,7 +65,7 @@ fn kept(wishes: &RecoveryOptions, replicas: &[Survivor]) -> Result<u16, String> 
         .map_err(|it| it.to_string())?
     {
         Choice::Keep(node, _) | Choice::Empty(node) => Ok(node.number()),
-        Choice::Done => Ok(0),
+        Choice::AlreadyRecovered => Ok(0),
     }
 }
 
@@ -294,7 +294,7 @@ fn no_entry_is_given_up_while_a_member_has_it_or_its_effect() {
     let refusal = |(survivors, nodes): (GroupSurvivors, Nodes)| {
         losing().choose(&survivors, &nodes).unwrap_err().to_string()
     };
-    let runs = starved(|it| (it.lost, it.runs_at) = (Vec::new(), Some(Index::new(9))));
+    let runs = starved(|it| (it.lost, it.applied_if_running) = (Vec::new(), Some(Index::new(9))));
     assert!(refusal(runs).contains("has not stopped on node 2"));
     for held in [Some(vec![Index::new(5)]), None] {
         let holds = starved(|it| (it.lost, it.held) = (Vec::new(), held));
@@ -346,7 +346,7 @@ fn if_no_replica_was_filled_the_refusal_names_the_ways_out() {
 #[test]
 fn writes_may_be_lost_if_a_quorum_can_have_done_without_the_survivors() {
     let holders = |replicas: &[Survivor]| -> Vec<u16> {
-        let holders = survivors(replicas).0.may_have_had_more(NodeId::new(1));
+        let holders = survivors(replicas).0.may_have_newer_writes(NodeId::new(1));
         holders.iter().map(|it| it.number()).collect()
     };
     assert_eq!(holders(&[replica(1, Whole, 9)]), [2, 3]);

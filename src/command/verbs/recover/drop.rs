@@ -53,7 +53,7 @@ impl Drop {
             return Err(refused(group, format!("{name} does not answer")));
         }
         let survivors = survivors::collect_known(group, &runner)?;
-        if let Some(replica) = survivors.at(node) {
+        if let Some(replica) = survivors.replica_on(node) {
             if !replica.is_aside {
                 let reason = format!("the replica on {name} is not set aside");
                 return Err(refused(group, reason));
@@ -70,7 +70,7 @@ impl Drop {
         let dropped = DropReport {
             group: self.group,
             node: node.number(),
-            was_there: survivors.at(node).is_some(),
+            was_there: survivors.replica_on(node).is_some(),
         };
         console.result(&dropped, |it| match it.was_there {
             true => format!("the replica of group {group} on {name} is deleted"),

@@ -116,7 +116,7 @@ pub(super) fn require_no_other_loss(
         .map(|(group, keyspace)| (*group, keyspace.as_str()));
     let remedy = "or recover them in the same run: --all, and --empty for those without a replica";
     policy
-        .check(&nodes.names(lost), groups)
+        .check(&nodes.labels(lost), groups)
         .map_err(|it| it.remedy(remedy))
 }
 
@@ -138,7 +138,7 @@ pub(super) fn announce_losses(
         let (Choice::Keep(node, _) | Choice::Empty(node)) = choice else {
             continue;
         };
-        let more = survivors.may_have_had_more(*node);
+        let more = survivors.may_have_newer_writes(*node);
         if !more.is_empty() {
             holders.extend(more);
             groups.push((
@@ -155,5 +155,5 @@ pub(super) fn announce_losses(
         console,
         is_accepted: true,
     };
-    policy.check(&nodes.names(&Vec::from_iter(holders)), groups)
+    policy.check(&nodes.labels(&Vec::from_iter(holders)), groups)
 }

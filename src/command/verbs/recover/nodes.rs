@@ -73,7 +73,7 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
     }
     answers
         .into_iter()
-        .for_each(|(at, info)| nodes.add(at, &info));
+        .for_each(|(at, info)| nodes.mark_reachable(at, &info));
     match first {
         Err(error) if nodes.up.is_empty() => Err(endpoint_failure(error)),
         Ok(_) | Err(_) => Ok(nodes),

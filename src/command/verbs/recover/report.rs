@@ -8,7 +8,9 @@
 //!   part of its state.
 
 use crate::terminal::{Envelope, table};
-use margay_engine::admin::recovery::{GroupSurvivors, Nodes, RESTORE_FIRST, leads, lost_flag};
+use margay_engine::admin::recovery::{
+    GroupSurvivors, Nodes, RESTORE_FIRST, claims_leadership, lost_flag,
+};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber};
 use margay_wire::admin::{RemainsState, Survivor};
 use serde::{Serialize, Serializer};
@@ -98,7 +100,7 @@ impl Replica {
             last: remains.last.index.number(),
             last_term: remains.last.term.number(),
             committed: remains.committed.number(),
-            leads: leads(remains),
+            leads: claims_leadership(remains),
             reason: remains.reason.clone().or_else(|| {
                 let lacks = || {
                     format!(
@@ -108,7 +110,7 @@ impl Replica {
                 };
                 survivors.has_lost_entries(survivor).then(lacks)
             }),
-            lost_entries: survivors.lost_entries.of(remains.node).to_vec(),
+            lost_entries: survivors.lost_entries.lost_on(remains.node).to_vec(),
             history: ballots.map(|it| it.ballot.to_string()).collect(),
             is_aside: survivor.is_aside,
         }
@@ -144,8 +146,8 @@ impl<'a> Summary<'a> {
                 report.keyspace.clone().unwrap_or_else(dash),
                 report.well.to_string(),
                 report.needed.to_string(),
-                report.nodes.names(report.best.as_slice()),
-                report.nodes.names(&report.silent),
+                report.nodes.labels(report.best.as_slice()),
+                report.nodes.labels(&report.silent),
             ]
         });
         let silent = self.groups.iter().flat_map(|report| &report.silent);
@@ -179,7 +181,7 @@ impl<'a> Summary<'a> {
 
 impl<'a> Report<'a> {
     pub(super) fn new(survivors: &GroupSurvivors, nodes: &'a Nodes) -> Self {
-        let (well, needed) = survivors.quorum();
+        let (well, needed) = survivors.quorum_counts();
         let replicas = survivors
             .replicas
             .iter()
@@ -254,15 +256,15 @@ fn advice(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
              margay recover drop {group} --node NODE"
         );
     }
-    let (well, needed) = survivors.quorum();
-    let running = survivors.lost_entries.running();
+    let (well, needed) = survivors.quorum_counts();
+    let running = survivors.lost_entries.running_nodes();
     let mut advice = match survivors.leader() {
         _ if survivors.awaits_restore() => advice_when_unrestored(survivors, nodes),
         _ if survivors.is_blocked_by_lost_entries() => advice_when_starved(survivors, nodes),
         _ if !survivors.is_stuck() && !running.is_empty() => format!(
             "Its machine has not stopped on {}. If it is being rebuilt there, look again. Otherwise do not restart \
              it: overwrite or delete the data of the lost entries, and the other replicas get its state.",
-            nodes.names(&running)
+            nodes.labels(&running)
         ),
         Some(leader) => format!(
             "{} leads the group: there is nothing to recover",
@@ -289,7 +291,7 @@ fn advice_when_unrestored(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
         true => String::new(),
         false => format!(
             "First try to bring {} back: the group may have served there.\n",
-            nodes.names(&survivors.silent)
+            nodes.labels(&survivors.silent)
         ),
     };
     format!("{first}No replica that answers has got its state from the backup: {RESTORE_FIRST}.")
@@ -306,7 +308,7 @@ fn advice_when_starved(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
         true => String::new(),
         false => format!(
             "First try to bring {} back, with the data.\n",
-            nodes.names(&survivors.silent)
+            nodes.labels(&survivors.silent)
         ),
     };
     format!(
@@ -330,7 +332,7 @@ fn advice_when_stuck(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
             "Damaged replicas repair each other within seconds, if they can: look again first.\n";
     }
     if !survivors.silent.is_empty() {
-        let silent = nodes.names(&survivors.silent);
+        let silent = nodes.labels(&survivors.silent);
         first +=
             &format!("First try to bring {silent} back, with the data: then nothing is lost.\n");
     }
@@ -340,7 +342,7 @@ fn advice_when_stuck(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
              its keyspace goes on:\n  margay recover apply {group} --empty{lost}"
         );
     }
-    if survivors.has_only_new() && group != GroupId::SYSTEM {
+    if survivors.has_only_unfilled() && group != GroupId::SYSTEM {
         return format!(
             "The replicas that answer were never filled. {first}Once they are dropped, the group can start again \
              empty:\n  margay recover apply {group} --empty{lost}"
@@ -354,17 +356,17 @@ fn advice_when_stuck(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
         first +=
             "The cluster then forgets what was created or deleted after the end of that log.\n";
     }
-    if let Some(warning) = survivors.warning(best.remains.node, nodes) {
+    if let Some(warning) = survivors.stale_log_warning(best.remains.node, nodes) {
         first += &format!("Beware: {warning}.\n");
     }
     let (ahead, mut option) = (survivors.ahead_of(best), "");
     if !ahead.is_empty() {
-        let ahead = nodes.names(&ahead);
+        let ahead = nodes.labels(&ahead);
         first +=
             &format!("Other entries are committed on {ahead}: no log has all that was answered.\n");
         option = " --lose-committed";
     }
-    let (well, needed) = survivors.quorum();
+    let (well, needed) = survivors.quorum_counts();
     let are_needed = match needed {
         1 => "1 replica is needed".to_owned(),
         more => format!("{more} replicas are needed"),

@@ -33,7 +33,7 @@ pub(super) fn record_recovery(
     let nodes = runner.nodes;
     let unrecorded = |why: &str| {
         if !lost.is_empty() {
-            let lost = nodes.names(lost);
+            let lost = nodes.labels(lost);
             console.note(&format!(
                 "{why}, so nothing stops {lost} yet: do not start with that data again"
             ));

@@ -39,7 +39,7 @@ pub enum Choice {
     /// The group restarts on this node, without any data.
     Empty(NodeId),
     /// No action is needed, because an earlier run of the command has recovered the group.
-    Done,
+    AlreadyRecovered,
 }
 
 impl RecoveryOptions {
@@ -62,23 +62,27 @@ impl RecoveryOptions {
                     .remedy(RESTORE_FIRST),
             );
         }
-        let running = survivors.lost_entries.running();
+        let running = survivors.lost_entries.running_nodes();
         if !survivors.is_stuck() && !running.is_empty() {
-            let running = nodes.names(&running);
+            let running = nodes.labels(&running);
             return Err(refused(&format!(
                 "its machine has not stopped on {running}: no entry is given up"
             )));
         }
         if !survivors.is_stuck() {
             return match survivors.leader().map(|leader| nodes.name(leader)) {
-                _ if survivors.was_recovered() => Ok(Choice::Done),
+                _ if survivors.was_recovered() => Ok(Choice::AlreadyRecovered),
                 Some(leader) => Err(refused(&format!("{leader} leads it: it needs no recovery"))),
                 None => Err(refused(
                     "enough replicas are well: they elect a leader by themselves",
                 )),
             };
         }
-        if let Some(alive) = self.lost.iter().find(|node| survivors.at(**node).is_some()) {
+        if let Some(alive) = self
+            .lost
+            .iter()
+            .find(|node| survivors.replica_on(**node).is_some())
+        {
             let alive = nodes.name(*alive);
             return Err(refused(&format!("{alive} is not lost: it answers")));
         }
@@ -89,16 +93,19 @@ impl RecoveryOptions {
                 Choice::Keep(kept.node, kept.last)
             }
         };
-        let mut unnamed = survivors.silent.clone();
-        unnamed.retain(|node| !self.lost.contains(node));
-        if unnamed.is_empty() {
+        let mut not_declared_lost = survivors.silent.clone();
+        not_declared_lost.retain(|node| !self.lost.contains(node));
+        if not_declared_lost.is_empty() {
             return Ok(choice);
         }
-        let (names, option) = (nodes.names(&unnamed), lost_flag(&unnamed));
+        let (names, flag) = (
+            nodes.labels(&not_declared_lost),
+            lost_flag(&not_declared_lost),
+        );
         let failure = refused(&format!(
             "{names} may come back, and go on with the old log"
         ));
-        Err(failure.remedy(format!("if the data there is lost for good, add{option}")))
+        Err(failure.remedy(format!("if the data there is lost for good, add{flag}")))
     }
 
     /// Returns the replica from which the group continues: the one that `--keep` names, or else the best one. Fails if
@@ -109,7 +116,7 @@ impl RecoveryOptions {
         nodes: &Nodes,
     ) -> Result<&'a Survivor, Failure> {
         let refused = |reason: &str| refused(survivors.group, reason);
-        if survivors.has_only_new() && survivors.best().is_none() {
+        if survivors.has_only_unfilled() && survivors.best().is_none() {
             return Err(unfilled_failure(survivors, "", |it| {
                 nodes.gone.contains(it)
             }));
@@ -127,14 +134,14 @@ impl RecoveryOptions {
             None => survivors.best().ok_or_else(|| {
                 refused("the replicas that answer are new, and may lack anything")
             })?,
-            Some(node) => named_survivor(survivors, node, nodes)?,
+            Some(node) => requested_survivor(survivors, node, nodes)?,
         };
         self.check_lost_entries(survivors, kept, nodes)?;
         let ahead = survivors.ahead_of(kept);
         if ahead.is_empty() || self.may_lose_committed {
             return Ok(kept);
         }
-        let (kept, ahead) = (nodes.name(kept.remains.node), nodes.names(&ahead));
+        let (kept, ahead) = (nodes.name(kept.remains.node), nodes.labels(&ahead));
         let failure = refused(&format!(
             "the log of {kept} lacks entries that are committed on {ahead}"
         ));
@@ -202,23 +209,23 @@ impl RecoveryOptions {
         let is_eligible =
             |node: &&NodeId| self.restart_nodes.is_empty() || self.restart_nodes.contains(node);
         let restart_nodes = nodes.up.keys().filter(is_eligible);
-        let spread = || restart_nodes.cycle().nth(group.number() as usize % 64);
-        let named = self.keep.filter(|node| nodes.up.contains_key(node));
-        named.or_else(|| spread().copied()).ok_or(failure)
+        let by_group_id = || restart_nodes.cycle().nth(group.number() as usize % 64);
+        let requested = self.keep.filter(|node| nodes.up.contains_key(node));
+        requested.or_else(|| by_group_id().copied()).ok_or(failure)
     }
 }
 
 /// Returns the refusal for a group that has no *filled* replica on any reachable node, with advice on how to proceed. A
 /// new replica is filled once it has caught up with its group, and cannot be used before that.
 ///
-/// `more` is appended to the reason. `is_gone` returns whether a node has left the cluster for good.
+/// `reason_suffix` is appended to the reason. `is_gone` returns whether a node has left the cluster for good.
 pub fn unfilled_failure(
     survivors: &GroupSurvivors,
-    more: &str,
+    reason_suffix: &str,
     is_gone: impl Fn(&NodeId) -> bool,
 ) -> Failure {
     let group = survivors.group;
-    let reason = format!("no node that answers has a filled replica of it{more}");
+    let reason = format!("no node that answers has a filled replica of it{reason_suffix}");
     let failure = match !survivors.silent.is_empty() && survivors.silent.iter().all(is_gone) {
         true => refused(group, reason),
         false => refused(group, reason).remedy("start the other nodes, with their data"),
@@ -233,13 +240,13 @@ pub fn unfilled_failure(
 }
 
 /// Returns the replica on `node`, which the operator named with `--keep`. Fails if the group cannot continue from it.
-fn named_survivor<'a>(
+fn requested_survivor<'a>(
     survivors: &'a GroupSurvivors,
     node: NodeId,
     nodes: &Nodes,
 ) -> Result<&'a Survivor, Failure> {
     let name = nodes.name(node);
-    let reason = match survivors.at(node) {
+    let reason = match survivors.replica_on(node) {
         Some(kept) if survivors.can_keep(kept) => return Ok(kept),
         Some(it) if it.lacks_first_state() => {
             format!("the replica of {name} has not got its state from the backup")

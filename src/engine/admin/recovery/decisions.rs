@@ -10,7 +10,7 @@ use margay_wire::admin::{KnownNodes, Map, NodeChange, NodeInfo, NodeTable, Recov
 
 /// Decides how to recover each group, given the reachable nodes and the operator's options.
 #[derive(Debug)]
-pub struct Decisions {
+pub struct RecoveryPlanner {
     nodes: Nodes,
     options: RecoveryOptions,
 }
@@ -25,7 +25,7 @@ pub enum Decision {
     Empty(NodeId),
 }
 
-impl Decisions {
+impl RecoveryPlanner {
     /// Prepares a recovery from the `answers` of the reachable nodes. The options match these flags of the command:
     ///
     /// * `--empty`, which lets a group without survivors restart with no data.
@@ -45,13 +45,13 @@ impl Decisions {
             may_start_empty: true,
             restart_nodes: Vec::new(),
         };
-        let nodes = Nodes::of_answers(answers);
+        let nodes = Nodes::from_answers(answers);
         Self { nodes, options }
     }
 
     /// Determines on which nodes a group can restart empty. `replicas` are the surviving replicas of group 0 (the
     /// metadata group). Call this before `decide`.
-    pub fn learn_system(&mut self, replicas: Vec<Survivor>) {
+    pub fn find_restart_nodes(&mut self, replicas: Vec<Survivor>) {
         self.options.restart_nodes =
             GroupSurvivors::new(GroupId::SYSTEM, replicas, &self.nodes).restart_nodes();
     }
@@ -63,7 +63,7 @@ impl Decisions {
     }
 
     /// Returns the nodes of the cluster that answered.
-    pub fn up(&self) -> impl Iterator<Item = NodeId> {
+    pub fn reachable_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.up.keys().copied()
     }
 
@@ -78,7 +78,7 @@ impl Decisions {
     /// replicas.
     #[must_use]
     pub fn are_all_new(&self, group: GroupId, replicas: &[Survivor]) -> bool {
-        GroupSurvivors::new(group, replicas.to_vec(), &self.nodes).has_only_new()
+        GroupSurvivors::new(group, replicas.to_vec(), &self.nodes).has_only_unfilled()
     }
 
     /// Returns whether the group with these surviving replicas cannot continue without a forced recovery. Returns
@@ -100,7 +100,7 @@ impl Decisions {
                 Ok(Decision::Steps(survivors.steps_to_keep(node, last)))
             }
             Ok(Choice::Empty(node)) => Ok(Decision::Empty(node)),
-            Ok(Choice::Done) => Ok(Decision::Steps(Vec::new())),
+            Ok(Choice::AlreadyRecovered) => Ok(Decision::Steps(Vec::new())),
             Err(failure) => Err(format!("{failure:?}")),
         }
     }

@@ -59,8 +59,9 @@ impl GroupSurvivors {
         let mut suspects: BTreeSet<NodeId> = voters.map(|(_, node)| *node).collect();
         // Suspect all nodes if no replica is left, or if a voter's node answered but has no replica. The group may have
         // moved while the survivors were down, or an earlier recovery may have restarted it elsewhere.
-        let has_ended = |node: &NodeId| self.answered.contains(node) && self.at(*node).is_none();
-        if self.replicas.is_empty() || suspects.iter().any(has_ended) {
+        let has_no_replica =
+            |node: &NodeId| self.answered.contains(node) && self.replica_on(*node).is_none();
+        if self.replicas.is_empty() || suspects.iter().any(has_no_replica) {
             suspects.extend(nodes.addresses.keys());
         }
         let mapped = nodes.map.as_ref().and_then(|map| map.group(self.group));
@@ -73,7 +74,7 @@ impl GroupSurvivors {
 
     /// Returns a warning if group 0 (the metadata group) does not list `node` as a member of the group. The replica on
     /// that node may then have a very old log, even if it appears healthy.
-    pub fn warning(&self, node: NodeId, nodes: &Nodes) -> Option<String> {
+    pub fn stale_log_warning(&self, node: NodeId, nodes: &Nodes) -> Option<String> {
         let mapped = nodes.map.as_ref()?.group(self.group)?;
         let (group, name) = (self.group, nodes.name(node));
         (!mapped.members.contains(&node)).then(|| {
@@ -82,7 +83,7 @@ impl GroupSurvivors {
     }
 
     /// Returns the replica on `node`, if that node reported one.
-    pub fn at(&self, node: NodeId) -> Option<&Survivor> {
+    pub fn replica_on(&self, node: NodeId) -> Option<&Survivor> {
         self.replicas.iter().find(|it| it.remains.node == node)
     }
 
@@ -94,9 +95,9 @@ impl GroupSurvivors {
     ///   not fall under the first two cases.
     pub fn current(&self) -> impl Iterator<Item = &Survivor> {
         let is_usable = |it: &&Survivor| {
-            it.is_filled || it.history.is_first() || is_among(&it.remains, &it.remains.voters)
+            it.is_filled || it.history.is_first() || is_voter_in(&it.remains, &it.remains.voters)
         };
-        let known = move || {
+        let usable = move || {
             self.replicas
                 .iter()
                 .filter(|it| !it.is_unknown)
@@ -104,11 +105,11 @@ impl GroupSurvivors {
         };
         // Identify the history of `it` by its number, not by its list of recoveries. A new replica learns the number
         // before it learns the list.
-        let is_before = |it: &Survivor, other: &Survivor| {
-            let since = other.history.recoveries_since(it.history.number());
-            since.is_some_and(|since| !since.is_empty())
+        let is_outdated_by = |it: &Survivor, other: &Survivor| {
+            let missed = other.history.recoveries_since(it.history.number());
+            missed.is_some_and(|missed| !missed.is_empty())
         };
-        known().filter(move |it| !known().any(|other| is_before(it, other)))
+        usable().filter(move |it| !usable().any(|other| is_outdated_by(it, other)))
     }
 
     /// Returns the report of the current replica with the newest log, preferring replicas that know the voters. This
@@ -126,7 +127,7 @@ impl GroupSurvivors {
 
     /// Returns whether replicas were found, but each is a new replica that never caught up with its group, and is set
     /// aside (takes no part in the group).
-    pub fn has_only_new(&self) -> bool {
+    pub fn has_only_unfilled(&self) -> bool {
         let is_new =
             |it: &Survivor| it.is_aside && !it.is_filled && it.remains.state == RemainsState::Whole;
         !self.replicas.is_empty() && self.replicas.iter().all(is_new)
@@ -159,12 +160,12 @@ impl GroupSurvivors {
     /// older cluster versions do not record it in the history. So any group with a single voter also counts as
     /// recovered.
     pub(super) fn was_recovered(&self) -> bool {
-        let is_alone = self.newest().is_some_and(|it| it.voters.len() == 1);
-        is_alone || self.current().any(|it| !it.history.is_first())
+        let has_one_voter = self.newest().is_some_and(|it| it.voters.len() == 1);
+        has_one_voter || self.current().any(|it| !it.history.is_first())
     }
 
     /// Returns the greatest replica number that any survivor knows.
-    pub(super) fn greatest_number(&self) -> ReplicaNumber {
+    pub(super) fn greatest_replica_number(&self) -> ReplicaNumber {
         let numbers = self.replicas.iter().map(|it| it.remains.greatest);
         numbers.max().unwrap_or_default()
     }
@@ -172,7 +173,7 @@ impl GroupSurvivors {
     /// Returns the node of a current replica that believes it is the leader, if there is one.
     pub fn leader(&self) -> Option<NodeId> {
         let mut remains = self.current().map(|it| &it.remains);
-        remains.find(|it| leads(it)).map(|it| it.node)
+        remains.find(|it| claims_leadership(it)).map(|it| it.node)
     }
 
     /// Returns whether the group may continue from the given replica. The replica must be current, and must not be
@@ -186,13 +187,13 @@ impl GroupSurvivors {
     /// Returns whether the given replica is a voter according to the newest report.
     fn has_vote(&self, it: &Survivor) -> bool {
         let newest = self.newest();
-        newest.is_some_and(|newest| is_among(&it.remains, &newest.voters))
+        newest.is_some_and(|newest| is_voter_in(&it.remains, &newest.voters))
     }
 
     /// Returns the number of intact voters that were found, and the number that an election needs. During joint
     /// consensus, the counts are those of the outgoing voters if they lack a quorum, and otherwise those of the new
     /// voters.
-    pub fn quorum(&self) -> (usize, usize) {
+    pub fn quorum_counts(&self) -> (usize, usize) {
         let Some(newest) = self.newest() else {
             return (0, 1);
         };
@@ -213,7 +214,7 @@ impl GroupSurvivors {
     ) -> impl Iterator<Item = NodeId> + 'a {
         let remains = self.current().map(|it| &it.remains);
         remains
-            .filter(|it| it.state == RemainsState::Whole && is_among(it, voters))
+            .filter(|it| it.state == RemainsState::Whole && is_voter_in(it, voters))
             .map(|it| it.node)
     }
 
@@ -222,16 +223,16 @@ impl GroupSurvivors {
     /// A voter is ruled out if its replica is intact and its log is no newer than the log on `kept`. The remaining
     /// voters are returned only if they are a majority, because fewer could not have committed anything. A node in
     /// `silent` that is not a known voter is always returned.
-    pub fn may_have_had_more(&self, kept: NodeId) -> BTreeSet<NodeId> {
-        let last = |node| self.at(node).map(|it| it.remains.last);
-        let sets = || {
+    pub fn may_have_newer_writes(&self, kept: NodeId) -> BTreeSet<NodeId> {
+        let last = |node| self.replica_on(node).map(|it| it.remains.last);
+        let voter_sets = || {
             self.newest()
                 .into_iter()
                 .flat_map(|it| [&it.voters, &it.outgoing])
         };
         let mut nodes = BTreeSet::new();
-        for voters in sets() {
-            let covered: Vec<NodeId> = self
+        for voters in voter_sets() {
+            let ruled_out: Vec<NodeId> = self
                 .intact_voters(voters)
                 .filter(|it| last(*it) <= last(kept))
                 .collect();
@@ -239,14 +240,14 @@ impl GroupSurvivors {
                 voters
                     .iter()
                     .map(|(_, node)| *node)
-                    .filter(|it| !covered.contains(it))
+                    .filter(|it| !ruled_out.contains(it))
             };
             if others().count() > voters.len() / 2 {
                 nodes.extend(others());
             }
         }
         // The group may have moved to silent nodes that the survivors do not know as voters.
-        let is_voter = |node: &NodeId| sets().flatten().any(|(_, it)| it == node);
+        let is_voter = |node: &NodeId| voter_sets().flatten().any(|(_, it)| it == node);
         nodes.extend(self.silent.iter().filter(|it| !is_voter(it)));
         nodes
     }
@@ -254,7 +255,7 @@ impl GroupSurvivors {
     /// Returns whether the group cannot continue without a forced recovery. That is the case if it has no leader and
     /// too few intact voters to elect one, or if lost entries have stopped its machines.
     pub fn is_stuck(&self) -> bool {
-        let (intact, needed) = self.quorum();
+        let (intact, needed) = self.quorum_counts();
         self.is_blocked_by_lost_entries() || self.leader().is_none() && intact < needed
     }
 
@@ -264,19 +265,19 @@ impl GroupSurvivors {
     /// Returns `false` if a current replica reports a leader that is not itself a current replica. That leader's state
     /// machine may still be running.
     pub fn is_blocked_by_lost_entries(&self) -> bool {
-        let answers = |leader| self.current().any(|it| it.remains.replica == Some(leader));
-        self.lost_entries.first().is_some()
-            && self.lost_entries.running().is_empty()
+        let is_among_current = |leader| self.current().any(|it| it.remains.replica == Some(leader));
+        self.lost_entries.first_lost().is_some()
+            && self.lost_entries.running_nodes().is_empty()
             && self
                 .current()
                 .filter_map(|it| it.remains.leader)
-                .all(answers)
+                .all(is_among_current)
     }
 
     /// Returns whether lost entries have stopped the state machine of the given replica. These are log entries that the
     /// machine retains as part of its state.
     pub fn has_lost_entries(&self, it: &Survivor) -> bool {
-        !self.lost_entries.of(it.remains.node).is_empty()
+        !self.lost_entries.lost_on(it.remains.node).is_empty()
     }
 
     /// Returns the best replica for the group to continue from. In general, that is the replica whose log is the newest
@@ -289,16 +290,21 @@ impl GroupSurvivors {
     ///   preferred if no other replica can supply any entry that it has lost. In any other group, replicas with lost
     ///   entries are not candidates.
     pub fn best(&self) -> Option<&Survivor> {
-        let is_fit = |it: &&Survivor| {
+        let is_eligible = |it: &&Survivor| {
             self.can_keep(it) && self.has_lost_entries(it) == self.is_blocked_by_lost_entries()
         };
-        let candidates = || self.replicas.iter().filter(is_fit);
+        let candidates = || self.replicas.iter().filter(is_eligible);
         let committed = candidates().map(|it| it.committed.index).max()?;
         let complete = candidates().filter(|it| it.remains.last.index >= committed);
         complete.max_by_key(|it| {
             let is_intact = it.remains.state == RemainsState::Whole;
-            let is_unrivalled = self.lost_entries.holders(it.remains.node).is_empty();
-            (is_unrivalled, it.remains.last, is_intact, self.has_vote(it))
+            let has_no_other_holder = self.lost_entries.holders(it.remains.node).is_empty();
+            (
+                has_no_other_holder,
+                it.remains.last,
+                is_intact,
+                self.has_vote(it),
+            )
         })
     }
 
@@ -321,7 +327,7 @@ impl GroupSurvivors {
     /// current replica gets `StandAside`, after which it never votes again. Then the replica on `node` gets `TakeOver`.
     pub fn steps_to_keep(&self, node: NodeId, last: LogEnd) -> Vec<(NodeId, Stamp, RecoverStep)> {
         let (stamp, kept) = self
-            .at(node)
+            .replica_on(node)
             .map_or((None, None), |it| (it.stamp, it.remains.replica));
         let is_same_group = |other: Option<_>| other.is_none() || stamp.is_none() || other == stamp;
         let mut others: Vec<&Survivor> = self
@@ -330,8 +336,8 @@ impl GroupSurvivors {
             .collect();
         // Send `StandAside` to the leader last. Otherwise the remaining replicas would elect a new leader, which would
         // append to the log.
-        others.sort_by_key(|it| leads(&it.remains));
-        let (kept, greatest) = (kept.unwrap_or_default(), self.greatest_number());
+        others.sort_by_key(|it| claims_leadership(&it.remains));
+        let (kept, greatest) = (kept.unwrap_or_default(), self.greatest_replica_number());
         let steps = others
             .into_iter()
             .map(|it| (it.remains.node, it.stamp, RecoverStep::StandAside { kept }));
@@ -351,15 +357,15 @@ impl GroupSurvivors {
 }
 
 /// Returns whether the replica that sent the report `remains` believes that it is the leader.
-pub fn leads(remains: &Remains) -> bool {
+pub fn claims_leadership(remains: &Remains) -> bool {
     remains.leader.is_some() && remains.leader == remains.replica
 }
 
 /// Returns whether the replica that sent `remains` is one of `voters`. If the report has no replica number, only the
 /// node is compared.
-fn is_among(remains: &Remains, voters: &[(ReplicaNumber, NodeId)]) -> bool {
-    let is_it = |(replica, node): &(ReplicaNumber, NodeId)| {
+fn is_voter_in(remains: &Remains, voters: &[(ReplicaNumber, NodeId)]) -> bool {
+    let is_same_replica = |(replica, node): &(ReplicaNumber, NodeId)| {
         *node == remains.node && remains.replica.is_none_or(|own| own == *replica)
     };
-    voters.iter().any(is_it)
+    voters.iter().any(is_same_replica)
 }

@@ -11,7 +11,7 @@ use margay_wire::admin::KeptReport;
 use std::collections::BTreeMap;
 
 /// The maximum number of entries that a message lists by index. Further entries are only counted.
-const ENTRIES_NAMED_MAX: usize = 8;
+const ENTRIES_LISTED_MAX: usize = 8;
 
 /// The reports of a group's replicas about their kept entries (log entries that the machine retains as state), by node.
 /// The map is empty unless a machine has stopped because such entries are lost.
@@ -26,7 +26,7 @@ pub struct KeptEntryStatus {
     /// Whether the replica may lack more entries than `lost` lists.
     pub may_lack_more: bool,
     /// The last index that the replica's machine has applied, or `None` if the machine has stopped.
-    pub runs_at: Option<Index>,
+    pub applied_if_running: Option<Index>,
     /// Of the entries that other replicas have lost, those that this replica still has in its log or has applied to its
     /// state. `None` if the replica is damaged and cannot answer.
     pub held: Option<Vec<Index>>,
@@ -34,12 +34,12 @@ pub struct KeptEntryStatus {
 
 impl LostEntries {
     /// Returns the indexes of the lost entries that have stopped the machine on `node`.
-    pub fn of(&self, node: NodeId) -> &[Index] {
+    pub fn lost_on(&self, node: NodeId) -> &[Index] {
         self.0.get(&node).map_or(&[], |it| &it.lost)
     }
 
     /// Returns the lowest index that any replica reports as lost.
-    pub fn first(&self) -> Option<Index> {
+    pub fn first_lost(&self) -> Option<Index> {
         self.0
             .values()
             .filter_map(|it| it.lost.first())
@@ -49,17 +49,16 @@ impl LostEntries {
 
     /// Returns the nodes whose machines are still running, and have applied the log at least up to the first lost
     /// entry.
-    pub fn running(&self) -> Vec<NodeId> {
-        let running = self
-            .0
-            .iter()
-            .filter(|(_, it)| it.runs_at.is_some() && it.runs_at >= self.first());
+    pub fn running_nodes(&self) -> Vec<NodeId> {
+        let running = self.0.iter().filter(|(_, it)| {
+            it.applied_if_running.is_some() && it.applied_if_running >= self.first_lost()
+        });
         running.map(|(node, _)| *node).collect()
     }
 
     /// Returns the other nodes that have, or may have, an entry that `node` has lost.
     pub(super) fn holders(&self, node: NodeId) -> Vec<NodeId> {
-        let is_lost = |index: &Index| self.of(node).binary_search(index).is_ok();
+        let is_lost = |index: &Index| self.lost_on(node).binary_search(index).is_ok();
         let holds =
             |it: &KeptEntryStatus| it.held.as_ref().is_none_or(|held| held.iter().any(is_lost));
         let holders = self
@@ -76,7 +75,7 @@ impl LostEntries {
         Some(format!(
             "{} may still have entries that {} lacks: let the nodes reach each other, and damaged replicas be \
              repaired or replaced",
-            nodes.names(&holders),
+            nodes.labels(&holders),
             nodes.name(node)
         ))
     }
@@ -87,7 +86,7 @@ impl LostEntries {
             true => ", and later ones that no member has sent either",
             false => "",
         };
-        format!("kept {}{more}", format_entries(self.of(node)))
+        format!("kept {}{more}", format_entries(self.lost_on(node)))
     }
 }
 
@@ -95,11 +94,15 @@ impl From<KeptReport> for KeptEntryStatus {
     /// Converts a node's report. Its lost entries count only if the machine stopped while it was being rebuilt from its
     /// kept entries.
     fn from(report: KeptReport) -> Self {
-        let waits = report.is_stopped && report.rebuilding_at.is_some();
+        let stopped_in_rebuild = report.is_stopped && report.rebuilding_at.is_some();
         Self {
-            lost: if waits { report.lost } else { Vec::new() },
+            lost: if stopped_in_rebuild {
+                report.lost
+            } else {
+                Vec::new()
+            },
             may_lack_more: report.may_lack_more,
-            runs_at: (!report.is_stopped).then_some(report.applied),
+            applied_if_running: (!report.is_stopped).then_some(report.applied),
             held: Some(report.held),
         }
     }
@@ -108,11 +111,14 @@ impl From<KeptReport> for KeptEntryStatus {
 /// Formats entry indexes for a message, as in `entry 5` or `entries 5, 9`. A long list is cut short, and ends like
 /// `and 20 more`.
 pub fn format_entries(entries: &[Index]) -> String {
-    let named = entries.iter().take(ENTRIES_NAMED_MAX).map(Index::to_string);
-    let named = named.collect::<Vec<_>>().join(", ");
+    let listed = entries
+        .iter()
+        .take(ENTRIES_LISTED_MAX)
+        .map(Index::to_string);
+    let listed = listed.collect::<Vec<_>>().join(", ");
     match entries.len() {
-        1 => format!("entry {named}"),
-        ..=ENTRIES_NAMED_MAX => format!("entries {named}"),
-        count => format!("entries {named} and {} more", count - ENTRIES_NAMED_MAX),
+        1 => format!("entry {listed}"),
+        ..=ENTRIES_LISTED_MAX => format!("entries {listed}"),
+        count => format!("entries {listed} and {} more", count - ENTRIES_LISTED_MAX),
     }
 }

@@ -24,7 +24,7 @@ mod node_tables;
 mod nodes;
 
 pub use choice::{Choice, RESTORE_FIRST, RecoveryOptions, lost_flag, refused, unfilled_failure};
-pub use group_survivors::{GroupSurvivors, leads};
+pub use group_survivors::{GroupSurvivors, claims_leadership};
 pub use lost_entries::{KeptEntryStatus, LostEntries, format_entries};
 pub use node_tables::{dropped_rows, newest_table};
 pub use nodes::Nodes;

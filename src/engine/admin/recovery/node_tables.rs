@@ -36,7 +36,8 @@ pub fn newest_table(known: &[KnownNodes]) -> NodeTable {
 /// A copy is ignored if it has been through a recovery that `table` has not.
 pub fn dropped_rows(table: &NodeTable, survivors: &[KnownNodes]) -> Vec<NodeRow> {
     let history = &table.revision.history;
-    let has_survived = |row: &NodeRow| survivors.iter().any(|it| it.incarnation == row.incarnation);
+    let is_of_survivor =
+        |row: &NodeRow| survivors.iter().any(|it| it.incarnation == row.incarnation);
     let mut rows: Vec<&NodeRow> = Vec::new();
     for known in survivors {
         if known.table.revision.history < *history {
@@ -46,12 +47,12 @@ pub fn dropped_rows(table: &NodeTable, survivors: &[KnownNodes]) -> Vec<NodeRow>
             // `former` holds the rows that recoveries have already dropped from this copy. Such a row may be very old.
             // Ignore it if it marks a node as gone although that node is among the survivors.
             let former = known.former.iter();
-            rows.extend(former.filter(|row| !(row.is_gone() && has_survived(row))));
+            rows.extend(former.filter(|row| !(row.is_gone() && is_of_survivor(row))));
         }
     }
     rows.sort_by_key(|row| {
-        let age = (row.is_gone(), !row.has_number(), row.move_count);
-        (row.incarnation, std::cmp::Reverse(age))
+        let recency = (row.is_gone(), !row.has_number(), row.move_count);
+        (row.incarnation, std::cmp::Reverse(recency))
     });
     rows.dedup_by_key(|row| row.incarnation);
     rows.retain(|row| table.row_of(row.incarnation) != Some(row));
@@ -65,7 +66,7 @@ mod tests {
     use margay_wire::admin::{MapNode, NodeEnd};
 
     #[test]
-    fn only_earlier_histories_have_a_say_in_a_merge() {
+    fn copies_with_a_later_history_are_ignored() {
         let node = |number: u8| MapNode {
             node: NodeId::new(number.into()),
             incarnation: Incarnation::new([number; 16]),
@@ -74,7 +75,7 @@ mod tests {
             shard_ports: Vec::new(),
         };
         let mut rows = [NodeRow::from(&node(1)), NodeRow::from(&node(2))];
-        let after = |ballot| {
+        let history_after = |ballot| {
             History::FIRST
                 .and(Ballot::new(ballot), Index::ZERO)
                 .unwrap()
@@ -82,7 +83,7 @@ mod tests {
         let table = |history, rows: &[NodeRow]| {
             NodeTable::new(Revision::new(history, Index::ZERO), rows.to_vec())
         };
-        let kept = table(after(1), &rows);
+        let recovered = table(history_after(1), &rows);
         rows[1].end_as(NodeEnd::Removed);
         let known = |history| {
             KnownNodes::new(
@@ -91,7 +92,10 @@ mod tests {
                 table(history, &rows),
             )
         };
-        assert_eq!(dropped_rows(&kept, &[known(History::FIRST)]), rows[1..]);
-        assert_eq!(dropped_rows(&kept, &[known(after(2))]), []);
+        assert_eq!(
+            dropped_rows(&recovered, &[known(History::FIRST)]),
+            rows[1..]
+        );
+        assert_eq!(dropped_rows(&recovered, &[known(history_after(2))]), []);
     }
 }

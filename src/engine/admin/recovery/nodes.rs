@@ -32,7 +32,7 @@ pub struct Nodes {
 
 impl Nodes {
     /// Combines the answers of the reachable nodes. Answers from outside the cluster are ignored.
-    pub(super) fn of_answers(answers: Vec<(NodeInfo, Option<Map>, KnownNodes)>) -> Self {
+    pub(super) fn from_answers(answers: Vec<(NodeInfo, Option<Map>, KnownNodes)>) -> Self {
         let (mut nodes, mut admitted) = (Self::default(), Vec::new());
         for (info, map, table) in answers {
             if nodes.admit(&info) {
@@ -42,7 +42,7 @@ impl Nodes {
             }
         }
         for info in admitted {
-            nodes.add(info.address.clone(), &info);
+            nodes.mark_reachable(info.address.clone(), &info);
         }
         nodes
     }
@@ -69,7 +69,7 @@ impl Nodes {
         {
             return;
         }
-        if !self.has_revised_table() {
+        if !self.has_table_revision() {
             let addresses = map.nodes.iter().map(|it| (it.node, it.address.clone()));
             self.addresses.extend(addresses);
         }
@@ -78,7 +78,7 @@ impl Nodes {
 
     /// Returns whether any node table has a revision, which tells the newer of two tables. If so, the tables take
     /// precedence over the maps. Under older cluster versions, tables have no revision.
-    fn has_revised_table(&self) -> bool {
+    fn has_table_revision(&self) -> bool {
         let mut revisions = self.tables.iter().map(|it| &it.table.revision);
         revisions.any(|it| *it != Revision::default())
     }
@@ -87,7 +87,7 @@ impl Nodes {
     /// newest table.
     pub fn learn_table(&mut self, known: KnownNodes) {
         self.tables.push(known);
-        if !self.has_revised_table() {
+        if !self.has_table_revision() {
             return;
         }
         let newest = newest_table(&self.tables);
@@ -111,13 +111,13 @@ impl Nodes {
     ///
     /// Does nothing if the node belongs to no cluster or is gone. Also does nothing if the cluster knows a different
     /// data directory under the node's number, because a replaced node may still be running.
-    pub fn add(&mut self, address: String, info: &NodeInfo) {
+    pub fn mark_reachable(&mut self, address: String, info: &NodeInfo) {
         let Formation::Member { node, .. } = info.formation else {
             return;
         };
         let is_member = match newest_table(&self.tables)
             .node(node)
-            .filter(|_| self.has_revised_table())
+            .filter(|_| self.has_table_revision())
         {
             Some(row) => row.incarnation == info.incarnation && !row.is_gone(),
             None => {
@@ -140,7 +140,7 @@ impl Nodes {
     }
 
     /// Formats several nodes for a message, joined by `and`. Returns `-` if `nodes` is empty.
-    pub fn names(&self, nodes: &[NodeId]) -> String {
+    pub fn labels(&self, nodes: &[NodeId]) -> String {
         let names: Vec<String> = nodes.iter().map(|node| self.name(*node)).collect();
         match names.is_empty() {
             true => "-".to_owned(),
@@ -152,7 +152,7 @@ impl Nodes {
     ///
     /// The top byte of the map's version (from bit 56) counts the recoveries of group 0, the metadata group. A group's
     /// `incarnation` counts its own recoveries.
-    pub fn has_recovered(&self) -> bool {
+    pub fn has_recovered_group(&self) -> bool {
         let is_recovered = |map: &Map| {
             map.version.number() >> 56 > 0 || map.groups.iter().any(|it| it.incarnation > 0)
         };

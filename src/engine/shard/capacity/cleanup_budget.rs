@@ -15,15 +15,15 @@
 use crate::limits::{CLEANUP_DELAY_TICKS, CLEANUP_TICKS, HOUSEKEEPING_TICKS};
 
 /// The space that a timer entry takes in the log if it is written to disk alone.
-const TICK_BYTES_MAX: u64 = 4096;
+const TIMER_ENTRY_BYTES_MAX: u64 = 4096;
 
 /// A leader's budget for timer entries and cleanups during a shortage.
 #[derive(Debug, Default)]
 pub(crate) struct CleanupBudget {
     /// The number of timer entries that may still be appended. `None` until a deletion or a cleanup grants a budget.
-    tick_entries_left: Option<u64>,
+    timer_entries_left: Option<u64>,
     /// The times of the first and the last of the consecutive checks that found a shortage.
-    shortage_ticks: Option<(u64, u64)>,
+    shortage_span: Option<(u64, u64)>,
     /// The earliest time of the next cleanup.
     next_cleanup_tick: u64,
 }
@@ -33,24 +33,24 @@ impl CleanupBudget {
     /// timer entries as fit into a quarter of a log segment. An earlier grant is not topped up: clients can send any
     /// number of deletions, so the budget would be unlimited.
     pub(crate) fn on_deletion(&mut self, segment_bytes: u64) {
-        self.tick_entries_left
-            .get_or_insert(segment_bytes / 4 / TICK_BYTES_MAX);
+        self.timer_entries_left
+            .get_or_insert(segment_bytes / 4 / TIMER_ENTRY_BYTES_MAX);
     }
 
     /// Called after a cleanup was appended. Delays the next cleanup, and refills the budget of timer entries. A refill
     /// is safe here, because the machine stops supplying cleanups when it has nothing more to free.
     pub(crate) fn on_cleanup(&mut self, tick: u64, segment_bytes: u64) {
         self.next_cleanup_tick = tick + CLEANUP_TICKS;
-        self.tick_entries_left = None;
+        self.timer_entries_left = None;
         self.on_deletion(segment_bytes);
     }
 
     /// Returns whether a timer entry may be appended. During a shortage, the entry is taken from the budget. Without a
     /// shortage (`has_space`), the entry is allowed and the budget is discarded.
-    pub(crate) fn take_tick_entry(&mut self, has_space: bool) -> bool {
-        let is_allowed = has_space || self.tick_entries_left > Some(0);
-        self.tick_entries_left = self
-            .tick_entries_left
+    pub(crate) fn take_timer_entry(&mut self, has_space: bool) -> bool {
+        let is_allowed = has_space || self.timer_entries_left > Some(0);
+        self.timer_entries_left = self
+            .timer_entries_left
             .filter(|_| !has_space)
             .map(|it| it.saturating_sub(1));
         is_allowed
@@ -59,15 +59,15 @@ impl CleanupBudget {
     /// Called when a periodic check finds a shortage. Returns whether a cleanup is due. Unless `is_urgent` is set, the
     /// shortage must have lasted for `CLEANUP_DELAY_TICKS`.
     pub(crate) fn on_shortage(&mut self, tick: u64, is_urgent: bool) -> bool {
-        let before = self
-            .shortage_ticks
+        let ongoing = self
+            .shortage_span
             .filter(|(_, last)| tick - last <= HOUSEKEEPING_TICKS);
-        if before.is_none() {
+        if ongoing.is_none() {
             // A new shortage begins. If an earlier one used up the budget, allow a new grant.
-            self.tick_entries_left.take_if(|it| *it == 0);
+            self.timer_entries_left.take_if(|it| *it == 0);
         }
-        let first = before.map_or(tick, |(first, _)| first);
-        self.shortage_ticks = Some((first, tick));
+        let first = ongoing.map_or(tick, |(first, _)| first);
+        self.shortage_span = Some((first, tick));
         // A log can be full for a moment while it recycles a segment. The delay keeps such a brief shortage from making
         // the machine discard data.
         (is_urgent || tick - first >= CLEANUP_DELAY_TICKS) && tick >= self.next_cleanup_tick

@@ -26,24 +26,24 @@ pub(crate) struct LargestStates {
     /// The size of the largest state that the shard is able to drop.
     droppable_bytes: u64,
     /// Whether the shard is writing a checkpoint (snapshot). Writing takes extra memory, which will soon be freed.
-    is_writing: bool,
+    is_checkpointing: bool,
 }
 
 impl LargestStates {
-    pub(crate) const fn new(bytes: u64, droppable_bytes: u64, is_writing: bool) -> Self {
+    pub(crate) const fn new(bytes: u64, droppable_bytes: u64, is_checkpointing: bool) -> Self {
         Self {
             bytes,
             droppable_bytes,
-            is_writing,
+            is_checkpointing,
         }
     }
 }
 
 /// The latest report of each shard of the node.
 #[derive(Debug, Default)]
-pub(crate) struct Candidates(BTreeMap<ShardId, LargestStates>);
+pub(crate) struct ShardReports(BTreeMap<ShardId, LargestStates>);
 
-impl Candidates {
+impl ShardReports {
     /// Records the report of a shard. Returns whether it differs from that shard's previous report.
     pub(crate) fn set(&mut self, shard: ShardId, largest: LargestStates) -> bool {
         self.0.insert(shard, largest).unwrap_or_default() != largest
@@ -54,7 +54,8 @@ impl Candidates {
     /// * That state is too small to help.
     /// * A shard is writing a checkpoint, and the usage is low enough to wait for it (below `MEMORY_CRITICAL_PERCENT`).
     pub(crate) fn choose(&self, usage: MemoryUse) -> Option<ShardId> {
-        if usage.bytes_below(MEMORY_CRITICAL_PERCENT) > 0 && self.0.values().any(|it| it.is_writing)
+        if usage.bytes_below(MEMORY_CRITICAL_PERCENT) > 0
+            && self.0.values().any(|it| it.is_checkpointing)
         {
             return None;
         }
@@ -83,7 +84,7 @@ mod tests {
             ([(90_000_000, 0), (90_000, 90_000)], Some(1)),
             ([(99, 99), (0, 0)], None),
         ] {
-            let mut candidates = Candidates::default();
+            let mut candidates = ShardReports::default();
             for (shard, (bytes, droppable)) in (0..).zip(shards) {
                 candidates.set(
                     ShardId::new(shard),

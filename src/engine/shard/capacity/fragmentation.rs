@@ -20,7 +20,7 @@ const STEADY_NS: u64 = 1_500_000_000;
 /// The total size of the holes counts as steady while it varies by at most the memory limit divided by this number.
 const STEADY_DIVISOR: u64 = 25;
 /// The longest pause after a pass that had to skip some states.
-const RETRY_NS_MAX: u64 = 300_000_000_000;
+const RETRY_PAUSE_NS_MAX: u64 = 300_000_000_000;
 
 /// Returns the total size of the holes from which repacking is worthwhile.
 const fn threshold_bytes(usage: MemoryUse) -> u64 {
@@ -28,12 +28,12 @@ const fn threshold_bytes(usage: MemoryUse) -> u64 {
 }
 
 /// Returns whether the node is short of memory, and has enough holes to make repacking worthwhile.
-pub(crate) const fn is_high(usage: MemoryUse) -> bool {
+pub(crate) const fn is_worth_repacking(usage: MemoryUse) -> bool {
     usage.bytes_below(MEMORY_REPACK_PERCENT) == 0 && usage.hole_bytes >= threshold_bytes(usage)
 }
 
 /// Returns whether so few holes are left that the rest of a pass is not worth the checkpoints that it would write.
-pub(crate) const fn is_low(usage: MemoryUse) -> bool {
+pub(crate) const fn has_few_holes(usage: MemoryUse) -> bool {
     usage.hole_bytes < threshold_bytes(usage) / 2
 }
 
@@ -59,11 +59,13 @@ impl Fragmentation {
         let is_steady =
             |it: &(u64, u64)| it.1.abs_diff(bytes) <= usage.limit_bytes / STEADY_DIVISOR;
         let steady = self.steady.filter(is_steady).unwrap_or((now_ns, bytes));
-        self.steady = is_high(usage).then_some(steady);
+        self.steady = is_worth_repacking(usage).then_some(steady);
         if self.has_grown(usage) {
             self.pause_ns = self.pause_ns.min(REPACK_PAUSE_NS_MIN);
         }
-        is_high(usage) && now_ns - steady.0 >= STEADY_NS && now_ns - self.ended_ns >= self.pause_ns
+        is_worth_repacking(usage)
+            && now_ns - steady.0 >= STEADY_NS
+            && now_ns - self.ended_ns >= self.pause_ns
     }
 
     /// Returns whether the holes have grown by at least `FRAGMENTATION_PERCENT` of the memory limit, counted from their
@@ -79,7 +81,7 @@ impl Fragmentation {
     pub(crate) fn on_pass_ended(&mut self, usage: MemoryUse, is_complete: bool, now_ns: u64) {
         let (factor, pause_ns_max) = match is_complete {
             true => (8, REPACK_PAUSE_NS_MAX),
-            false => (2, RETRY_NS_MAX),
+            false => (2, RETRY_PAUSE_NS_MAX),
         };
         *self = Self {
             steady: None,
@@ -94,32 +96,35 @@ impl Fragmentation {
 mod tests {
     use super::*;
 
-    fn passes(seconds: u64, usage_at: impl Fn(u64) -> (u64, u64)) -> Vec<u64> {
+    fn pass_start_seconds(seconds: u64, usage_at: impl Fn(u64) -> (u64, u64)) -> Vec<u64> {
         let mut holes = Fragmentation::default();
-        let is_begun = |second: &u64| {
+        let begins_pass = |second: &u64| {
             let ((used, hole_bytes), now_ns) = (usage_at(*second), second * 1_000_000_000);
             let usage = MemoryUse::new(used, 100).with_holes(hole_bytes);
-            let is_begun = holes.on_sample(usage, now_ns);
-            if is_begun {
+            let begins_pass = holes.on_sample(usage, now_ns);
+            if begins_pass {
                 holes.on_pass_ended(usage, true, now_ns);
             }
-            is_begun
+            begins_pass
         };
-        (0..seconds).filter(is_begun).collect()
+        (0..seconds).filter(begins_pass).collect()
     }
 
     #[test]
-    fn only_many_holes_on_a_node_that_is_short_are_repacked_when_they_stop_growing() {
-        assert_eq!(passes(20, |_| (70, 60)), [0; 0]);
-        assert_eq!(passes(20, |_| (95, 9)), [0; 0]);
-        assert_eq!(passes(20, |second| (90, 60.min(10 * second))), [8]);
-    }
-
-    #[test]
-    fn holes_that_stay_are_tried_ever_less_often_and_new_ones_at_once() {
-        assert_eq!(passes(3_000, |_| (90, 20)), [2, 32, 272, 2_192]);
+    fn a_pass_needs_short_memory_and_large_steady_holes() {
+        assert_eq!(pass_start_seconds(20, |_| (70, 60)), [0; 0]);
+        assert_eq!(pass_start_seconds(20, |_| (95, 9)), [0; 0]);
         assert_eq!(
-            passes(600, |second| (90, 20 + second / 500 * 10)),
+            pass_start_seconds(20, |second| (90, 60.min(10 * second))),
+            [8]
+        );
+    }
+
+    #[test]
+    fn lasting_holes_lengthen_the_pause_and_new_holes_reset_it() {
+        assert_eq!(pass_start_seconds(3_000, |_| (90, 20)), [2, 32, 272, 2_192]);
+        assert_eq!(
+            pass_start_seconds(600, |second| (90, 20 + second / 500 * 10)),
             [2, 32, 272, 502]
         );
     }

@@ -26,29 +26,30 @@ impl LoadAttempt {
         }
     }
 
-    /// Stores this attempt in `before`. If `before` held an earlier attempt, the stored attempt gets twice that
+    /// Stores this attempt in `previous`. If `previous` held an earlier attempt, the stored attempt gets twice that
     /// attempt's pause, up to `RELOAD_BACKOFF_NS_MAX`.
-    pub(crate) fn replace_previous(self, before: &mut Option<Self>) {
-        let pause_ns = before.map_or(self.pause_ns, |it| {
+    pub(crate) fn replace_previous(self, previous: &mut Option<Self>) {
+        let pause_ns = previous.map_or(self.pause_ns, |it| {
             RELOAD_BACKOFF_NS_MAX.min(2 * it.pause_ns)
         });
-        *before = Some(Self { pause_ns, ..self });
+        *previous = Some(Self { pause_ns, ..self });
     }
 
-    /// Returns whether this attempt is worth making, given the failed attempt `before`.
+    /// Returns whether this attempt is worth making, given the failed attempt `previous`.
     ///
     /// The free memory must exceed the state's encoded size. After a failure, the free memory per byte of state must
     /// also have grown by more than an eighth, or the pause must be over.
-    pub(crate) fn is_worth_trying(self, before: Option<Self>) -> bool {
-        let is_better = |before: Self| {
-            let weigh = |free: u64, state: u64| u128::from(free) * u128::from(state.max(1));
-            let free_before = before.free_bytes.saturating_add(before.free_bytes / 8);
-            weigh(self.free_bytes, before.state_bytes) > weigh(free_before, self.state_bytes)
-                || self.at_ns - before.at_ns > before.pause_ns
+    pub(crate) fn is_worth_trying(self, previous: Option<Self>) -> bool {
+        let allows_retry = |previous: Self| {
+            let cross_product = |free: u64, state: u64| u128::from(free) * u128::from(state.max(1));
+            let free_threshold = previous.free_bytes.saturating_add(previous.free_bytes / 8);
+            cross_product(self.free_bytes, previous.state_bytes)
+                > cross_product(free_threshold, self.state_bytes)
+                || self.at_ns - previous.at_ns > previous.pause_ns
         };
         // `u64::MAX` means that there is no memory limit, so no attempt has failed for lack of memory.
         self.free_bytes == u64::MAX
-            || (self.free_bytes > self.state_bytes && before.is_none_or(is_better))
+            || (self.free_bytes > self.state_bytes && previous.is_none_or(allows_retry))
     }
 }
 
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_is_tried_again_with_more_room_for_each_byte_or_much_later() {
+    fn a_load_is_retried_with_more_free_memory_or_after_a_pause() {
         let attempt = LoadAttempt::new;
         let mut failed = Some(attempt(100, 400, 0));
         assert!(

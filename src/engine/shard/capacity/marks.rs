@@ -17,16 +17,19 @@ const HYSTERESIS_DIVISOR: u64 = 200;
 
 /// Returns the mark for the current usage, given the previous mark `before`.
 pub(crate) fn next_mark(before: MemoryMark, usage: MemoryUse, reserve_bytes: u64) -> MemoryMark {
-    let mark_with =
-        |more_bytes: u64| MemoryUse::new(usage.used_bytes + more_bytes, usage.limit_bytes).mark();
+    let plain_mark =
+        |extra_bytes: u64| MemoryUse::new(usage.used_bytes + extra_bytes, usage.limit_bytes).mark();
     // The reserve is added to the usage, but can raise the mark only as far as `Full`, which stops growth. It does not
     // count towards `Exhausted`, because the reserved memory is meant to be used.
-    let mark_at = |more_bytes: u64| {
-        mark_with(more_bytes + reserve_bytes)
+    let mark_with_reserve = |extra_bytes: u64| {
+        plain_mark(extra_bytes + reserve_bytes)
             .min(MemoryMark::Full)
-            .max(mark_with(more_bytes))
+            .max(plain_mark(extra_bytes))
     };
-    before.clamp(mark_at(0), mark_at(usage.limit_bytes / HYSTERESIS_DIVISOR))
+    before.clamp(
+        mark_with_reserve(0),
+        mark_with_reserve(usage.limit_bytes / HYSTERESIS_DIVISOR),
+    )
 }
 
 /// Returns the maximum total size of the commands in flight in one group.

@@ -32,24 +32,25 @@ pub(crate) enum CheckpointPace {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryAllowance {
     /// The node's memory use when the checkpoint began.
-    before_bytes: u64,
+    used_at_start_bytes: u64,
     /// The size of the allowance.
     bytes: u64,
     /// The virtual clock of a slowed group's rate limit. Each accepted command advances it by the time that the command
     /// takes at `SLOWED_BYTES_PER_SECOND`. Commands are refused while it is more than `BURST_NS` ahead of real time.
-    paid_ns: u64,
+    rate_clock_ns: u64,
 }
 
 impl MemoryAllowance {
     /// Grants three quarters of the memory that is free below `MEMORY_LOW_PERCENT`. The last quarter is left for other
     /// groups, and for commands in flight. `MINIMUM_DIVISOR` sets a lower bound for the grant.
     pub(crate) fn new(usage: MemoryUse) -> Self {
-        let below = |percent: u64| usage.bytes_below(percent) / 4 * 3;
-        let least_bytes = below(MEMORY_FULL_PERCENT).min(usage.limit_bytes / MINIMUM_DIVISOR);
+        let share_below = |percent: u64| usage.bytes_below(percent) / 4 * 3;
+        let minimum_bytes =
+            share_below(MEMORY_FULL_PERCENT).min(usage.limit_bytes / MINIMUM_DIVISOR);
         Self {
-            before_bytes: usage.used_bytes,
-            bytes: below(MEMORY_LOW_PERCENT).max(least_bytes),
-            paid_ns: 0,
+            used_at_start_bytes: usage.used_bytes,
+            bytes: share_below(MEMORY_LOW_PERCENT).max(minimum_bytes),
+            rate_clock_ns: 0,
         }
     }
 
@@ -59,22 +60,22 @@ impl MemoryAllowance {
     /// not slowed if its state is at most an eighth of the allowance. A copy of so small a state cannot explain the
     /// growth, so other groups must have caused it.
     pub(crate) const fn pace(&self, used_bytes: u64, state_bytes: u64) -> CheckpointPace {
-        match used_bytes.saturating_sub(self.before_bytes) {
-            taken if taken > self.bytes && state_bytes > self.bytes / 8 => CheckpointPace::Slowed,
-            taken if taken > self.bytes / 4 => CheckpointPace::Hurried,
+        match used_bytes.saturating_sub(self.used_at_start_bytes) {
+            growth if growth > self.bytes && state_bytes > self.bytes / 8 => CheckpointPace::Slowed,
+            growth if growth > self.bytes / 4 => CheckpointPace::Hurried,
             _ => CheckpointPace::Usual,
         }
     }
 
     /// Returns whether the rate limit of a slowed group allows this command, and counts the command if so.
     pub(crate) fn try_admit(&mut self, payload_bytes: u64, now_ns: u64) -> bool {
-        let is_taken = self.paid_ns <= now_ns + BURST_NS;
-        if is_taken {
+        let is_admitted = self.rate_clock_ns <= now_ns + BURST_NS;
+        if is_admitted {
             let cost_ns = (payload_bytes + COPIED_BYTES_PER_COMMAND) * 1_000_000_000
                 / SLOWED_BYTES_PER_SECOND;
-            self.paid_ns = self.paid_ns.max(now_ns) + cost_ns;
+            self.rate_clock_ns = self.rate_clock_ns.max(now_ns) + cost_ns;
         }
-        is_taken
+        is_admitted
     }
 }
 
@@ -101,9 +102,9 @@ mod tests {
     }
 
     #[test]
-    fn a_slowed_group_goes_on() {
+    fn a_slowed_group_still_accepts_some_commands() {
         let mut allowance = MemoryAllowance::new(MemoryUse::new(0, 0));
-        let taken = (0..10_000).filter(|ms| allowance.try_admit(12 << 10, ms * 1_000_000));
-        assert_eq!(taken.count() / 10, 64);
+        let growth = (0..10_000).filter(|ms| allowance.try_admit(12 << 10, ms * 1_000_000));
+        assert_eq!(growth.count() / 10, 64);
     }
 }

@@ -42,14 +42,15 @@ fn sanitize(text: &mut String) {
 }
 
 impl Audit {
-    /// Runs `call`, a function of the journal that outputs the records of finished commands, and queues those records.
-    pub(crate) fn collect<S: Environment>(
+    /// Runs `produce`, a function of the journal that outputs the records of finished commands, and queues those
+    /// records.
+    pub(crate) fn record_from<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        call: impl FnOnce(&mut ShardContext<S>, &mut Vec<AuditRecord>),
+        produce: impl FnOnce(&mut ShardContext<S>, &mut Vec<AuditRecord>),
     ) {
         let mut records = Vec::new();
-        call(context, &mut records);
+        produce(context, &mut records);
         records.into_iter().for_each(|it| self.record(context, it));
     }
 
@@ -88,18 +89,18 @@ impl Audit {
         }
         let mut query = AuditStored::default();
         query.life = system.context.facts.boot_id;
-        let stored = system.ask(&query).unwrap_or(0);
-        self.waiting.retain(|it| it.id.1 > stored);
-        self.record_dropped(system.context);
+        let last_stored = system.ask(&query).unwrap_or(0);
+        self.waiting.retain(|it| it.id.1 > last_stored);
+        self.record_drop_count(system.context);
         let now_ns = system.context.now_ns;
         let (sent, sent_ns) = self.sent;
         let mut append = AuditAppend::default();
         let page = self.waiting.iter().take(AUDIT_PAGE_RECORDS);
         append.records.extend(page.cloned());
-        let Some(last) = append.records.last().map(|it| it.id.1) else {
+        let Some(last_sequence) = append.records.last().map(|it| it.id.1) else {
             return;
         };
-        if last <= sent && now_ns < sent_ns + AUDIT_REPEAT_NS {
+        if last_sequence <= sent && now_ns < sent_ns + AUDIT_REPEAT_NS {
             return;
         }
         // The node number is filled in this late because a node has none yet when it records the command that forms its
@@ -117,17 +118,17 @@ impl Audit {
                 system.context.outbox.send_peer(leader, &append.frame());
             }
         }
-        self.sent = (last, now_ns);
+        self.sent = (last_sequence, now_ns);
     }
 
     /// Returns whether this shard has records that it should still deliver to group 0 before the process stops.
     pub(crate) fn has_pending<S: Environment>(&self, context: &ShardContext<S>) -> bool {
-        let waits = !self.waiting.is_empty() || journal::has_commands_to_record(context);
-        waits && context.facts.shard == ShardId::FIRST && context.rules() >= Rules::ACCESS
+        let has_records = !self.waiting.is_empty() || journal::has_commands_to_record(context);
+        has_records && context.facts.shard == ShardId::FIRST && context.rules() >= Rules::ACCESS
     }
 
     /// Queues one record that says how many records were dropped, as soon as the queue has space for it.
-    fn record_dropped<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    fn record_drop_count<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.dropped.0 > 0 && self.waiting.len() < AUDIT_WAITING_MAX {
             let (count, time_ms) = std::mem::take(&mut self.dropped);
             let mut record = AuditRecord::default();

@@ -58,7 +58,7 @@ pub struct Process {
 }
 
 /// The result of `prepare`: the node-wide state from which all shards boot.
-pub struct Node<D: Disk> {
+pub struct PreparedNode<D: Disk> {
     /// The current manifest of the node.
     pub manifest: NodeManifest,
     /// The files that store the manifest. They are passed to shard 0, the only shard that writes them.
@@ -85,7 +85,7 @@ pub async fn prepare<D: Disk>(
     data: &Path,
     process: Process,
     options: LogOptions,
-) -> Result<Node<D>, BootError> {
+) -> Result<PreparedNode<D>, BootError> {
     let shard_count = process.shard_count;
     for kind in [ManifestKind::Node, ManifestKind::Nodes] {
         recovery::rewrite_manifest(disk, data, kind).await?;
@@ -114,7 +114,7 @@ pub async fn prepare<D: Disk>(
     }
     manifest.boot_id = process.boot_id;
     files.replace(manifest.encode()).await?;
-    Ok(Node { manifest, files })
+    Ok(PreparedNode { manifest, files })
 }
 
 /// Recovers the log and the replicas of one shard, after `prepare` has opened the data directory. `files` must be
@@ -140,10 +140,11 @@ pub async fn boot<D: Disk>(
         },
     };
     let recovered = recovery::recover(disk.clone(), &directory, &recovery).await?;
-    let found = RecoveredReplicas::read(&recovered.log, recovered.groups, recovery.peers).await?;
+    let replicas =
+        RecoveredReplicas::read(&recovered.log, recovered.groups, recovery.peers).await?;
     Ok(RecoveredShard {
         log: recovered.log,
-        found,
+        replicas,
         manifest,
         manifest_files: files,
         nodes,
@@ -153,8 +154,8 @@ pub async fn boot<D: Disk>(
 /// Returns the tag with which log number `id` marks its headers. The tag depends on a secret, so that clients cannot
 /// guess it. Otherwise a client could store data that looks like a header of the log.
 fn log_tag(secret: u64, id: u32) -> u32 {
-    let drawn = u32::try_from(secret >> 32).expect("32 bits are left");
-    drawn.wrapping_add(id)
+    let random_bits = u32::try_from(secret >> 32).expect("32 bits are left");
+    random_bits.wrapping_add(id)
 }
 
 /// Creates an empty log for each shard. The manifest does not list the logs yet, so any files that an interrupted first
@@ -167,32 +168,32 @@ async fn make_logs<D: Disk>(
 ) -> Result<(), StorageError> {
     let ids = 0..u32::from(process.shard_count);
     for id in ids.clone() {
-        clear(disk, &log_directory(data, id)).await?;
+        make_empty_directory(disk, &log_directory(data, id)).await?;
     }
-    let needed = u64::from(process.shard_count) * options.ready_bytes();
+    let needed = u64::from(process.shard_count) * options.empty_log_bytes();
     require_space(disk, data, needed).await?;
     for id in ids {
-        let name = log_tag(process.secret, id);
-        format_log(disk, &log_directory(data, id), name, options).await?;
+        let tag = log_tag(process.secret, id);
+        format_log(disk, &log_directory(data, id), tag, options).await?;
     }
     Ok(())
 }
 
 /// Creates the directory of a log if it does not exist, and removes all files in it.
-async fn clear<D: Disk>(disk: &D, directory: &Path) -> Result<(), StorageError> {
-    let failed = |action, path: &Path, error| StorageError::io(action, path, error);
+async fn make_empty_directory<D: Disk>(disk: &D, directory: &Path) -> Result<(), StorageError> {
+    let to_error = |action, path: &Path, error| StorageError::io(action, path, error);
     disk.create_directory(directory)
         .await
-        .map_err(|error| failed("create", directory, error))?;
-    let left = disk
+        .map_err(|error| to_error("create", directory, error))?;
+    let leftovers = disk
         .list(directory)
         .await
-        .map_err(|error| failed("list", directory, error))?;
-    for file in left {
+        .map_err(|error| to_error("list", directory, error))?;
+    for file in leftovers {
         let path = directory.join(file);
         disk.remove(&path)
             .await
-            .map_err(|error| failed("remove", &path, error))?;
+            .map_err(|error| to_error("remove", &path, error))?;
     }
     Ok(())
 }
@@ -200,14 +201,14 @@ async fn clear<D: Disk>(disk: &D, directory: &Path) -> Result<(), StorageError> 
 /// Fails if the disk has fewer than `needed` free bytes. A new log allocates most of its space gradually. Without this
 /// check, a disk that is too small would be noticed only when the node already serves requests.
 async fn require_space<D: Disk>(disk: &D, data: &Path, needed: u64) -> Result<(), StorageError> {
-    let failed = |error| StorageError::io("create the logs in", data, error);
-    let free = disk.free_bytes(data).await.map_err(failed)?;
+    let to_error = |error| StorageError::io("create the logs in", data, error);
+    let free = disk.free_bytes(data).await.map_err(to_error)?;
     if free >= needed {
         return Ok(());
     }
     let (needed, free) = (needed >> 20, free >> 20);
     let text = format!("{needed} MiB are needed, and only {free} MiB are free");
-    Err(failed(io::Error::new(io::ErrorKind::StorageFull, text)))
+    Err(to_error(io::Error::new(io::ErrorKind::StorageFull, text)))
 }
 
 /// The state with which one shard starts, as read from the data directory.
@@ -215,7 +216,7 @@ pub struct RecoveredShard<D: Disk> {
     /// The log, ready for appends.
     pub log: Log<D>,
     /// The replicas that were found in the log.
-    pub found: RecoveredReplicas,
+    pub replicas: RecoveredReplicas,
     /// The current manifest of the node.
     pub manifest: NodeManifest,
     /// The files that store the manifest. `None` on all shards but shard 0.

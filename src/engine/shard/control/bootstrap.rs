@@ -20,9 +20,9 @@ use margay_wire::refusal::Refusal;
 
 /// The state of a blank node while it forms or joins a cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Founding {
+pub(crate) struct BootstrapState {
     /// The cluster for which this node is reserved. The reservation may have expired.
-    claimed: Option<Reservation>,
+    reservation: Option<Reservation>,
     /// The bootstrap requests that wait for their answer until the cluster is formed.
     waiting_requests: Vec<Requester>,
 }
@@ -35,12 +35,12 @@ struct Reservation {
     until_ns: u64,
 }
 
-impl Founding {
+impl BootstrapState {
     /// Reserves this node, without a time limit, for an existing cluster that it is joining. This keeps a bootstrap
     /// from taking the node before its manifest names that cluster.
     pub(crate) fn reserve_for_joining(&mut self, cluster: ClusterId, name: String) {
         let until_ns = u64::MAX;
-        self.claimed = Some(Reservation {
+        self.reservation = Some(Reservation {
             cluster,
             name,
             until_ns,
@@ -61,7 +61,7 @@ impl Founding {
             Err(error) => BootstrapAnswer::NotAGenesis {
                 reason: error.to_string(),
             },
-            Ok(genesis) => match self.bootstrap(context, manifest, to, &genesis) {
+            Ok(genesis) => match self.answer_or_queue(context, manifest, to, &genesis) {
                 Some(answer) => answer,
                 None => return Ok(!was_forming && manifest.forming().is_some()),
             },
@@ -87,21 +87,21 @@ impl Founding {
             }
         };
         let cluster = genesis.cluster_id();
-        if let Some((cluster, name)) = other_cluster(manifest, cluster) {
+        if let Some((cluster, name)) = conflict_in_manifest(manifest, cluster) {
             return Claimed::OtherCluster { cluster, name };
         }
         let incarnation = context.facts.incarnation;
         if genesis.member(incarnation).is_none() {
             return Claimed::NotMe { incarnation };
         }
-        if let Some(held) = self.other_reservation(context, cluster) {
+        if let Some(rival) = self.other_reservation(context, cluster) {
             return Claimed::Busy {
-                cluster: held.cluster,
-                name: held.name.clone(),
+                cluster: rival.cluster,
+                name: rival.name.clone(),
             };
         }
         let hold_ns = u64::from(request.hold_ms) * 1_000_000;
-        self.claimed = (hold_ns > 0).then(|| Reservation {
+        self.reservation = (hold_ns > 0).then(|| Reservation {
             cluster,
             name: genesis.name().to_owned(),
             until_ns: context.now_ns + hold_ns,
@@ -115,8 +115,8 @@ impl Founding {
         context: &ShardContext<S>,
         cluster: ClusterId,
     ) -> Option<&Reservation> {
-        let held = self.claimed.as_ref();
-        held.filter(|held| held.cluster != cluster && held.until_ns > context.now_ns)
+        let rival = self.reservation.as_ref();
+        rival.filter(|rival| rival.cluster != cluster && rival.until_ns > context.now_ns)
     }
 
     /// Returns the id and name of a cluster other than `cluster` that already has this node. Such a cluster is named in
@@ -127,16 +127,16 @@ impl Founding {
         manifest: &Manifest<S::Disk>,
         cluster: ClusterId,
     ) -> Option<(ClusterId, String)> {
-        let held = self.other_reservation(context, cluster);
-        let held = held.map(|held| (held.cluster, held.name.clone()));
-        other_cluster(manifest, cluster).or(held)
+        let rival = self.other_reservation(context, cluster);
+        let rival = rival.map(|rival| (rival.cluster, rival.name.clone()));
+        conflict_in_manifest(manifest, cluster).or(rival)
     }
 
     /// Validates a bootstrap request, and starts to form the cluster. Returns the answer if it is known at once.
     ///
     /// Returns `None` if the request was queued, to be answered when the formation is durable. Also returns `None` if
     /// too many requests are queued, in which case this function has already sent a refusal.
-    fn bootstrap<S: Environment>(
+    fn answer_or_queue<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         manifest: &mut Manifest<S::Disk>,
@@ -144,16 +144,16 @@ impl Founding {
         genesis: &Genesis,
     ) -> Option<BootstrapAnswer> {
         let cluster = genesis.cluster_id();
-        if let Some((cluster, name)) = other_cluster(manifest, cluster) {
+        if let Some((cluster, name)) = conflict_in_manifest(manifest, cluster) {
             return Some(BootstrapAnswer::OtherCluster { cluster, name });
         }
         if !manifest.current().cluster.is_zero() {
             return Some(BootstrapAnswer::SameAttempt);
         }
-        if let Some(held) = self.other_reservation(context, cluster) {
+        if let Some(rival) = self.other_reservation(context, cluster) {
             return Some(BootstrapAnswer::OtherCluster {
-                cluster: held.cluster,
-                name: held.name.clone(),
+                cluster: rival.cluster,
+                name: rival.name.clone(),
             });
         }
         let incarnation = context.facts.incarnation;
@@ -192,7 +192,7 @@ impl Founding {
 
 /// Returns the id and name of the cluster that this node belongs to or is forming, if that cluster differs from
 /// `cluster`. Ignores reservations.
-fn other_cluster<D: Disk>(
+fn conflict_in_manifest<D: Disk>(
     manifest: &Manifest<D>,
     cluster: ClusterId,
 ) -> Option<(ClusterId, String)> {

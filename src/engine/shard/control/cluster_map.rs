@@ -19,14 +19,14 @@ use std::collections::{BTreeMap, BTreeSet};
 ///
 /// The local replica of group 0 first tries to catch up with its leader, which *confirms* that its state is current. If
 /// that fails, the map is built from the local state anyway, and is marked as unconfirmed.
-pub(crate) fn confirm<S: Environment>(
+pub(crate) fn begin_map_request<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
     fields: MapFields,
 ) -> Result<(), Refusal> {
     let purpose = Purpose::Map(fields, Freshness::Unconfirmed);
-    let (group, context) = system.enter()?;
-    group.confirm_map(context, Requester { purpose, ..to });
+    let (group, context) = system.advance_and_get()?;
+    group.on_map_request(context, Requester { purpose, ..to });
     Ok(())
 }
 
@@ -45,13 +45,13 @@ pub(crate) fn send_maps<S: Environment>(
         .addresses()
         .iter()
         .any(|it| peers.link_heard_tick(it.peer).is_none());
-    let mut by_form: BTreeMap<(MapFields, Freshness), Vec<Requester>> = BTreeMap::new();
+    let mut by_variant: BTreeMap<(MapFields, Freshness), Vec<Requester>> = BTreeMap::new();
     for to in to {
         if let Purpose::Map(fields, freshness) = to.purpose {
-            by_form.entry((fields, freshness)).or_default().push(*to);
+            by_variant.entry((fields, freshness)).or_default().push(*to);
         }
     }
-    for ((fields, freshness), to) in by_form.into_iter().rev() {
+    for ((fields, freshness), to) in by_variant.into_iter().rev() {
         map.is_unconfirmed = freshness == Freshness::Unconfirmed;
         send_map(system.context, &to, &map, fields);
     }
@@ -89,11 +89,11 @@ pub(crate) fn map<S: Environment>(
     leaders: &BTreeMap<GroupId, LeaderHint>,
 ) -> Result<Map, Refusal> {
     let directory: DirectoryAnswer = system.ask(&Directory)?;
-    let group = system.enter()?.0;
+    let group = system.advance_and_get()?.0;
     let applied = group.applied_revision();
     let members = group.machine.applied_configuration.1.members();
     let members: BTreeSet<NodeId> = members.map(|member| member.node).collect();
-    let first = DirectoryGroup {
+    let group_0 = DirectoryGroup {
         group: GroupId::SYSTEM,
         incarnation: u32::try_from(applied.history.recoveries().len()).unwrap_or(u32::MAX),
         members: members.into_iter().collect(),
@@ -104,12 +104,12 @@ pub(crate) fn map<S: Environment>(
         let found = directory.nodes.binary_search_by_key(node, |it| it.node);
         found.is_ok()
     };
-    let groups = std::iter::once(first).chain(directory.groups);
-    let groups = groups.map(|known| MapGroup {
-        group: known.group,
-        incarnation: known.incarnation,
-        members: known.members.into_iter().filter(is_listed).collect(),
-        leader: leaders.get(&known.group).copied(),
+    let groups = std::iter::once(group_0).chain(directory.groups);
+    let groups = groups.map(|entry| MapGroup {
+        group: entry.group,
+        incarnation: entry.incarnation,
+        members: entry.members.into_iter().filter(is_listed).collect(),
+        leader: leaders.get(&entry.group).copied(),
     });
     let groups = groups.collect();
     Ok(Map {

@@ -139,12 +139,15 @@ fn restored_settings<S: Environment>(
 ) -> Result<Vec<u8>, KeyspaceRefusal> {
     let (registry, unknown) = (&context.registry, |_| KeyspaceRefusal::UnknownMachine);
     let (oldest, newest) = registry.versions(&request.machine).map_err(unknown)?;
-    let newest = context.versions.of(&request.machine).unwrap_or(newest);
+    let newest = context
+        .versions
+        .version_of(&request.machine)
+        .unwrap_or(newest);
     if !(oldest..=newest).contains(&request.machine_version) {
         return Err(KeyspaceRefusal::UnknownMachine);
     }
-    let wanted = (context.rules(), request.machine_version);
-    let settings = registry.first_settings(&request.machine, &request.options, wanted);
+    let versions = (context.rules(), request.machine_version);
+    let settings = registry.first_settings(&request.machine, &request.options, versions);
     settings
         .map_err(unknown)?
         .ok_or(KeyspaceRefusal::BadOptions)
@@ -172,7 +175,7 @@ fn plan_creation<S: Environment>(
     changes: &mut Changes,
     request: KeyspaceCreate,
 ) -> Result<Result<CreationCommand, KeyspaceRefusal>, Refusal> {
-    let settings = match settings_of(system.context, &request) {
+    let settings = match new_settings(system.context, &request) {
         Ok(settings) => settings,
         Err(refusal) => return Ok(Err(refusal)),
     };
@@ -189,8 +192,8 @@ fn plan_creation<S: Environment>(
     if exists_with_other_replica_count(system, changes, &request)? {
         return Ok(Err(KeyspaceRefusal::Exists));
     }
-    let known = options_of_keyspace(system, &request.name)?;
-    if known.is_none() {
+    let existing = stored_options(system, &request.name)?;
+    if existing.is_none() {
         // Refuse a machine with *flaws*: types that cannot be serialised faithfully. The refusal cannot carry the
         // details, so the command-line tool fetches them in a separate request.
         if system
@@ -201,12 +204,12 @@ fn plan_creation<S: Environment>(
         {
             return Ok(Err(KeyspaceRefusal::UnknownMachine));
         }
-        propose_first_shape(system, &request.machine)?;
+        propose_shape_if_new(system, &request.machine)?;
     }
     // Under `Rules::FIRST`, the machine of group 0 does not compare the options of an existing keyspace, so compare
     // them here.
     if system.context.rules() == Rules::FIRST
-        && known.as_ref().is_some_and(|it| *it != request.options)
+        && existing.as_ref().is_some_and(|it| *it != request.options)
     {
         return Ok(Err(KeyspaceRefusal::Exists));
     }
@@ -215,7 +218,7 @@ fn plan_creation<S: Environment>(
         settings,
     };
     if system.context.rules() >= Rules::MEMBERS {
-        return Ok(match known {
+        return Ok(match existing {
             Some(_) => Ok(CreationCommand::Placed(KeyspacePlace::new(
                 found,
                 Ballot::default(),
@@ -231,7 +234,7 @@ fn plan_creation<S: Environment>(
     let free_slots =
         (log.groups_max() - log.group_count()) * usize::from(system.context.facts.shard_count);
     let max = u32::try_from(free_slots).unwrap_or(u32::MAX);
-    let checked = match known {
+    let checked = match existing {
         Some(_) => Ok(()),
         None if found.asked.groups > max => Err(KeyspaceRefusal::BadGroupCount { max }),
         None => changes::check_consecutive_placement(system, &found.asked)?,
@@ -242,7 +245,7 @@ fn plan_creation<S: Environment>(
 /// Returns the encoded settings for the groups of a new keyspace: the machine version, and the options with their
 /// defaults filled in. If the request names no version and the cluster has one in force for that machine, that version
 /// is used.
-fn settings_of<S: Environment>(
+fn new_settings<S: Environment>(
     context: &ShardContext<S>,
     request: &KeyspaceCreate,
 ) -> Result<Vec<u8>, KeyspaceRefusal> {
@@ -257,25 +260,26 @@ fn settings_of<S: Environment>(
         true => context.versions.offered(&request.machine, (oldest, newest)),
         false => newest,
     };
-    let in_force = context.versions.of(&request.machine);
+    let in_force = context.versions.version_of(&request.machine);
     // Choose the fallback for when no version is named or in force. Prefer the oldest version, because other nodes may
     // have an older binary. A client that knows the versions of all nodes can name a newer one.
-    let is_safe = context.registry.can_begin_with(&request.machine, oldest);
-    let first = if is_safe { oldest } else { newest };
+    let can_use_oldest = context.registry.can_begin_with(&request.machine, oldest);
+    let first = if can_use_oldest { oldest } else { newest };
     // Both 0 and 1 mean that no version was named. Clients send 1 in that case.
     let version = match request.machine_version {
         0 | 1 => in_force.unwrap_or(first),
         named => named,
     };
-    let is_known = (oldest..=in_force.unwrap_or(newest).min(newest)).contains(&version);
-    if !is_known || !context.registry.can_begin_with(&request.machine, version) {
+    let is_supported = (oldest..=in_force.unwrap_or(newest).min(newest)).contains(&version);
+    if !is_supported || !context.registry.can_begin_with(&request.machine, version) {
         return Err(KeyspaceRefusal::UnknownMachine);
     }
     let settings_of = |version| {
-        let wanted = (context.rules(), version);
-        let settings = context
-            .registry
-            .first_settings(&request.machine, &request.options, wanted);
+        let versions = (context.rules(), version);
+        let settings =
+            context
+                .registry
+                .first_settings(&request.machine, &request.options, versions);
         settings.map_err(unknown)
     };
     let settings = match settings_of(version)? {
@@ -295,8 +299,8 @@ fn exists_with_other_replica_count<S: Environment>(
 ) -> Result<bool, Refusal> {
     let directory = system.ask(&Directory)?;
     let mut keyspaces = directory.keyspaces.iter();
-    let known = keyspaces.find(|known| known.name == request.name);
-    let first = known.and_then(|known| known.groups.first());
+    let existing = keyspaces.find(|existing| existing.name == request.name);
+    let first = existing.and_then(|existing| existing.groups.first());
     let Some(first) = first.copied().filter(|_| request.replicas != 0) else {
         return Ok(false);
     };
@@ -316,7 +320,7 @@ pub(crate) fn list<S: Environment>(
     system.require_leader()?;
     let mut list = system.ask(&KeyspaceListQuery(request))?;
     for keyspace in &mut list.keyspaces {
-        let in_force = system.context.versions.of(&keyspace.machine);
+        let in_force = system.context.versions.version_of(&keyspace.machine);
         keyspace.machine_version = keyspace.machine_version.max(in_force.unwrap_or(0));
     }
     Ok(list)
@@ -339,7 +343,7 @@ pub(crate) fn details<S: Environment>(
     let initial = initial.as_deref().and_then(Settings::decode);
     let (options, options_version) = match initial {
         Some(initial) => (initial.options.to_vec(), initial.machine_version),
-        None => (options_of_keyspace(system, name)?.unwrap_or_default(), 1),
+        None => (stored_options(system, name)?.unwrap_or_default(), 1),
     };
     Ok(Some(KeyspaceDetails {
         keyspace,
@@ -350,16 +354,16 @@ pub(crate) fn details<S: Environment>(
 
 /// Returns the raw `options` bytes that are stored with the first group of a keyspace, or `None` if the keyspace does
 /// not exist. These bytes are the plain options of the machine only if the keyspace was created under `Rules::FIRST`.
-fn options_of_keyspace<S: Environment>(
+fn stored_options<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     name: &str,
 ) -> Result<Option<Vec<u8>>, Refusal> {
     let directory = system.ask(&Directory)?;
     let mut keyspaces = directory.keyspaces.iter();
-    let Some(known) = keyspaces.find(|known| known.name == name) else {
+    let Some(existing) = keyspaces.find(|existing| existing.name == name) else {
         return Ok(None);
     };
-    let above = known.created.previous();
+    let above = existing.created.previous();
     let list = system.ask(&Creations { above })?;
     let mut creations = list.creations.into_iter();
     let first = creations.find(|creation| creation.keyspace == name);
@@ -408,13 +412,13 @@ pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
 ///
 /// Does nothing before `Rules::TRUST`, if the machine has a version in force, or if this shape is already recorded. The
 /// fingerprint is stored in the table of machine versions, as a name with version 1.
-fn propose_first_shape<S: Environment>(
+fn propose_shape_if_new<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     machine: &str,
 ) -> Result<(), Refusal> {
     let context = &*system.context;
     let is_first = context.rules() >= Rules::TRUST
-        && context.versions.of(machine).is_none()
+        && context.versions.version_of(machine).is_none()
         && !is_in_force(context, machine);
     match fingerprint(&context.registry, machine).filter(|_| is_first) {
         Some(name) => system.propose(

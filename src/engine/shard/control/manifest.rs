@@ -192,7 +192,7 @@ impl<D: Disk> Manifest<D> {
 
     /// Adopts a manifest that is already on disk, and copies its cluster and node number into `context`. Shard 0 calls
     /// this after a write, and the other shards when shard 0 sends them the manifest.
-    pub(crate) fn set<S: Environment<Disk = D>>(
+    pub(crate) fn adopt<S: Environment<Disk = D>>(
         &mut self,
         context: &mut ShardContext<S>,
         manifest: NodeManifest,
@@ -215,10 +215,10 @@ impl<D: Disk> Manifest<D> {
 
     /// Returns the encoded genesis, if it is known and is small enough for the manifest.
     fn encoded_genesis<S: Environment>(&self, system: &SystemGroup<'_, S>) -> Option<Vec<u8>> {
-        let own = system
+        let from_replica = system
             .replica()
             .map(|it| it.identity.description().options().to_vec());
-        let genesis = own.or_else(|| self.forming.as_ref().map(Genesis::encode));
+        let genesis = from_replica.or_else(|| self.forming.as_ref().map(Genesis::encode));
         genesis.filter(|genesis| genesis.len() <= node_manifest::GENESIS_BYTES_MAX)
     }
 

@@ -15,13 +15,13 @@ use margay_wire::refusal::Refusal;
 /// Returns the options that are in force. If the request has a change that starts from those options, also validates it
 /// and tries to propose it. A dry run (`is_plan`) is only validated. A change shows in the answer only once it is
 /// applied, so the operator repeats the request.
-pub(crate) fn answer<S: Environment>(
+pub(crate) fn handle_request<S: Environment>(
     group: &mut Group,
     context: &mut ShardContext<S>,
     request: OptionsRequest,
 ) -> Result<OptionsAnswer, Refusal> {
     // This is false while an earlier settings entry may be unapplied. A new entry would overwrite that entry's change.
-    let may_append = group.may_maintain();
+    let may_append = group.may_append_housekeeping();
     let mut leader = group.require_serving()?;
     if !leader.has_applied_own_term() {
         return Err(NOT_READY);

@@ -22,8 +22,8 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
         Self { groups, context }
     }
 
-    /// Returns the replica of group 0, if this shard has one. Unlike [`Self::enter`], this does not advance the
-    /// replica's timers, so it sends no messages.
+    /// Returns the replica of group 0, if this shard has one. Unlike [`Self::advance_and_get`], this does not advance
+    /// the replica's timers, so it sends no messages.
     pub(crate) fn replica(&self) -> Option<&Group> {
         self.groups.get(&GroupId::SYSTEM).map(|group| &**group)
     }
@@ -42,13 +42,15 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
 
     /// Returns the replica and the shard's context, after advancing the replica's timers to the current tick. That may
     /// send messages. Fails if the shard has no usable replica of group 0.
-    pub(crate) fn enter(&mut self) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
+    pub(crate) fn advance_and_get(
+        &mut self,
+    ) -> Result<(&mut Group, &mut ShardContext<S>), Refusal> {
         self.groups.for_request(self.context, GroupId::SYSTEM)
     }
 
     /// Sends a query to this node's replica of group 0. The answer reflects what this replica has applied.
     pub(crate) fn ask<Q: SystemQuery>(&mut self, query: &Q) -> Result<Q::Output, Refusal> {
-        self.enter()?.0.query_system_group(query)
+        self.advance_and_get()?.0.query_system_group(query)
     }
 
     /// Proposes a command to group 0, which this node must lead. If `to` is set, that requester is answered when the
@@ -62,7 +64,7 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
         let mut payload = header.bytes().to_vec();
         margay_wire::admin::encode(&mut payload, command).map_err(|_| Refusal::BadRequest)?;
         self.require_leader()?;
-        let (group, context) = self.enter()?;
+        let (group, context) = self.advance_and_get()?;
         let mut leader = group.require_serving()?;
         if C::IS_UPKEEP {
             leader.admit_with_reserve(context, payload.len())?;
@@ -71,7 +73,7 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
             leader.admit(context, &command, payload.len())?;
         }
         match to {
-            Some(to) => leader.append_for(context, to, EntryKind::CommandPlain, &payload),
+            Some(to) => leader.append_for_request(context, to, EntryKind::CommandPlain, &payload),
             None => leader
                 .append(context, EntryKind::CommandPlain, &payload)
                 .map(drop),
@@ -79,7 +81,7 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
     }
 
     /// Returns whether the local replica knows a leader, and has applied all entries that it knows to be committed.
-    pub(crate) fn is_current(&self) -> bool {
+    pub(crate) fn is_caught_up(&self) -> bool {
         self.replica().is_some_and(|it| {
             let applied = it.machine.host.applied_index();
             it.replica.leader().is_some()
@@ -90,7 +92,7 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
 
     /// Checks that this replica leads group 0 and has applied everything that was committed before its term.
     pub(crate) fn require_leader(&mut self) -> Result<(), Refusal> {
-        let (group, _) = self.enter()?;
+        let (group, _) = self.advance_and_get()?;
         if group.require_serving()?.has_applied_own_term() {
             return Ok(());
         }
@@ -102,7 +104,7 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
     /// Checks that this replica leads group 0, and that the group's cluster version (`Rules`) is at least `needed`.
     pub(crate) fn require_rules(&mut self, needed: Rules) -> Result<(), Refusal> {
         self.require_leader()?;
-        let rules = self.enter()?.0.machine.host.rules();
+        let rules = self.advance_and_get()?.0.machine.host.rules();
         (rules >= needed).then_some(()).ok_or(Refusal::BadRequest)
     }
 }

@@ -39,28 +39,28 @@ pub(crate) struct Timeouts {
     /// The shards that have completed the latest change.
     completed_shards: BTreeSet<ShardId>,
     /// The applied index of group 0 when its settings were last read.
-    read_index: Option<Index>,
+    last_read_at: Option<Index>,
 }
 
 impl Timeouts {
     /// Records that `shard` has completed the timeout change whose sequence number is `change`. A report for an earlier
     /// change is ignored.
-    pub(crate) fn on_changed(&mut self, timing: &Timing, shard: ShardId, change: u64) {
-        if change == timing.order().change {
+    pub(crate) fn on_completed(&mut self, timing: &Timing, shard: ShardId, change: u64) {
+        if change == timing.settings().change_count {
             self.completed_shards.insert(shard);
         }
     }
 
     /// Completes a change on this shard when it is due. On shard 0, also starts a change if the settings differ, and
     /// updates the manifest. Called periodically.
-    pub(crate) fn follow<S: Environment>(
+    pub(crate) fn poll<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
         manifest: &mut Manifest<S::Disk>,
     ) {
         if let Some(options) = context.timing.end_change(context.alarms.tick()) {
-            let change = context.timing.order().change;
+            let change = context.timing.settings().change_count;
             if context.facts.shard == ShardId::FIRST {
                 self.completed_shards.insert(ShardId::FIRST);
             } else {
@@ -72,21 +72,21 @@ impl Timeouts {
         if context.facts.shard != ShardId::FIRST {
             return;
         }
-        let mut order = context.timing.order();
-        self.read_timing(&mut SystemGroup::of(groups, context), &mut order);
-        self.persist_timeout(&SystemGroup::of(groups, context), manifest, &mut order);
-        if order != context.timing.order() {
-            context.notify_siblings(|| SiblingPayload::Timing(order));
-            on_order(groups, context, order);
+        let mut settings = context.timing.settings();
+        self.read_timing(&mut SystemGroup::of(groups, context), &mut settings);
+        self.persist_timeout(&SystemGroup::of(groups, context), manifest, &mut settings);
+        if settings != context.timing.settings() {
+            context.notify_siblings(|| SiblingPayload::Timing(settings));
+            apply_settings(groups, context, settings);
         }
     }
 
-    /// Updates `order`, the timing for all shards, from the settings in group 0. Does nothing unless the local replica
-    /// has applied entries since the last read.
+    /// Updates `settings`, the timing for all shards, from the settings in group 0. Does nothing unless the local
+    /// replica has applied entries since the last read.
     fn read_timing<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
-        order: &mut TimingSettings,
+        settings: &mut TimingSettings,
     ) {
         let Some(group) = system.replica() else {
             return;
@@ -95,29 +95,29 @@ impl Timeouts {
         let applied = host.applied_index();
         // After a restart, or if the applied index has gone back, wait until the replica has caught up. While it
         // replays its log, it shows outdated timeouts. With those, group 0 might never elect a leader.
-        let is_new = match self.read_index {
-            Some(read_index) if read_index <= applied => read_index < applied,
+        let should_read = match self.last_read_at {
+            Some(last_read_at) if last_read_at <= applied => last_read_at < applied,
             Some(_) | None => {
                 replica.leader().is_some()
                     && applied >= replica.last_index().max(group.leader_commit())
             }
         };
-        if !is_new || host.rules() < Rules::READERS {
+        if !should_read || host.rules() < Rules::READERS {
             return;
         }
         let Ok(list) = system.ask(&PlacementsRead::of(Vec::new())) else {
             return;
         };
-        self.read_index = Some(applied);
-        let set = ClusterSetting::ELECTION_TIMEOUT.among(&list.settings);
-        let timeout = set.map_or(system.context.timing.default_timeout(), timeout_ticks);
+        self.last_read_at = Some(applied);
+        let configured = ClusterSetting::ELECTION_TIMEOUT.among(&list.settings);
+        let timeout = configured.map_or(system.context.timing.default_timeout(), timeout_ticks);
         let timeout = timeout.max(system.context.facts.election_timeout_min);
-        if timeout != order.timeout {
-            (order.timeout, order.change) = (timeout, order.change + 1);
+        if timeout != settings.timeout {
+            (settings.timeout, settings.change_count) = (timeout, settings.change_count + 1);
             self.completed_shards.clear();
         }
         let leases = ClusterSetting::LEASES.among(&list.settings);
-        order.leases = match ClusterSetting::LEASES.word(leases.unwrap_or_default()) {
+        settings.leases = match ClusterSetting::LEASES.word(leases.unwrap_or_default()) {
             Some("auto") if !system.context.facts.is_bare_metal => Leases::Virtual,
             Some("auto" | "on") => Leases::On,
             Some(_) | None => Leases::Off,
@@ -130,36 +130,38 @@ impl Timeouts {
         &self,
         system: &SystemGroup<'_, S>,
         manifest: &mut Manifest<S::Disk>,
-        order: &mut TimingSettings,
+        settings: &mut TimingSettings,
     ) {
         // Do nothing during a write of the manifest, or until the settings have been read. They are never read below
         // the cluster version `Rules::READERS`, where leases do not rely on promises and the manifest must keep its old
         // format.
-        let Some(kept) = manifest
+        let Some(stored) = manifest
             .durable_timeout()
-            .filter(|_| self.read_index.is_some())
+            .filter(|_| self.last_read_at.is_some())
         else {
             return;
         };
-        if kept.number() > 0 {
-            order.durable = kept;
+        if stored.number() > 0 {
+            settings.restart_timeout = stored;
         }
-        let has_ended =
+        let is_complete =
             self.completed_shards.len() == usize::from(system.context.facts.shard_count);
-        if order.timeout > order.durable || (order.timeout < order.durable && has_ended) {
-            order.durable = order.durable.min(order.timeout);
-            manifest.try_write(system, |it| it.sticky_election_timeout = order.timeout);
+        if settings.timeout > settings.restart_timeout
+            || (settings.timeout < settings.restart_timeout && is_complete)
+        {
+            settings.restart_timeout = settings.restart_timeout.min(settings.timeout);
+            manifest.try_write(system, |it| it.sticky_election_timeout = settings.timeout);
         }
     }
 }
 
 /// Applies the timing that shard 0 has decided to the replicas of this shard.
-pub(crate) fn on_order<S: Environment>(
+pub(crate) fn apply_settings<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    order: TimingSettings,
+    settings: TimingSettings,
 ) {
-    let options = context.timing.begin_change(order, context.alarms.tick());
+    let options = context.timing.begin_change(settings, context.alarms.tick());
     set_options(groups, context, options);
 }
 

@@ -41,7 +41,7 @@ use margay_wire::admin::{HealthReason, NodeRow};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a refusal, or a probe answer from a given-up node, counts as recent, in ticks.
-const REPORT_TICKS: u64 = 500;
+const RECENT_TICKS: u64 = 500;
 
 /// How long to wait before warning, in ticks. Within this time, a real node should have answered a probe, and a
 /// given-up node that was probed should have exited.
@@ -164,9 +164,9 @@ impl Twins {
         {
             // Warn only if the admitted process was still heard a whole election timeout after the first refusal.
             // Before that, it may have exited, with its last heartbeats still in flight.
-            let are_two = |first_tick| heard_tick > first_tick + timeout_ticks;
+            let are_both_alive = |first_tick| heard_tick > first_tick + timeout_ticks;
             self.refuse(context, node, boot_id, |first_tick| {
-                are_two(first_tick).then(|| twin_warning(node))
+                are_both_alive(first_tick).then(|| twin_warning(node))
             });
             return Err(AnyCode::TwinConnected);
         }
@@ -258,7 +258,7 @@ impl Twins {
     /// Records that a given-up node has answered a probe. Normally that node exits right afterwards.
     pub(crate) fn on_given_up_answered(&mut self, row: &NodeRow, tick: u64) {
         self.given_up
-            .retain(|_, (_, last_tick)| tick < *last_tick + REPORT_TICKS);
+            .retain(|_, (_, last_tick)| tick < *last_tick + RECENT_TICKS);
         self.given_up
             .entry(row.address.clone())
             .or_insert((tick, tick))
@@ -276,8 +276,8 @@ impl Twins {
     /// * known copies;
     /// * processes whose hello had a lower move count than their node has now. This includes the real node just after
     ///   its move was confirmed. It reconnects with the new count.
-    pub(crate) fn displaced<S: Environment>(&self, context: &ShardContext<S>) -> Vec<PeerId> {
-        let is_displaced = |peer: &PeerId, admitted: &AdmittedProcess| {
+    pub(crate) fn to_disconnect<S: Environment>(&self, context: &ShardContext<S>) -> Vec<PeerId> {
+        let must_disconnect = |peer: &PeerId, admitted: &AdmittedProcess| {
             let is_copy = admitted
                 .boot_id
                 .is_some_and(|it| self.is_copy(peer.node, it));
@@ -287,26 +287,29 @@ impl Twins {
         let displaced = self
             .peers
             .iter()
-            .filter(|(peer, admitted)| is_displaced(peer, admitted));
+            .filter(|(peer, admitted)| must_disconnect(peer, admitted));
         displaced.map(|(peer, _)| *peer).collect()
     }
 
     /// Returns health warnings for twins that still try to connect, and for given-up nodes that still answer probes.
-    pub(crate) fn reasons<S: Environment>(&self, context: &ShardContext<S>) -> Vec<HealthReason> {
+    pub(crate) fn health_reasons<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+    ) -> Vec<HealthReason> {
         let texts: BTreeSet<String> = self
             .recent_refusals(context)
             .filter_map(|(_, it)| it.text.clone())
             .collect();
-        let named = |text| reason(context.facts.shard, Code::TwinRefused, None, text);
+        let to_reason = |text| reason(context.facts.shard, Code::TwinRefused, None, text);
         let tick = context.alarms.tick();
         let running = self
             .given_up
             .iter()
-            .filter(|(_, (first, last))| *last > first + PROBE_TICKS && tick < last + REPORT_TICKS);
+            .filter(|(_, (first, last))| *last > first + PROBE_TICKS && tick < last + RECENT_TICKS);
         let running = running.map(|(address, _)| {
 let text = format!("a node that was given up still runs at {address}, and may serve the old history: stop it");
 reason(context.facts.shard, Code::NodeGone, None, text) });
-        texts.into_iter().map(named).chain(running).collect()
+        texts.into_iter().map(to_reason).chain(running).collect()
     }
 
     fn recent_refusals<S: Environment>(
@@ -316,7 +319,7 @@ reason(context.facts.shard, Code::NodeGone, None, text) });
         let tick = context.alarms.tick();
         self.refused
             .iter()
-            .filter(move |(_, it)| tick < it.last_tick + REPORT_TICKS)
+            .filter(move |(_, it)| tick < it.last_tick + RECENT_TICKS)
     }
 }
 

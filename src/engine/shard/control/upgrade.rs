@@ -21,7 +21,7 @@ use margay_wire::refusal::Refusal;
 
 /// Adopts the versions that are in force in the local replica of group 0, and sends them to the other shards. Called
 /// after that replica has applied entries.
-pub(crate) fn learn<S: Environment>(
+pub(crate) fn learn_versions<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     space: &SpaceStatus,
@@ -39,7 +39,7 @@ pub(crate) fn learn<S: Environment>(
         .unwrap_or_default();
     let versions = Versions::new(rules, machines);
     // Ignore older versions. A new replica of group 0 starts with the versions with which the group was created.
-    if *context.versions != versions && !versions.are_before(&context.versions) {
+    if *context.versions != versions && !versions.is_older_than(&context.versions) {
         context.notify_siblings(|| SiblingPayload::Versions(versions.clone()));
         adopt(groups, context, space, repairs.damaged(), versions);
     }
@@ -82,13 +82,13 @@ pub(crate) fn count_behind<S: Environment>(groups: &Groups, context: &ShardConte
     u32::try_from(behind.count()).unwrap_or(u32::MAX)
 }
 
-/// Answers an operator with the versions that this node supports, and the rules that are in force. `lacking` lists the
-/// nodes that prevent an upgrade.
+/// Answers an operator with the versions that this node supports, and the rules that are in force. `blocking_nodes`
+/// lists the nodes that prevent an upgrade.
 pub(crate) fn answer<S: Environment>(
     context: &mut ShardContext<S>,
     to: Requester,
     groups_behind: u32,
-    lacking: Vec<NodeId>,
+    blocking_nodes: Vec<NodeId>,
 ) -> Result<(), Refusal> {
     if context.cluster.is_zero() {
         return Err(Refusal::NotFormed);
@@ -106,7 +106,7 @@ pub(crate) fn answer<S: Environment>(
         rules_in_force: context.rules(),
         machines,
         groups_behind,
-        lacking,
+        lacking: blocking_nodes,
     };
     context.send_answer::<UpgradeRequest>(to, &answer)
 }
@@ -126,18 +126,18 @@ pub(crate) fn raise<S: Environment>(
     system.require_leader()?;
     let nodes = system.ask(&Directory)?.nodes;
     let own = system.context.node;
-    let lacking = nodes.iter().map(|node| node.node).filter(|node| {
+    let blocking_nodes = nodes.iter().map(|node| node.node).filter(|node| {
         *node != own
             && !raise.without.contains(node)
             && system.context.peers.newest_rules_of(*node) < Some(raise.rules)
     });
-    let lacking: Vec<NodeId> = lacking.collect();
-    if !lacking.is_empty() || raise.rules > Rules::NEWEST {
-        return Ok(lacking);
+    let blocking_nodes: Vec<NodeId> = blocking_nodes.collect();
+    if !blocking_nodes.is_empty() || raise.rules > Rules::NEWEST {
+        return Ok(blocking_nodes);
     }
-    let has = |(name, version): &(String, u32)| {
+    let is_supported = |(name, version): &(String, u32)| {
         let (context, registry) = (&*system.context, &system.context.registry);
-        let is_shape = || {
+        let is_fingerprint = || {
             registry
                 .names()
                 .any(|it| shapes::fingerprint(registry, it).as_ref() == Some(name))
@@ -145,12 +145,13 @@ pub(crate) fn raise<S: Environment>(
         let is_offered = registry
             .versions(name)
             .is_ok_and(|(_, newest)| *version <= newest);
-        (is_offered && shapes::obstacles(context, name, *version).is_empty()) || is_shape()
+        (is_offered && shapes::upgrade_obstacles(context, name, *version).is_empty())
+            || is_fingerprint()
     };
-    if !raise.machines.iter().all(has) {
+    if !raise.machines.iter().all(is_supported) {
         return Err(Refusal::BadRequest);
     }
-    let (group, context) = system.enter()?;
+    let (group, context) = system.advance_and_get()?;
     // Group 0 has a state machine too. Its version is the same number as the cluster version.
     let version = u32::from(raise.rules.number());
     if let Some(settings) = group.machine.host.raised_settings(raise.rules, version) {
@@ -162,8 +163,9 @@ pub(crate) fn raise<S: Environment>(
         }
         return Ok(Vec::new());
     }
-    let is_known = |(name, version): &(String, u32)| context.versions.of(name) >= Some(*version);
-    if !raise.machines.iter().all(is_known) {
+    let is_in_force =
+        |(name, version): &(String, u32)| context.versions.version_of(name) >= Some(*version);
+    if !raise.machines.iter().all(is_in_force) {
         let machines = raise.machines.clone();
         system.propose(None, &MachinesRaise { machines })?;
     }

@@ -14,7 +14,7 @@ use margay_types::GroupId;
 use std::collections::VecDeque;
 
 /// How many ticks ahead an alarm can be set. An alarm for a later tick fires early, and is then set again.
-/// Test: `an_alarm_that_is_far_away_rings_early`.
+/// Test: `a_distant_alarm_fires_early`.
 const WHEEL_TICKS_MAX: u64 = 1_024;
 
 /// The alarms of all groups of a shard.
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_alarm_rings_in_its_tick() {
+    fn an_alarm_fires_in_its_tick() {
         let mut alarms = Alarms::new(6);
         let (one, two) = (GroupId::new(1), GroupId::new(2));
         assert_eq!(alarms.set(one, 3), 3);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_that_is_far_away_rings_early() {
+    fn a_distant_alarm_fires_early() {
         let mut alarms = Alarms::new(6);
         let group = GroupId::new(1);
         assert_eq!(alarms.set(group, u64::MAX), WHEEL_TICKS_MAX);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn beats_come_at_multiples_of_their_interval() {
+    fn heartbeats_come_at_multiples_of_their_interval() {
         let mut alarms = Alarms::new(6);
         assert_eq!(alarms.next_heartbeat_tick(), 6);
         (0..6).for_each(|_| drop(alarms.advance()));

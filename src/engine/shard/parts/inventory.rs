@@ -25,7 +25,7 @@ pub(crate) struct GroupInventory {
     /// The census counts as up to date for all group ids up to this one. Normally a group's creation index shows
     /// whether the census is recent enough. That fails if a forced recovery has lost the creating entry, whose index
     /// may then lie beyond the end of the log.
-    last_group: GroupId,
+    covered_up_to: GroupId,
     /// The deleted replicas whose removal is not durable yet, each with the log batch that records the removal.
     removing: BTreeMap<GroupId, Sequence>,
 }
@@ -35,18 +35,18 @@ impl GroupInventory {
     /// the entry of group 0 that created the group.
     ///
     /// Returns `None` if there is no census, if the census is too old to cover the group, or if `group` is group 0.
-    pub(crate) fn standing_of(
+    pub(crate) fn status_of(
         &self,
         group: GroupId,
         (created, stamp): (Index, Stamp),
     ) -> Option<Standing> {
         let census = self.census.as_ref()?;
-        (group != GroupId::SYSTEM && (created <= census.taken || group <= self.last_group))
+        (group != GroupId::SYSTEM && (created <= census.taken || group <= self.covered_up_to))
             .then(|| census.standing_of(group, stamp))
     }
 
-    pub(crate) fn set_census(&mut self, census: Arc<Census>, last_group: GroupId) {
-        (self.census, self.last_group) = (Some(census), last_group);
+    pub(crate) fn set_census(&mut self, census: Arc<Census>, covered_up_to: GroupId) {
+        (self.census, self.covered_up_to) = (Some(census), covered_up_to);
     }
 
     pub(crate) fn forget_census(&mut self) {
@@ -54,10 +54,10 @@ impl GroupInventory {
     }
 
     /// Returns the index of the entry of group 0 that last changed the census, so that the caller can skip reading an
-    /// unchanged one. Returns `None` if a new census is needed anyway: there is none, or `last_group` has changed.
-    pub(crate) fn last_change(&self, last_group: GroupId) -> Option<Index> {
+    /// unchanged one. Returns `None` if a new census is needed anyway: there is none, or `covered_up_to` has changed.
+    pub(crate) fn last_change(&self, covered_up_to: GroupId) -> Option<Index> {
         let census = self.census.as_ref()?;
-        (last_group == self.last_group).then_some(census.changed)
+        (covered_up_to == self.covered_up_to).then_some(census.changed)
     }
 
     pub(crate) fn is_deleted(&self, group: GroupId) -> bool {

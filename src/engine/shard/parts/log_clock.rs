@@ -17,7 +17,7 @@ const TURN_NS_MAX: u64 = 2 * HEARTBEAT_NS;
 /// The time since the shard started, in nanoseconds. Each gap between two turns counts as at most `TURN_NS_MAX`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ObservedTime {
-    passed_ns: u64,
+    elapsed_ns: u64,
     /// The reading of the shard's clock in the previous turn.
     last_turn_ns: u64,
 }
@@ -26,7 +26,7 @@ impl ObservedTime {
     /// Starts counting at zero. `now_ns` is the current time of the shard's clock.
     pub(crate) fn new(now_ns: u64) -> Self {
         Self {
-            passed_ns: 0,
+            elapsed_ns: 0,
             last_turn_ns: now_ns,
         }
     }
@@ -38,13 +38,13 @@ impl ObservedTime {
             "the clock went back from {} to {now_ns}",
             self.last_turn_ns
         );
-        self.passed_ns += (now_ns - self.last_turn_ns).min(TURN_NS_MAX);
+        self.elapsed_ns += (now_ns - self.last_turn_ns).min(TURN_NS_MAX);
         self.last_turn_ns = now_ns;
     }
 
     /// Returns the observed time since the start of the shard.
     pub(crate) fn ns(self) -> u64 {
-        self.passed_ns
+        self.elapsed_ns
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct LogClock {
     /// the length of the stop.
     since_ns: u64,
     /// The observed time at which the clock was stopped, or `u64::MAX` while it runs.
-    stopped_ns: u64,
+    stopped_at_ns: u64,
 }
 
 impl LogClock {
@@ -65,16 +65,16 @@ impl LogClock {
     pub(crate) fn new(inherited: LogTime, observed: ObservedTime) -> Self {
         Self {
             inherited,
-            since_ns: observed.passed_ns,
-            stopped_ns: u64::MAX,
+            since_ns: observed.elapsed_ns,
+            stopped_at_ns: u64::MAX,
         }
     }
 
     /// Stops the clock if `is_stopped` is true. Otherwise lets it run on from the log time that it shows.
     pub(crate) fn set_stopped(&mut self, is_stopped: bool, observed: ObservedTime) {
-        self.since_ns += observed.passed_ns.saturating_sub(self.stopped_ns);
-        self.stopped_ns = if is_stopped {
-            observed.passed_ns
+        self.since_ns += observed.elapsed_ns.saturating_sub(self.stopped_at_ns);
+        self.stopped_at_ns = if is_stopped {
+            observed.elapsed_ns
         } else {
             u64::MAX
         };
@@ -83,11 +83,11 @@ impl LogClock {
     /// Returns the log time for entries that are appended in this turn.
     pub(crate) fn now(self, observed: ObservedTime) -> LogTime {
         assert!(
-            observed.passed_ns >= self.since_ns,
+            observed.elapsed_ns >= self.since_ns,
             "a leader began before it was observed"
         );
         self.inherited
-            .plus_ns(observed.passed_ns.min(self.stopped_ns) - self.since_ns)
+            .plus_ns(observed.elapsed_ns.min(self.stopped_at_ns) - self.since_ns)
     }
 
     /// Returns the log time from which this leader continued when it was elected.
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_turn_adds_what_passed() {
+    fn a_turn_adds_the_elapsed_time() {
         let mut observed = ObservedTime::new(1_000);
         let clock = LogClock::new(LogTime::new(500), observed);
         observed.observe(1_040);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_time_is_reached_when_so_much_was_observed() {
+    fn observed_at_converts_log_time_to_observed_time() {
         let mut observed = ObservedTime::new(7);
         observed.observe(107);
         let clock = LogClock::new(LogTime::new(1_000), observed);

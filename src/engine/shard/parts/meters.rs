@@ -79,17 +79,17 @@ impl Latencies {
         buckets
     }
 
-    /// Returns the quantile `share` of the recorded durations, in seconds. For example, 0.5 gives the median.
+    /// Returns the quantile `fraction` of the recorded durations, in seconds. For example, 0.5 gives the median.
     /// Interpolates within a bucket, as Prometheus does. Returns `None` if the histogram is empty.
-    pub fn quantile(&self, share: f64) -> Option<f64> {
-        let (mut left, mut begin) = (share * self.count() as f64, 0.0);
+    pub fn quantile(&self, fraction: f64) -> Option<f64> {
+        let (mut remaining, mut begin) = (fraction * self.count() as f64, 0.0);
         for (end, count) in self.buckets() {
             let count = count as f64;
-            if count > 0.0 && left <= count {
+            if count > 0.0 && remaining <= count {
                 let width = if end.is_finite() { end - begin } else { 0.0 };
-                return Some(begin + width * left / count);
+                return Some(begin + width * remaining / count);
             }
-            (left, begin) = (left - count, end);
+            (remaining, begin) = (remaining - count, end);
         }
         None
     }
@@ -150,7 +150,7 @@ impl Meters {
     }
 
     #[inline]
-    pub(crate) fn on_command(&mut self, took_ns: u64) {
+    pub(crate) fn on_command_done(&mut self, took_ns: u64) {
         self.counts.commands.record(took_ns);
     }
 
@@ -250,20 +250,20 @@ mod tests {
     }
 
     #[test]
-    fn a_quantile_is_of_what_came_since() {
+    fn quantiles_of_a_difference_ignore_earlier_durations() {
         let mut earlier = Latencies::default();
         (0..1_000).for_each(|_| earlier.record(10_000));
         let mut later = earlier.clone();
         assert_eq!(later.since(&earlier).quantile(0.5), None);
         (0..90).for_each(|_| later.record(1_500_000));
         (0..10).for_each(|_| later.record(100_000_000));
-        let quantile = |share| later.since(&earlier).quantile(share).unwrap();
+        let quantile = |fraction| later.since(&earlier).quantile(fraction).unwrap();
         assert!((0.001..0.002_1).contains(&quantile(0.5)));
         assert!((0.067..0.135).contains(&quantile(0.99)));
     }
 
     #[test]
-    fn the_device_is_not_blamed_for_the_time_that_its_limits_explain() {
+    fn expected_write_time_is_attributed_to_the_budget() {
         let mut meters = Meters::default();
         meters.on_write_held((0, 0), 35_000_000, 0);
         meters.on_write_submitted(Sequence(1), 0);

@@ -22,23 +22,23 @@ pub(crate) struct NodeStates {
     /// How many times each data directory is known to have moved.
     pub(crate) moves: MoveCounts,
     /// The move count that this node announces for itself when it opens a connection.
-    pub(crate) own_moves: u32,
+    pub(crate) own_move_count: u32,
 }
 
 impl NodeStates {
     /// Returns the state of a node, or `None` if the node is gone or not known yet.
     pub(crate) fn state_of(&self, node: NodeId) -> Option<NodeState> {
-        Some(self.row_numbered(node)?.state)
+        Some(self.row_by_node(node)?.state)
     }
 
-    pub(crate) fn row_numbered(&self, node: NodeId) -> Option<&NodeRow> {
+    pub(crate) fn row_by_node(&self, node: NodeId) -> Option<&NodeRow> {
         let at = self.rows.binary_search_by_key(&node, |row| row.node);
         self.rows.get(at.ok()?)
     }
 
     /// Returns how many times the data directory of a node is known to have moved.
     pub(crate) fn confirmed_moves(&self, node: NodeId) -> u32 {
-        self.row_numbered(node)
+        self.row_by_node(node)
             .map_or(0, |row| self.moves.of(row.incarnation))
     }
 
@@ -55,13 +55,13 @@ impl NodeStates {
     }
 
     /// Returns the row of the node that has this incarnation, unless the node is gone.
-    pub(crate) fn row_of(&self, incarnation: Incarnation) -> Option<&NodeRow> {
+    pub(crate) fn row_by_incarnation(&self, incarnation: Incarnation) -> Option<&NodeRow> {
         self.rows.iter().find(|row| row.incarnation == incarnation)
     }
 
     /// Returns whether a node is draining or leaving. Such a node should lead only the Raft groups that no other node
     /// can lead.
-    pub(crate) fn is_shedding(&self, node: NodeId) -> bool {
+    pub(crate) fn sheds_leadership(&self, node: NodeId) -> bool {
         matches!(
             self.state_of(node),
             Some(NodeState::Draining | NodeState::Leaving)

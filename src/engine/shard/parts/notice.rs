@@ -58,9 +58,9 @@ impl Notice {
             ClusterFormed, LeaderAgain, LeaderChanged, LinesLeftOut, MembersChanged, NodeChanged,
         };
         use Code::{OperatorCommand, VersionsRaised};
-        let of_groups = [LeaderChanged, LeaderAgain, MembersChanged, VersionsRaised];
+        let group_events = [LeaderChanged, LeaderAgain, MembersChanged, VersionsRaised];
         let others = [ClusterFormed, NodeChanged, OperatorCommand, LinesLeftOut];
-        of_groups.contains(&self.code) || others.contains(&self.code)
+        group_events.contains(&self.code) || others.contains(&self.code)
     }
 
     /// Reports that a replica's state does not fit into memory.
@@ -74,7 +74,7 @@ impl Notice {
     }
 
     /// Reports that a group is slowed down to save memory, until its checkpoint is written.
-    pub(crate) fn of_slowing(group: GroupId) -> Self {
+    pub(crate) fn of_throttling(group: GroupId) -> Self {
         Self {
             code: Code::LittleMemory,
             group: Some(group),
@@ -92,7 +92,7 @@ impl Notice {
     }
 
     /// Reports that a replica has dropped its state in order to receive the leader's state.
-    pub(crate) fn of_refill(group: GroupId) -> Self {
+    pub(crate) fn of_state_dropped(group: GroupId) -> Self {
         Self {
             code: Code::MemberBehind,
             group: Some(group),
@@ -154,13 +154,13 @@ impl Notice {
     }
 
     /// Reports that the node listens on a different address than the cluster has for it.
-    pub(crate) fn of_other_address(text: String) -> Self {
+    pub(crate) fn of_address_mismatch(text: String) -> Self {
         let (code, group) = (Code::OtherAddress, None);
         Self { code, group, text }
     }
 
     /// Reports that `node` has a different group with the same id. `own` is the stamp of the local group.
-    pub(crate) fn of_other_group(
+    pub(crate) fn of_stamp_mismatch(
         group: GroupId,
         own: Stamp,
         (node, stamp): (NodeId, Stamp),
@@ -177,7 +177,7 @@ impl Notice {
     }
 
     /// Reports that a replica is kept on disk but not run, because group 0 knows no group with its id and stamp.
-    pub(crate) fn of_set_aside(group: GroupId) -> Self {
+    pub(crate) fn of_unknown_replica(group: GroupId) -> Self {
         Self {
             code: Code::UnknownReplica,
             group: Some(group),
@@ -187,7 +187,7 @@ impl Notice {
 
     /// Reports that the history of group 0 has changed. This node once created groups because of an entry of group 0,
     /// but that index now holds a different entry.
-    pub(crate) fn of_other_history(text: String) -> Self {
+    pub(crate) fn of_history_mismatch(text: String) -> Self {
         Self {
             code: Code::OtherHistory,
             group: Some(GroupId::SYSTEM),
@@ -211,7 +211,7 @@ impl Notice {
     /// * The replica is *split*: its log has diverged from another member's.
     ///
     /// Returns `None` if neither applies. `by` is the node that revealed the problem.
-    pub(crate) fn of_standing(
+    pub(crate) fn of_fenced_or_split(
         group: GroupId,
         replica: &Replica,
         by: Option<NodeId>,
@@ -227,15 +227,15 @@ impl Notice {
         // The evidence is what another member remembers of this replica. `highest_term` is the highest term that it
         // recorded from this replica. Zero means that this replica was removed from the group, because members keep no
         // term for a removed replica.
-        let has_left = evidence.is_some_and(|it| it.promises.highest_term.number() == 0);
-        if code == Code::ReplicaForgot && has_left {
+        let was_removed = evidence.is_some_and(|it| it.promises.highest_term.number() == 0);
+        if code == Code::ReplicaForgot && was_removed {
             let (code, group) = (Code::ReplicasLeft, Some(group));
             let text = format!("{by} says that the group goes on without this replica");
             return Some(Self { code, group, text });
         }
-        let is_in_doubt = evidence.is_some_and(|it| it.promises.matched.index > Index::ZERO);
+        let has_acknowledged = evidence.is_some_and(|it| it.promises.matched.index > Index::ZERO);
         let text = match evidence.map(|it| it.promises.committed.index) {
-            Some(_) if code == Code::GroupSplit && is_in_doubt => format!(
+            Some(_) if code == Code::GroupSplit && has_acknowledged => format!(
                 "{by} forgot what it had acknowledged, and the group went on without entries {} to {last}, which may \
                  have been answered; this replica keeps them, and takes no part",
                 replica.commit_index().next()
@@ -355,7 +355,7 @@ Some(_) => format!( "{by} remembers votes or entries from it that its disk did n
 /// The queue of notices that have not been written to the node's text log yet.
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
-    lines: Vec<Notice>,
+    queue: Vec<Notice>,
     /// The codes of the lasting problems that have been logged and have not ended.
     lasting: BTreeSet<u16>,
     /// The last transient problem that was logged, and the time at which it was logged.
@@ -364,13 +364,13 @@ pub(crate) struct Notices {
 
 impl Notices {
     pub(crate) fn take(&mut self) -> Vec<Notice> {
-        std::mem::take(&mut self.lines)
+        std::mem::take(&mut self.queue)
     }
 
     /// Queues a notice, or drops it if the queue is full.
     pub(crate) fn push(&mut self, notice: Notice) {
-        if self.lines.len() < NOTICES_MAX {
-            self.lines.push(notice);
+        if self.queue.len() < NOTICES_MAX {
+            self.queue.push(notice);
         }
     }
 
@@ -393,8 +393,8 @@ impl Notices {
     /// current ones in `reasons`. A problem is new if its code was absent from the previous call.
     pub(crate) fn push_lasting(&mut self, reasons: &[HealthReason]) {
         let codes = reasons.iter().map(|reason| reason.code).collect();
-        let known = std::mem::replace(&mut self.lasting, codes);
-        for reason in reasons.iter().filter(|it| !known.contains(&it.code)) {
+        let previous = std::mem::replace(&mut self.lasting, codes);
+        for reason in reasons.iter().filter(|it| !previous.contains(&it.code)) {
             if let Some(code) = Code::from_number(reason.code) {
                 let (group, text) = (reason.group, reason.text.clone());
                 self.push(Notice { code, group, text });

@@ -6,7 +6,7 @@ use margay_types::{GroupId, ShardId};
 use margay_wire::admin::HealthReason;
 
 /// Groups can block the removal of the log's oldest segment file. A reason names at most this many of those groups.
-pub(crate) const HOLDERS_NAMED_MAX: usize = 4;
+pub(crate) const BLOCKING_GROUPS_MAX: usize = 4;
 
 /// Returns the health reason for a problem of a shard.
 pub(crate) fn reason(
@@ -26,7 +26,7 @@ pub(crate) fn reason(
 
 /// Estimates how many seconds the remaining work takes. `left` and `done` are amounts of work in the same unit, and
 /// `done` took `took_ns`. Returns `None` if `done` is zero.
-pub(crate) fn seconds_at_pace(left: u64, done: u64, took_ns: u64) -> Option<u64> {
+pub(crate) fn estimate_seconds(left: u64, done: u64, took_ns: u64) -> Option<u64> {
     let left_ns = (u128::from(left) * u128::from(took_ns)).checked_div(u128::from(done))?;
     u64::try_from(left_ns / 1_000_000_000).ok()
 }
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_told_in_its_unit() {
+    fn durations_are_formatted_in_a_suitable_unit() {
         let told = [0, 119, 120, 7_199, 7_200, 172_799, 172_800].map(format_duration);
         let expected = [
             "0 seconds",

@@ -18,7 +18,7 @@ use margay_wire::admin::CommandTimes;
 /// position in the batches that clients send.
 const SAMPLED_EVERY: u64 = 127;
 /// The maximum number of entries that are tracked at the same time.
-const FOLLOWED_MAX: usize = 4;
+const TRACKED_MAX: usize = 4;
 /// The age after which an unfinished sample is discarded. A sample stays unfinished if its leader steps down.
 const SAMPLE_TIMEOUT_NS: u64 = 2_000_000_000;
 /// The placeholder for the timestamp of a stage that a sample has not reached.
@@ -41,7 +41,7 @@ struct Sample {
 /// The samples in progress, and the total time of each stage over the finished samples.
 #[derive(Debug, Default)]
 pub(crate) struct StageSampler {
-    followed: Vec<Sample>,
+    tracked: Vec<Sample>,
     times: CommandTimes,
 }
 
@@ -57,14 +57,14 @@ impl StageSampler {
         self.times
     }
 
-    /// Starts tracking an entry, unless `FOLLOWED_MAX` entries are tracked already. First discards expired samples, and
+    /// Starts tracking an entry, unless `TRACKED_MAX` entries are tracked already. First discards expired samples, and
     /// any earlier sample at the same index of the group.
     #[cold]
     pub(crate) fn on_appended(&mut self, entry: (GroupId, Index), batch: Sequence, now_ns: u64) {
-        self.followed
+        self.tracked
             .retain(|it| it.entry != entry && now_ns - it.appended_ns < SAMPLE_TIMEOUT_NS);
-        if self.followed.len() < FOLLOWED_MAX {
-            self.followed.push(Sample {
+        if self.tracked.len() < TRACKED_MAX {
+            self.tracked.push(Sample {
                 entry,
                 batch,
                 appended_ns: now_ns,
@@ -79,7 +79,7 @@ impl StageSampler {
     /// Called when a log write begins that the write pacer has held back for `held_ns`.
     pub(super) fn on_held(&mut self, held_ns: u64, now_ns: u64) {
         for sample in self
-            .followed
+            .tracked
             .iter_mut()
             .filter(|it| it.submitted_ns == NOT_YET)
         {
@@ -90,20 +90,20 @@ impl StageSampler {
     /// Called when the batches up to `newest` have been submitted to the disk. Here and in the next two functions,
     /// `min` replaces `NOT_YET`, but keeps a time that is already set.
     pub(super) fn on_submitted(&mut self, newest: Sequence, now_ns: u64) {
-        for sample in self.followed.iter_mut().filter(|it| it.batch <= newest) {
+        for sample in self.tracked.iter_mut().filter(|it| it.batch <= newest) {
             sample.submitted_ns = sample.submitted_ns.min(now_ns);
         }
     }
 
     pub(super) fn on_durable(&mut self, durable: Sequence, now_ns: u64) {
-        for sample in self.followed.iter_mut().filter(|it| it.batch <= durable) {
+        for sample in self.tracked.iter_mut().filter(|it| it.batch <= durable) {
             sample.durable_ns = sample.durable_ns.min(now_ns);
         }
     }
 
     pub(crate) fn on_committed(&mut self, group: GroupId, index: Index, now_ns: u64) {
-        let is_meant = |it: &&mut Sample| it.entry.0 == group && it.entry.1 <= index;
-        for sample in self.followed.iter_mut().filter(is_meant) {
+        let is_committed = |it: &&mut Sample| it.entry.0 == group && it.entry.1 <= index;
+        for sample in self.tracked.iter_mut().filter(is_committed) {
             sample.committed_ns = sample.committed_ns.min(now_ns);
         }
     }
@@ -120,7 +120,7 @@ impl StageSampler {
         held_since_ns: Option<u64>,
         now_ns: u64,
     ) {
-        let Some(sample) = self.followed.extract_if(.., |it| it.entry == entry).next() else {
+        let Some(sample) = self.tracked.extract_if(.., |it| it.entry == entry).next() else {
             return;
         };
         let committed_ns = sample.committed_ns.min(now_ns);
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_stages_add_up_also_if_followers_commit_first() {
+    fn the_stages_add_up_even_if_followers_commit_first() {
         let (mut stages, entry) = (StageSampler::default(), (GroupId::new(1), Index::new(7)));
         let all = |it: CommandTimes| {
             [

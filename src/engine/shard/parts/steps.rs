@@ -21,7 +21,7 @@ pub(crate) struct PendingSteps {
 }
 
 impl PendingSteps {
-    pub(crate) fn send(&mut self, to: Option<NodeId>, message: StepWord) {
+    pub(crate) fn queue_message(&mut self, to: Option<NodeId>, message: StepWord) {
         self.outgoing.push((to, message));
     }
 

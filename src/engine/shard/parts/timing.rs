@@ -30,11 +30,11 @@ const TIMEOUT_CHANGE_TICKS_MIN: u64 = 100;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimingSettings {
     /// The number of times that `timeout` has changed.
-    pub(crate) change: u64,
+    pub(crate) change_count: u64,
     /// The election timeout.
     pub(crate) timeout: Ticks,
     /// A lower bound for the election timeout that the node would read from its manifest after a restart.
-    pub(crate) durable: Ticks,
+    pub(crate) restart_timeout: Ticks,
     pub(crate) leases: Leases,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct TimingSettings {
 #[derive(Debug)]
 pub(crate) struct Timing {
     /// The latest settings from shard 0.
-    order: TimingSettings,
+    settings: TimingSettings,
     /// The Raft options, which all replicas of the shard share.
     options: Arc<Options>,
     /// The default election timeout, which applies if the cluster sets none. The constant timeouts in the module
@@ -81,22 +81,22 @@ impl Timing {
     /// where 0 stands for the default.
     pub(crate) fn new(facts: &NodeFacts, manifest_timeout: Ticks) -> Self {
         let default_timeout = facts.raft.election_ticks_min;
-        let durable = if manifest_timeout.number() == 0 {
+        let restart_timeout = if manifest_timeout.number() == 0 {
             default_timeout
         } else {
             manifest_timeout
         };
-        let timeout = timeout_ticks(u64::from(durable.number()) * TICK_MS);
+        let timeout = timeout_ticks(u64::from(restart_timeout.number()) * TICK_MS);
         let timeout = timeout.max(facts.election_timeout_min);
         Self {
-            order: TimingSettings {
-                change: 0,
+            settings: TimingSettings {
+                change_count: 0,
                 timeout,
-                durable,
+                restart_timeout,
                 leases: Leases::NotYet,
             },
             options: Arc::new(Options {
-                sticky_ticks_max: timeout.min(durable),
+                sticky_ticks_max: timeout.min(restart_timeout),
                 ..with_timeout(facts.raft, timeout, heartbeat_for(timeout))
             }),
             default_timeout,
@@ -105,8 +105,8 @@ impl Timing {
     }
 
     /// Returns the latest settings from shard 0.
-    pub(crate) const fn order(&self) -> TimingSettings {
-        self.order
+    pub(crate) const fn settings(&self) -> TimingSettings {
+        self.settings
     }
 
     /// Returns the default election timeout, which applies if the cluster sets none.
@@ -116,16 +116,16 @@ impl Timing {
 
     /// Adopts new settings from shard 0, and starts a transition period if the timeout has changed. Returns the Raft
     /// options for the transition.
-    pub(crate) fn begin_change(&mut self, order: TimingSettings, tick: u64) -> Options {
-        if order.change != self.order.change {
+    pub(crate) fn begin_change(&mut self, settings: TimingSettings, tick: u64) -> Options {
+        if settings.change_count != self.settings.change_count {
             self.change_end = Some(tick + self.election_ticks().max(TIMEOUT_CHANGE_TICKS_MIN));
         }
-        self.order = order;
+        self.settings = settings;
         let before = *self.options;
-        let timeout = before.election_ticks_min.max(order.timeout);
-        let heartbeat = before.heartbeat_ticks.min(heartbeat_for(order.timeout));
+        let timeout = before.election_ticks_min.max(settings.timeout);
+        let heartbeat = before.heartbeat_ticks.min(heartbeat_for(settings.timeout));
         Options {
-            sticky_ticks_max: order.timeout.min(order.durable),
+            sticky_ticks_max: settings.timeout.min(settings.restart_timeout),
             ..with_timeout(before, timeout, heartbeat)
         }
     }
@@ -134,7 +134,7 @@ impl Timing {
     /// returns `None`.
     pub(crate) fn end_change(&mut self, tick: u64) -> Option<Options> {
         self.change_end.take_if(|end| *end <= tick)?;
-        let timeout = self.order.timeout;
+        let timeout = self.settings.timeout;
         Some(with_timeout(*self.options, timeout, heartbeat_for(timeout)))
     }
 
@@ -149,7 +149,7 @@ impl Timing {
 
     /// Returns whether leaders may serve reads by lease.
     pub(crate) fn has_leases(&self) -> bool {
-        self.order.leases == Leases::On
+        self.settings.leases == Leases::On
     }
 
     /// Returns the lower bound of the randomised election timeout, in ticks.
@@ -166,7 +166,7 @@ impl Timing {
 
     /// Returns `usual_ms` plus `extra_ticks`, in milliseconds. `usual_ms` is a timeout for the responses of other nodes
     /// that was chosen for the default election timeout.
-    pub(crate) fn wait_ms(&self, usual_ms: u64) -> u64 {
+    pub(crate) fn extended_ms(&self, usual_ms: u64) -> u64 {
         usual_ms + self.extra_ticks() * TICK_MS
     }
 
@@ -183,7 +183,7 @@ impl Timing {
         let mut report = NodeTiming::default();
         report.election_timeout_ms = self.election_ticks() * TICK_MS;
         report.heartbeat_ms = u64::from(self.options.heartbeat_ticks.number()) * TICK_MS;
-        report.leases = self.order.leases;
+        report.leases = self.settings.leases;
         report
     }
 
@@ -191,15 +191,15 @@ impl Timing {
     /// of other nodes rely on this. `manifest_timeout` is the election timeout in the manifest, if it is known, where 0
     /// stands for the default.
     pub(crate) fn check_invariants(&self, manifest_timeout: Option<Ticks>) {
-        let (sticky, waited) = (
+        let (sticky, election_timeout) = (
             self.options.sticky_ticks_max,
             self.options.election_ticks_min,
         );
         assert!(
-            sticky <= waited,
-            "replicas promise to wait {sticky:?}, but wait only {waited:?}"
+            sticky <= election_timeout,
+            "replicas promise to wait {sticky:?}, but wait only {election_timeout:?}"
         );
-        let at_start = manifest_timeout.map(|it| {
+        let after_restart = manifest_timeout.map(|it| {
             if it.number() == 0 {
                 self.default_timeout
             } else {
@@ -207,8 +207,8 @@ impl Timing {
             }
         });
         assert!(
-            at_start.is_none_or(|it| sticky <= it),
-            "replicas promise to wait {sticky:?}, but a restart waits only {at_start:?}"
+            after_restart.is_none_or(|it| sticky <= it),
+            "replicas promise to wait {sticky:?}, but a restart waits only {after_restart:?}"
         );
     }
 }

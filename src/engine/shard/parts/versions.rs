@@ -14,7 +14,7 @@ use margay_types::Rules;
 
 /// The highest versions of built-in machines that earlier releases support. Each row is `(machine, rules, version)`.
 /// For example, the last release before `Rules::MEMBERS` supports `map` up to version 3.
-const RELEASED: [(&str, Rules, u32); 5] = [
+const RELEASED_VERSIONS: [(&str, Rules, u32); 5] = [
     ("map", Rules::MEMBERS, 3),
     ("kv", Rules::TRUST, 1),
     ("queue", Rules::TRUST, 1),
@@ -51,27 +51,27 @@ impl Versions {
     }
 
     /// Returns whether `later` has higher rules than `self`, or a higher version of any machine.
-    pub(crate) fn are_before(&self, later: &Self) -> bool {
-        let is_lower = |(name, version): &(String, u32)| self.of(name) < Some(*version);
+    pub(crate) fn is_older_than(&self, later: &Self) -> bool {
+        let is_lower = |(name, version): &(String, u32)| self.version_of(name) < Some(*version);
         self.rules < later.rules || later.machines.iter().any(is_lower)
     }
 
     /// Returns the highest version of `machine` that this node proposes for use. The binary supports the versions
     /// `oldest` to `newest`.
     ///
-    /// The result is `newest`, unless the machine has no version yet. Its first version is capped by `RELEASED`,
-    /// because nodes may still go back to an earlier release that supports the current rules. The cap does not apply
-    /// under `Rules::FIRST`, where a machine normally starts with its oldest version.
+    /// The result is `newest`, unless the machine has no version yet. Its first version is capped by
+    /// `RELEASED_VERSIONS`, because nodes may still go back to an earlier release that supports the current rules. The
+    /// cap does not apply under `Rules::FIRST`, where a machine normally starts with its oldest version.
     pub(crate) fn offered(&self, machine: &str, (oldest, newest): (u32, u32)) -> u32 {
-        let is_first = self.rules > Rules::FIRST && self.of(machine).is_none();
-        let bounds = RELEASED
+        let is_capped = self.rules > Rules::FIRST && self.version_of(machine).is_none();
+        let caps = RELEASED_VERSIONS
             .iter()
-            .filter(|it| is_first && it.0 == machine && self.rules < it.1);
-        bounds.map(|it| it.2.max(oldest)).fold(newest, u32::min)
+            .filter(|it| is_capped && it.0 == machine && self.rules < it.1);
+        caps.map(|it| it.2.max(oldest)).fold(newest, u32::min)
     }
 
     /// Returns the version that groups with this machine should have, if one is set.
-    pub(crate) fn of(&self, machine: &str) -> Option<u32> {
+    pub(crate) fn version_of(&self, machine: &str) -> Option<u32> {
         let mut machines = self.machines.iter();
         let known = machines.find(|(name, _)| name == machine);
         known.map(|(_, version)| *version)
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_first_keyspace_gets_no_version_that_ends_the_way_back() {
+    fn the_first_version_of_a_machine_allows_a_downgrade() {
         let offered = |rules, machines| Versions::new(rules, machines).offered("kv", (1, 4));
         let all = [Rules::ACCESS, Rules::TRUST, Rules::GRACE];
         assert_eq!(all.map(|it| offered(it, Vec::new())), [1, 3, 4]);
@@ -157,7 +157,7 @@ mod tests {
 
     /// Until the rules are raised, the binary before must be able to open the directory.
     #[test]
-    fn a_record_wants_no_newer_format_than_its_rules_need() {
+    fn only_the_format_that_the_rules_need_is_requested() {
         let mut format = ManifestFormat::default();
         assert!(!format.on_written(1));
         assert!(format.request(Rules::FIRST));

@@ -29,7 +29,7 @@ pub(crate) enum WriteDecision {
 struct Hold {
     since_ns: u64,
     /// The time from which the budget allows the write.
-    booked_ns: u64,
+    allowed_at_ns: u64,
     /// The time at which the timer from the last `WakeAfter` fires.
     wake_ns: Option<u64>,
 }
@@ -44,7 +44,7 @@ pub(crate) struct WritePacer {
     submitted_ns: u64,
     hold: Option<Hold>,
     /// Batches up to this one are written without a hold.
-    urgent: Sequence,
+    urgent_through: Sequence,
     /// The newest batch that was ready at some moment, and the time of that moment. This batch and all earlier ones
     /// share one deadline, `hold_ns_max` later. Otherwise each batch in a queue could add a full hold of its own.
     queued: (Sequence, u64),
@@ -61,13 +61,13 @@ impl WritePacer {
     }
 
     /// Returns whether writes are paced at all, by a budget or by a minimum interval.
-    pub(crate) fn is_on(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.budget.is_some() || self.interval_ns > 0
     }
 
     /// Lets all batches up to `batch` be written without a hold.
-    pub(crate) fn hurry(&mut self, batch: Sequence) {
-        self.urgent = batch;
+    pub(crate) fn mark_urgent(&mut self, batch: Sequence) {
+        self.urgent_through = batch;
     }
 
     pub(crate) fn held_since_ns(&self) -> Option<u64> {
@@ -120,19 +120,19 @@ impl WritePacer {
         }
         let hold = self.hold.get_or_insert_with(|| Hold {
             since_ns: now_ns,
-            booked_ns: now_ns + self.budget.as_ref().map_or(0, |it| it.book_write(now_ns)),
+            allowed_at_ns: now_ns + self.budget.as_ref().map_or(0, |it| it.book_write(now_ns)),
             wake_ns: None,
         });
-        let spaced_ns = if ready.is_full {
+        let interval_end_ns = if ready.is_full {
             0
         } else {
             self.submitted_ns + self.interval_ns
         };
         let due_ns = hold
-            .booked_ns
-            .max(spaced_ns)
+            .allowed_at_ns
+            .max(interval_end_ns)
             .min(self.queued.1 + hold_ns_max);
-        if now_ns >= due_ns || self.urgent > self.submitted {
+        if now_ns >= due_ns || self.urgent_through > self.submitted {
             WriteDecision::Write
         } else if hold.wake_ns.replace(due_ns) == Some(due_ns) {
             WriteDecision::Wait
@@ -155,7 +155,10 @@ impl WritePacer {
         }
         (self.submitted, self.submitted_ns) = (newest, now_ns);
         hold.map_or((0, 0), |it| {
-            (now_ns - it.since_ns, now_ns.min(it.booked_ns) - it.since_ns)
+            (
+                now_ns - it.since_ns,
+                now_ns.min(it.allowed_at_ns) - it.since_ns,
+            )
         })
     }
 }
@@ -166,7 +169,7 @@ mod tests {
 
     const MS: u64 = 1_000_000;
 
-    fn ask(pacer: &mut WritePacer, newest: u64, is_full: bool, ms: u64) -> WriteDecision {
+    fn decide_at(pacer: &mut WritePacer, newest: u64, is_full: bool, ms: u64) -> WriteDecision {
         let ready = ReadyBatches {
             bytes: 100,
             is_full,
@@ -178,11 +181,11 @@ mod tests {
     #[test]
     fn the_interval_holds_back_neither_an_idle_log_nor_a_full_batch_nor_a_vote() {
         let pacer = &mut WritePacer::new(None, 5 * MS);
-        assert_eq!(ask(pacer, 1, false, 10), WriteDecision::Write);
+        assert_eq!(decide_at(pacer, 1, false, 10), WriteDecision::Write);
         pacer.on_submitted(Sequence(1), 4096, 10 * MS);
-        let verdicts = [11, 12, 15].map(|ms| ask(pacer, 2, false, ms));
+        let decisions = [11, 12, 15].map(|ms| decide_at(pacer, 2, false, ms));
         assert_eq!(
-            verdicts,
+            decisions,
             [
                 WriteDecision::WakeAfter(4 * MS),
                 WriteDecision::Wait,
@@ -190,10 +193,10 @@ mod tests {
             ]
         );
         assert_eq!(pacer.on_submitted(Sequence(2), 4096, 15 * MS), (4 * MS, 0));
-        assert_eq!(ask(pacer, 4, true, 16), WriteDecision::Write);
+        assert_eq!(decide_at(pacer, 4, true, 16), WriteDecision::Write);
         pacer.on_submitted(Sequence(3), 4096, 16 * MS);
-        pacer.hurry(Sequence(4));
-        assert_eq!(ask(pacer, 4, false, 17), WriteDecision::Write);
+        pacer.mark_urgent(Sequence(4));
+        assert_eq!(decide_at(pacer, 4, false, 17), WriteDecision::Write);
     }
 
     #[test]
@@ -201,9 +204,12 @@ mod tests {
         let budget = DiskBudget::new(None, Some(1 << 20)).map(Arc::new);
         let pacer = &mut WritePacer::new(budget, 0);
         pacer.on_submitted(Sequence(1), 2 << 20, 0);
-        assert_eq!(ask(pacer, 9, true, 0), WriteDecision::WakeAfter(100 * MS));
+        assert_eq!(
+            decide_at(pacer, 9, true, 0),
+            WriteDecision::WakeAfter(100 * MS)
+        );
         for batch in 2..=9 {
-            assert_eq!(ask(pacer, 9, true, 100), WriteDecision::Write);
+            assert_eq!(decide_at(pacer, 9, true, 100), WriteDecision::Write);
             pacer.on_submitted(Sequence(batch), 2 << 20, 100 * MS);
         }
         assert!(pacer.is_overdrawn(900 * MS) && !pacer.is_overdrawn(1_100 * MS));

@@ -11,7 +11,7 @@
 //!
 //! If no member has the entries, the replica must be replaced: see `replacement_requests`.
 
-use crate::limits::MISSING_BYTES_MAX;
+use crate::limits::REPAIR_RESPONSE_BYTES_MAX;
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{ColdResult, Groups, ShardContext};
@@ -26,7 +26,7 @@ impl Repairs {
     /// Called when a repaired replica has been read from disk. Returns `false` if the replica was deleted or replaced
     /// during the read.
     pub(crate) fn end_reading(&mut self, group: GroupId) -> bool {
-        self.pending.on_read(group)
+        self.pending.end_reading(group)
     }
 
     /// Records that a repaired replica could not be read, and so remains damaged.
@@ -68,7 +68,7 @@ impl Repairs {
             };
             context
                 .peers
-                .send_missing(peer, &missing, &[], &mut context.outbox);
+                .send_missing_entries(peer, &missing, &[], &mut context.outbox);
         }
     }
 
@@ -113,18 +113,23 @@ impl Repairs {
         let group = group.filter(|it| it.identity.description().origin() == missing.origin);
         let damaged = self.pending.find(id);
         let damaged = damaged.filter(|repair| repair.origin == missing.origin);
-        let intact = group.filter(|_| log.term(id, last.index) == Some(last.term));
-        let intact = intact.map(|_| log.load(id, first, last.index, MISSING_BYTES_MAX));
+        let from_running = group.filter(|_| log.term(id, last.index) == Some(last.term));
+        let from_running =
+            from_running.map(|_| log.load(id, first, last.index, REPAIR_RESPONSE_BYTES_MAX));
         let hole = Hole { first, last };
-        let partial = damaged.and_then(|it| it.damage.load_for_peer(log, hole, MISSING_BYTES_MAX));
-        if (intact.is_none() && partial.is_none()) || !self.pending.try_begin_peer_read() {
+        let from_damaged = damaged.and_then(|it| {
+            it.damage
+                .load_for_peer(log, hole, REPAIR_RESPONSE_BYTES_MAX)
+        });
+        if (from_running.is_none() && from_damaged.is_none()) || !self.pending.try_begin_peer_read()
+        {
             return;
         }
         let inbox = context.cold.clone();
         context.log.disk().spawn(Box::pin(async move {
-            let result = match (intact, partial) {
-                (Some(intact), _) => intact.await,
-                (None, Some(partial)) => partial.await,
+            let result = match (from_running, from_damaged) {
+                (Some(from_running), _) => from_running.await,
+                (None, Some(from_damaged)) => from_damaged.await,
                 (None, None) => unreachable!("one of them was there"),
             };
             inbox.push(ColdResult::LoadedForPeer {
@@ -147,7 +152,7 @@ impl Repairs {
         if let Ok(loaded) = result {
             context
                 .peers
-                .send_missing(peer, missing, &loaded.bytes, &mut context.outbox);
+                .send_missing_entries(peer, missing, &loaded.bytes, &mut context.outbox);
         }
     }
 
@@ -172,28 +177,28 @@ impl Repairs {
         else {
             return;
         };
-        let mut before = repair.damage.intact_end().term;
+        let mut previous_term = repair.damage.intact_end().term;
         let later_entries = repair.damage.detach_after(hole);
-        let (mut filled, mut failure) = (None, None);
+        let (mut last_batch, mut failure) = (None, None);
         for record in record::records(records).map_while(Result::ok) {
             if record.index() < hole.first {
                 continue;
             }
             let is_entry = matches!(record.kind(), RecordKind::Entry(_));
-            let is_next = hole.accepts_next(record.index(), record.term(), before);
+            let is_next = hole.can_start_with(record.index(), record.term(), previous_term);
             let is_expected = record.group() == group && is_entry && is_next;
             if !is_expected || !context.log.make_space_for_repair(record.bytes().len()) {
                 break;
             }
             match repair.damage.store_entry(&mut context.log, &record) {
-                Ok(sequence) => filled = Some(sequence),
+                Ok(sequence) => last_batch = Some(sequence),
                 Err(error) => {
                     failure = Some(error);
                     break;
                 }
             }
             hole.first = hole.first.next();
-            before = record.term();
+            previous_term = record.term();
             if hole.first > hole.last.index {
                 break;
             }
@@ -202,8 +207,8 @@ impl Repairs {
         if let Some(error) = failure {
             return context.fail_on_error::<()>(Err(error));
         }
-        if let Some(sequence) = filled {
-            repair.on_filled(sequence);
+        if let Some(sequence) = last_batch {
+            repair.on_entries_stored(sequence);
             self.ask_peer_for_missing(context, peer, group);
         }
     }
@@ -211,7 +216,7 @@ impl Repairs {
     /// Finishes the repair of each replica whose missing entries are all durable, and starts reading it from disk. A
     /// replica that turns out to have further damage stays damaged.
     pub(crate) fn start_repaired<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        for repair in self.pending.take_intact(context.log.durable()) {
+        for repair in self.pending.take_complete(context.log.durable()) {
             let found = repair.damage.finish_repair(&mut context.log);
             match &found.status {
                 GroupStatus::Serves => self.read_repaired(context, &found),
@@ -250,7 +255,7 @@ impl Repairs {
         let group = found.group;
         let reading = read_group(&context.log, found);
         let inbox = context.cold.clone();
-        self.pending.on_reading(group);
+        self.pending.begin_reading(group);
         context.log.disk().spawn(Box::pin(async move {
             let result = reading.await.map(Box::new);
             inbox.push(ColdResult::Repaired { group, result });

@@ -44,7 +44,7 @@ impl Repairs {
     /// Creates the state from the replicas that were found damaged at startup.
     pub(crate) fn new(mut damaged: Vec<DamagedGroup>) -> Self {
         Self {
-            pending: PendingRepairs::of(&mut damaged),
+            pending: PendingRepairs::from_damaged(&mut damaged),
             scrub: Scrub::default(),
             damaged,
         }

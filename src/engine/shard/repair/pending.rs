@@ -20,7 +20,7 @@ pub(super) struct PendingRepair {
     /// How many times the other members were asked since the last entry arrived.
     attempts: u32,
     /// The log batch that contains the last missing entry. `None` while entries are still missing.
-    intact_at: Option<Sequence>,
+    final_batch: Option<Sequence>,
 }
 
 /// The repairs in progress on a shard.
@@ -39,7 +39,7 @@ pub(super) struct PendingRepairs {
 
 impl PendingRepairs {
     /// Starts a repair for each replica in `damaged` that lacks only entries, and moves its `damage` into that repair.
-    pub(crate) fn of(damaged: &mut [DamagedGroup]) -> Self {
+    pub(crate) fn from_damaged(damaged: &mut [DamagedGroup]) -> Self {
         let mut pending = Self::default();
         for damaged in damaged {
             let damage = damaged.damage.take_if(|damage| damage.lacks_only_entries);
@@ -55,7 +55,7 @@ impl PendingRepairs {
         let repair = PendingRepair {
             origin,
             attempts: 0,
-            intact_at: None,
+            final_batch: None,
             damage,
         };
         self.waiting.insert(repair.damage.group, repair);
@@ -74,7 +74,7 @@ impl PendingRepairs {
     pub(super) fn choose_groups_to_ask(&mut self) -> Vec<GroupId> {
         let waiting = self.waiting.iter_mut();
         let mut waiting: Vec<_> = waiting
-            .filter(|(_, repair)| repair.intact_at.is_none())
+            .filter(|(_, repair)| repair.final_batch.is_none())
             .collect();
         waiting.sort_by_key(|(_, repair)| repair.attempts);
         let chosen = waiting.into_iter().take(REPAIRS_MAX);
@@ -93,18 +93,18 @@ impl PendingRepairs {
     }
 
     /// Removes and returns the replicas whose missing entries are all durable.
-    pub(super) fn take_intact(&mut self, durable: Sequence) -> Vec<PendingRepair> {
-        let is_intact = |repair: &PendingRepair| {
+    pub(super) fn take_complete(&mut self, durable: Sequence) -> Vec<PendingRepair> {
+        let is_complete = |repair: &PendingRepair| {
             repair
-                .intact_at
-                .is_some_and(|intact_at| intact_at <= durable)
+                .final_batch
+                .is_some_and(|final_batch| final_batch <= durable)
         };
-        let intact = self.waiting.extract_if(.., |_, repair| is_intact(repair));
+        let intact = self.waiting.extract_if(.., |_, repair| is_complete(repair));
         intact.map(|(_, repair)| repair).collect()
     }
 
     /// Records that the repaired replica of this group is being read from disk.
-    pub(super) fn on_reading(&mut self, group: GroupId) {
+    pub(super) fn begin_reading(&mut self, group: GroupId) {
         self.reading.insert(group);
     }
 
@@ -113,7 +113,7 @@ impl PendingRepairs {
     }
 
     /// Records that the read of a repaired replica has ended. Returns `false` if the replica was forgotten meanwhile.
-    pub(super) fn on_read(&mut self, group: GroupId) -> bool {
+    pub(super) fn end_reading(&mut self, group: GroupId) -> bool {
         self.reading.remove(&group)
     }
 
@@ -143,8 +143,8 @@ impl PendingRepairs {
 
 impl PendingRepair {
     /// Records that some missing entries were appended to the log, the last of them in the batch `sequence`.
-    pub(super) fn on_filled(&mut self, sequence: Sequence) {
+    pub(super) fn on_entries_stored(&mut self, sequence: Sequence) {
         self.attempts = 0;
-        self.intact_at = self.damage.hole().is_none().then_some(sequence);
+        self.final_batch = self.damage.hole().is_none().then_some(sequence);
     }
 }

@@ -25,7 +25,7 @@ const REQUEST_TICKS: u64 = 100;
 impl Repairs {
     /// Requests replacements for outdated and damaged replicas, and asks for missing entries, once every
     /// `REQUEST_TICKS`.
-    pub(crate) fn request_replacements<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn request_repairs_if_due<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.alarms.tick().is_multiple_of(REQUEST_TICKS) {
             self.request_for_outdated(context);
             self.request_for_damaged(context);

@@ -39,13 +39,13 @@ struct ScrubPass {
 }
 
 impl ScrubPass {
-    /// Advances to the segment whose first batch is `found`, and returns `true`. If that segment is not part of this
-    /// pass, begins a new pass instead, and returns `false`. The new pass ends at the batch `newest`.
-    fn advance_to(&mut self, found: u64, newest: u64) -> bool {
-        let is_of_pass = self.last_sequence < found && found <= self.end_sequence;
-        *self = match is_of_pass {
+    /// Advances to the segment whose first batch is `candidate`, and returns `true`. If that segment is not part of
+    /// this pass, begins a new pass instead, and returns `false`. The new pass ends at the batch `newest`.
+    fn advance_to(&mut self, candidate: u64, newest: u64) -> bool {
+        let is_in_pass = self.last_sequence < candidate && candidate <= self.end_sequence;
+        *self = match is_in_pass {
             true => Self {
-                last_sequence: found,
+                last_sequence: candidate,
                 ..*self
             },
             false => Self {
@@ -53,7 +53,7 @@ impl ScrubPass {
                 end_sequence: newest,
             },
         };
-        is_of_pass
+        is_in_pass
     }
 }
 
@@ -101,7 +101,7 @@ impl Repairs {
                 0
             };
         for segment in segments {
-            if context.log.on_missing(*segment) {
+            if context.log.on_file_missing(*segment) {
                 context.notices.push(Notice::of_missing_segment(*segment));
             }
         }
@@ -121,20 +121,20 @@ impl Repairs {
         }
         let (log, pass) = (&context.log, &mut self.scrub.pass);
         let mut next = || {
-            let found = log.next_to_scrub(pass.last_sequence)?;
-            let newest = log.durable().0.max(found.first_sequence);
-            pass.advance_to(found.first_sequence, newest)
-                .then_some(found)
+            let candidate = log.next_to_scrub(pass.last_sequence)?;
+            let newest = log.durable().0.max(candidate.first_sequence);
+            pass.advance_to(candidate.first_sequence, newest)
+                .then_some(candidate)
         };
         // If the first call ends the pass, the second call finds the first segment of the new pass.
-        let Some(wanted) = next().or_else(next) else {
+        let Some(to_scrub) = next().or_else(next) else {
             return;
         };
         self.scrub.is_reading_segment = true;
         let (disk, inbox) = (context.log.disk().clone(), context.cold.clone());
         context.log.disk().spawn(Box::pin(async move {
-            let is_intact = is_intact(&disk, &wanted).await;
-            let segment = wanted.name;
+            let is_intact = is_intact(&disk, &to_scrub).await;
+            let segment = to_scrub.name;
             inbox.push(ColdResult::Scrubbed { segment, is_intact });
         }));
     }

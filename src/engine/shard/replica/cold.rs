@@ -32,7 +32,7 @@ pub(crate) enum LoadPurpose {
     Apply,
     /// The entries are to be searched for `Skip` entries, with which an operator orders the state machine to skip a
     /// callback that failed.
-    Skips,
+    FindSkips,
     /// The entries are to be sent to a follower that is far behind.
     Append {
         /// The member to send them to.
@@ -179,7 +179,7 @@ pub(crate) enum ColdResult<D: Disk> {
         result: Result<Box<DecodedState>, DecodeFailure>,
     },
     /// A large checkpoint, whose decoding was deferred at startup, has been decoded.
-    Built {
+    Decoded {
         group: GroupId,
         result: Result<Box<DecodedState>, DecodeFailure>,
     },
@@ -253,7 +253,7 @@ impl LoadSlots {
     ///
     /// # Panics
     /// Panics if no read was in flight.
-    pub(crate) fn end(&mut self) -> Vec<GroupId> {
+    pub(crate) fn release_slot(&mut self) -> Vec<GroupId> {
         let left = self.in_flight.checked_sub(1);
         self.in_flight = left.expect("what ended was begun");
         let woken = self.waiting.len().min(LOADS_MAX - self.in_flight);
@@ -311,19 +311,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_without_a_place_waits_for_the_end_of_another() {
+    fn a_read_without_a_slot_waits_for_another_to_finish() {
         let mut loads = LoadSlots::default();
         assert!((0..LOADS_MAX).all(|_| loads.try_begin()));
         assert!(!loads.try_begin());
         loads.queue_group(GroupId::new(7));
-        assert_eq!(loads.end(), [GroupId::new(7)]);
+        assert_eq!(loads.release_slot(), [GroupId::new(7)]);
         assert!(loads.try_begin() && !loads.try_begin());
-        assert_eq!(loads.end(), []);
+        assert_eq!(loads.release_slot(), []);
     }
 
     /// Reads for followers cannot take all slots, however many followers are behind.
     #[test]
-    fn some_places_are_for_what_machines_here_apply() {
+    fn some_slots_are_reserved_for_local_machines() {
         let mut loads = LoadSlots::default();
         let for_followers = (0..LOADS_MAX).filter(|_| loads.try_begin_for_follower());
         assert_eq!(for_followers.count(), LOADS_FOR_FOLLOWERS_MAX);

@@ -71,7 +71,7 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) now_ns: u64,
     /// The elapsed time, not counting long periods in which this shard did not run. Leaders advance the replicated
     /// clocks of their groups by this time.
-    pub(super) observed: ObservedTime,
+    pub(super) observed_time: ObservedTime,
     /// The timeouts that currently apply.
     pub(crate) timing: Timing,
     /// The tick at which each group next needs attention.
@@ -115,7 +115,7 @@ pub(crate) struct ShardContext<S: Environment> {
     /// The types of state machine that this binary contains.
     pub(crate) registry: Registry,
     /// Decides when followers that are far behind receive entries.
-    pub(super) pacer: CatchUpPacer,
+    pub(super) catch_up_pacer: CatchUpPacer,
     /// A buffer for the effects that one call of the Raft core returns. Empty between calls.
     pub(super) effects: Vec<Effect>,
     /// A buffer for the responses to the entry that is being applied. Empty between entries.
@@ -125,7 +125,7 @@ pub(crate) struct ShardContext<S: Environment> {
     /// Limits how much more the state machines may apply in this turn.
     pub(super) budget: ApplyBudget,
     /// The queries whose responses are postponed to the end of the turn, or to the next tick.
-    pub(crate) deferred: DeferredReads,
+    pub(crate) deferred_reads: DeferredReads,
     /// Messages for the operator, which go to the process's text log rather than the Raft log.
     pub(crate) notices: Notices,
     /// Collects events, such as changes of leaders and members, and turns them into lines for `notices`.
@@ -160,7 +160,7 @@ impl<S: Environment> ShardContext<S> {
             outbox: ShardOutbox::new(outbox, facts.shard),
             clock,
             now_ns,
-            observed: ObservedTime::new(now_ns),
+            observed_time: ObservedTime::new(now_ns),
             alarms: Alarms::new(u64::from(timing.options().heartbeat_ticks.number())),
             timing,
 
@@ -182,10 +182,10 @@ impl<S: Environment> ShardContext<S> {
             versions: Rc::default(),
             policies: Arc::default(),
             format: ManifestFormat::default(),
-            pacer: CatchUpPacer::default(),
+            catch_up_pacer: CatchUpPacer::default(),
             effects: Vec::new(),
             answers: None,
-            deferred: DeferredReads::default(),
+            deferred_reads: DeferredReads::default(),
             notices: Notices::default(),
             journal: Journal::default(),
             origins: Origins::default(),
@@ -240,7 +240,7 @@ impl<S: Environment> ShardContext<S> {
                     .attached(to, head, &attached, &mut self.outbox);
             }
             Err(AttachError::TooMany) => self.refuse(to, head, &Refusal::TooManySessions),
-            Err(AttachError::Gone) => {}
+            Err(AttachError::ConnectionClosed) => {}
         }
     }
 
@@ -337,6 +337,6 @@ impl<S: Environment> ShardContext<S> {
     /// Queues one step of a membership change for the replica on `node`, which may be this node. The response arrives
     /// later, as a separate input.
     pub(crate) fn send_step(&mut self, node: NodeId, step: Step) {
-        self.steps.send(Some(node), StepWord::Step(step));
+        self.steps.queue_message(Some(node), StepWord::Step(step));
     }
 }

@@ -54,7 +54,7 @@ enum RollbackEvidence {
     Local,
     /// Another shard has reported a rollback, and `fence_all` has yet to run.
     FromSibling,
-    ActedOn,
+    Handled,
 }
 
 impl DiskRollback {
@@ -106,7 +106,7 @@ impl DiskRollback {
 /// rollback, also notifies the other shards.
 #[cold]
 pub(crate) fn fence_all<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
-    if std::mem::replace(&mut context.rollback.evidence, RollbackEvidence::ActedOn)
+    if std::mem::replace(&mut context.rollback.evidence, RollbackEvidence::Handled)
         == RollbackEvidence::Local
     {
         context.notify_siblings(|| SiblingPayload::DiskRollback);
@@ -122,7 +122,7 @@ pub(crate) fn fence_all<S: Environment>(groups: &mut Groups, context: &mut Shard
 /// Called when a replica starts late, because its damaged log had to be repaired first. Fences the replica if the other
 /// replicas of this shard were fenced in the meantime.
 pub(crate) fn on_repaired<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
-    if context.rollback.evidence == RollbackEvidence::ActedOn {
+    if context.rollback.evidence == RollbackEvidence::Handled {
         fence(group, context);
     }
 }
@@ -141,7 +141,7 @@ pub(crate) fn on_created<S: Environment>(
 
 /// Called when the shard starts. Doubts all creations if the local replica of group 0 is still fenced from an earlier
 /// run of the process. In that case, erased replicas may yet be created again.
-pub(crate) fn resume<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
+pub(crate) fn on_shard_start<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
     let system = groups.get(&GroupId::SYSTEM);
     if system.is_some_and(|it| it.replica.standing() == Standing::Fenced) {
         doubt_creations(context, ALL_CREATIONS);
@@ -176,7 +176,7 @@ pub(crate) fn maintain<S: Environment>(
 /// Sets the index up to which creations are doubted, on all shards of this node.
 fn doubt_creations<S: Environment>(context: &mut ShardContext<S>, up_to: Index) {
     context.rollback.doubt_up_to(up_to);
-    context.notify_siblings(|| SiblingPayload::CreationsDoubted(up_to));
+    context.notify_siblings(|| SiblingPayload::ReplicasMaybeErased(up_to));
 }
 
 /// Fences the replica. If that is not possible, warns the operator that the group may have lost entries.

@@ -93,7 +93,7 @@ impl Group {
     pub(crate) fn schedule_visit<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.next_visit.is_scheduled && self.has_due_task(context) {
             self.next_visit.is_scheduled = true;
-            context.housekeeping.add(self.id());
+            context.housekeeping.add_periodic(self.id());
         }
     }
 }
@@ -114,7 +114,7 @@ pub(crate) struct HousekeepingQueue {
 
 impl HousekeepingQueue {
     /// Moves a group's due time from `before` to `at`. Adds the group if it is not listed yet.
-    pub(crate) fn set_time(&mut self, group: GroupId, before: u64, at: u64) {
+    pub(crate) fn set_due_time(&mut self, group: GroupId, before: u64, at: u64) {
         self.by_time.remove(&(before, group));
         self.by_time.insert((at, group));
     }
@@ -132,7 +132,7 @@ impl HousekeepingQueue {
     }
 
     /// Adds a group to the `periodic` list.
-    pub(crate) fn add(&mut self, group: GroupId) {
+    pub(crate) fn add_periodic(&mut self, group: GroupId) {
         self.periodic.insert(group);
     }
 
@@ -144,7 +144,7 @@ impl HousekeepingQueue {
     }
 
     /// Returns whether a group is in the `periodic` list.
-    pub(crate) fn contains(&self, group: GroupId) -> bool {
+    pub(crate) fn is_periodic(&self, group: GroupId) -> bool {
         self.periodic.contains(&group)
     }
 
@@ -154,15 +154,15 @@ impl HousekeepingQueue {
     }
 }
 
-/// Runs the tasks of the groups in the `periodic` list, and of the groups in `holders`. The latter are the groups whose
-/// entries prevent the shard's log from freeing a segment.
+/// Runs the tasks of the groups in the `periodic` list, and of the groups in `log_blockers`. The latter are the groups
+/// whose entries prevent the shard's log from freeing a segment.
 pub(crate) fn visit<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
-    holders: Vec<GroupId>,
+    log_blockers: Vec<GroupId>,
 ) {
     let mut ids = context.housekeeping.take_periodic();
-    ids.extend(holders);
+    ids.extend(log_blockers);
 
     for id in &ids {
         if let Some(group) = groups.get_mut(id) {
@@ -181,9 +181,9 @@ mod tests {
     fn a_group_is_due_once_at_the_time_that_was_set_last() {
         let mut upkeep = HousekeepingQueue::default();
         let (one, two) = (GroupId::new(1), GroupId::new(2));
-        upkeep.set_time(one, NEVER, 50);
-        upkeep.set_time(two, NEVER, 20);
-        upkeep.set_time(one, 50, 10);
+        upkeep.set_due_time(one, NEVER, 50);
+        upkeep.set_due_time(two, NEVER, 20);
+        upkeep.set_due_time(one, 50, 10);
         assert_eq!(upkeep.take_due(9), []);
         assert_eq!(upkeep.take_due(50), [one, two]);
         assert_eq!(upkeep.take_due(NEVER), []);

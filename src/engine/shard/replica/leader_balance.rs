@@ -46,7 +46,7 @@ pub(crate) struct Tenure {
     /// The number of times that the wait has been doubled.
     doublings: u32,
     /// Whether an operator has chosen this replica as the leader.
-    is_chosen: bool,
+    is_operator_choice: bool,
     /// When this replica last began to hand over to the preferred leader.
     handed_over_tick: Option<u64>,
 }
@@ -57,19 +57,19 @@ impl Tenure {
     /// Resets the wait to its initial length, `delay_ticks`, unless this replica handed over recently. In that case the
     /// preferred leader failed to keep the leadership, so the longer wait stays in force.
     pub(crate) fn begin(&mut self, tick: u64, delay_ticks: u64) {
-        let soon = 2 * self.wait_ticks(delay_ticks);
+        let recent_ticks = 2 * self.wait_ticks(delay_ticks);
         if self
             .handed_over_tick
-            .is_none_or(|handed_over| tick - handed_over > soon)
+            .is_none_or(|handed_over| tick - handed_over > recent_ticks)
         {
             self.doublings = 0;
         }
-        self.is_chosen = false;
+        self.is_operator_choice = false;
         (self.elected_tick, self.since_tick) = (tick, tick);
     }
 
     /// Starts the wait again, because the preferred leader has restarted or was not fit to lead.
-    pub(crate) fn restart(&mut self, tick: u64) {
+    pub(crate) fn restart_wait(&mut self, tick: u64) {
         self.since_tick = tick;
     }
 
@@ -93,7 +93,7 @@ impl Tenure {
 
     /// Returns whether this leader has waited long enough to hand over. Always `false` if an operator has chosen it.
     pub(crate) fn is_wait_over(&self, tick: u64, delay_ticks: u64) -> bool {
-        !self.is_chosen && tick - self.since_tick >= self.wait_ticks(delay_ticks)
+        !self.is_operator_choice && tick - self.since_tick >= self.wait_ticks(delay_ticks)
     }
 }
 
@@ -162,7 +162,7 @@ impl Group {
     ) -> Result<Transferred, Refusal> {
         let leader = self.require_leader()?;
         if request.to == context.node {
-            self.tenure.is_chosen |= request.intent == Intent::Begin;
+            self.tenure.is_operator_choice |= request.intent == Intent::Begin;
             return Ok(Transferred::Done);
         }
         let mut voters = leader.replica.configuration().voters.iter();
@@ -185,9 +185,9 @@ impl Group {
         if request.intent == Intent::Plan {
             return Ok(Transferred::Possible(context.node));
         }
-        let is_close = member.mode == ReplicationMode::Replicate
-            && !leader.state.is_behind(member.match_index);
-        if is_close
+        let is_caught_up = member.mode == ReplicationMode::Replicate
+            && !leader.state.is_member_behind(member.match_index);
+        if is_caught_up
             && self.can_serve(&member, context.now_ns)
             && context.peers.is_up(request.to, request.group)
         {
@@ -233,7 +233,7 @@ impl Group {
         else {
             return false;
         };
-        if !is_due || !self.is_settled() {
+        if !is_due || !self.is_steady_without_backup() {
             return false;
         }
         self.advance_ticks(context);
@@ -244,7 +244,7 @@ impl Group {
         let Some(member) = member else { return false };
         let is_unfit = self.routing().node_of(preferred).is_some_and(|node| {
             context.peers.has_space(node, self.id()) == Some(false)
-                || context.nodes.is_shedding(node)
+                || context.nodes.sheds_leadership(node)
         });
         // Treat the member as unresponsive after 40% of an election timeout.
         if member.silent.number() >= self.replica.election_timeout().number() * 2 / 5
@@ -252,17 +252,18 @@ impl Group {
             || member.is_fenced
             || is_unfit
         {
-            self.tenure.restart(tick);
+            self.tenure.restart_wait(tick);
             return false;
         }
-        let is_close = member.mode == ReplicationMode::Replicate
+        let is_caught_up = member.mode == ReplicationMode::Replicate
             && member.match_index >= self.replica.commit_index();
-        if !is_close {
+        if !is_caught_up {
             return false;
         }
         self.tenure.on_hand_over(tick);
         self.tick_before_hand_over(context);
-        let begun = self.call_core(context, |core, effects| core.transfer(preferred, effects));
+        let begun =
+            self.step_and_mark_ready(context, |core, effects| core.transfer(preferred, effects));
         begun.is_ok()
     }
 }
@@ -316,7 +317,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patience_doubles_each_time_that_leadership_comes_back_soon() {
+    fn the_wait_doubles_each_time_leadership_returns_soon() {
         let mut tenure = Tenure::default();
         tenure.begin(0, 100);
         assert!(!tenure.is_wait_over(99, 100));
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transfer_that_is_not_taken_makes_patient_too() {
+    fn failed_transfers_double_the_wait_up_to_a_limit() {
         let mut tenure = Tenure::default();
         tenure.begin(0, 100);
         for _ in 0..20 {
@@ -364,7 +365,7 @@ mod tests {
     #[test]
     fn preferred_leaders_are_spread_evenly() {
         for (node_count, replicas) in [(3, 3), (4, 3), (5, 3), (5, 5), (6, 3), (9, 3), (2, 1)] {
-            let mut homes = vec![0_u32; node_count];
+            let mut leader_counts = vec![0_u32; node_count];
             for group in 1..=1_000_u16 {
                 let count = u16::try_from(node_count).unwrap();
                 let members = voters((0..replicas).map(|place| (group + place) % count));
@@ -374,20 +375,23 @@ mod tests {
                     .iter()
                     .find(|member| member.number == preferred)
                     .unwrap();
-                homes[usize::from(member.node.number())] += 1;
+                leader_counts[usize::from(member.node.number())] += 1;
             }
-            let (least, most) = (homes.iter().min().unwrap(), homes.iter().max().unwrap());
-            let is_everywhere = usize::from(replicas) == node_count;
-            let bound = if is_everywhere { 2 } else { most / 4 };
+            let (least, most) = (
+                leader_counts.iter().min().unwrap(),
+                leader_counts.iter().max().unwrap(),
+            );
+            let is_on_all_nodes = usize::from(replicas) == node_count;
+            let bound = if is_on_all_nodes { 2 } else { most / 4 };
             assert!(
                 most - least <= bound,
-                "{node_count} nodes, {replicas} replicas: {homes:?}"
+                "{node_count} nodes, {replicas} replicas: {leader_counts:?}"
             );
         }
     }
 
     #[test]
-    fn each_shard_of_each_node_leads_its_share_of_eight_groups_a_shard() {
+    fn leaders_are_even_with_eight_groups_per_shard() {
         for shards in 1..=64 {
             let mut leaders = vec![[0; 3]; shards];
             for id in 1..=8 * shards {
@@ -398,16 +402,16 @@ mod tests {
                 leaders.as_flattened().iter().all(|it| (2..=3).contains(it)),
                 "{leaders:?}"
             );
-            let of_nodes = [0, 1, 2].map(|node| leaders.iter().map(|it| it[node]).sum::<usize>());
+            let per_node = [0, 1, 2].map(|node| leaders.iter().map(|it| it[node]).sum::<usize>());
             assert!(
-                of_nodes.iter().all(|it| it.abs_diff(8 * shards / 3) <= 2),
-                "{of_nodes:?}"
+                per_node.iter().all(|it| it.abs_diff(8 * shards / 3) <= 2),
+                "{per_node:?}"
             );
         }
     }
 
     #[test]
-    fn shards_count_only_if_all_voters_have_as_many_and_know_the_rule() {
+    fn the_shard_count_is_used_only_if_equal_and_rules_allow_it() {
         assert_eq!(common_shard_count(Rules::TRUST, [4, 4, 4].into_iter()), 4);
         assert_eq!(common_shard_count(Rules::TRUST, [4, 8, 4].into_iter()), 1);
         assert_eq!(common_shard_count(Rules::ACCESS, [4, 4, 4].into_iter()), 1);

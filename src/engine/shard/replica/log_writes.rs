@@ -2,7 +2,7 @@
 //!
 //! The records of all Raft groups of a shard are collected in one *open batch*. If the settings limit the rate of
 //! writes, `write_pacer` may hold that batch back for a short time. "The pacer" in this file means `write_pacer`. The
-//! context's field `pacer` is something else: it paces replicas that catch up.
+//! context's field `catch_up_pacer` is something else: it paces replicas that catch up.
 
 use crate::limits::{TICK_NS, WRITE_HOLD_NS_MAX};
 use crate::shard::parts::write_pacer::WriteDecision;
@@ -15,14 +15,14 @@ use std::time::Duration;
 impl<S: Environment> ShardContext<S> {
     /// Submits the open batch, if the log can start another write and the pacer does not hold the batch back.
     pub(crate) fn submit(&mut self) {
-        if !self.write_pacer.is_on() {
+        if !self.write_pacer.is_enabled() {
             let submitted = self.log.submit();
             self.fail_on_error(submitted);
         } else {
             self.submit_paced();
         }
         if let Some(newest) = self.log.newest_submitted() {
-            self.pacer.on_write_submitted(newest, self.now_ns);
+            self.catch_up_pacer.on_write_submitted(newest, self.now_ns);
             self.meters.on_write_submitted(newest, self.now_ns);
         }
     }
@@ -31,13 +31,13 @@ impl<S: Environment> ShardContext<S> {
     #[inline(never)]
     fn submit_paced(&mut self) {
         let (hold_ns_max, now_ns) = (self.hold_ns_max(), self.now_ns);
-        let verdict = self
+        let decision = self
             .log
             .ready_batches()
             .map(|it| self.write_pacer.decide(it, hold_ns_max, now_ns));
         // Call `submit` even if no batch is ready, because the log may have a failure to report.
-        match verdict.unwrap_or(WriteDecision::Write) {
-            WriteDecision::Write => self.write_counted(Log::submit),
+        match decision.unwrap_or(WriteDecision::Write) {
+            WriteDecision::Write => self.write_and_account(Log::submit),
             WriteDecision::WakeAfter(ns) => {
                 self.wake_after(Duration::from_nanos(ns), ColdResult::WriteDue)
             }
@@ -49,18 +49,18 @@ impl<S: Environment> ShardContext<S> {
     /// distinguish damage in those batches from an interrupted write. Called on each tick.
     pub(super) fn write_if_idle(&mut self) {
         if self.write_pacer.is_idle(self.hold_ns_max(), self.now_ns) {
-            self.write_counted(|log| log.on_idle(Duration::from_nanos(TICK_NS)));
+            self.write_and_account(|log| log.on_idle(Duration::from_nanos(TICK_NS)));
         }
     }
 
     /// Calls `write` on the log. If that submitted any bytes and pacing is on, reports them to the pacer, and records
     /// the pacer's delay in the metrics.
-    fn write_counted(&mut self, write: fn(&mut Log<S::Disk>) -> Result<(), StorageError>) {
+    fn write_and_account(&mut self, write: fn(&mut Log<S::Disk>) -> Result<(), StorageError>) {
         let before_bytes = self.log.written_bytes();
         let written = write(&mut self.log);
         self.fail_on_error(written);
         let pacer = &mut self.write_pacer;
-        if pacer.is_on()
+        if pacer.is_enabled()
             && let bytes @ 1.. = self.log.written_bytes() - before_bytes
             && let Some(newest) = self.log.newest_submitted()
         {
@@ -73,7 +73,7 @@ impl<S: Environment> ShardContext<S> {
     /// Asks the pacer to write the newest record without the usual delay. Called when an election or the start of a
     /// term depends on that record.
     pub(super) fn hurry_write(&mut self) {
-        self.write_pacer.hurry(self.log.newest());
+        self.write_pacer.mark_urgent(self.log.newest());
     }
 
     /// Records the time at which a sampled entry was applied. Some entries are sampled for the metrics that break down
@@ -94,13 +94,13 @@ impl<S: Environment> ShardContext<S> {
         WRITE_HOLD_NS_MAX.min(u64::from(election_ticks) * TICK_NS / 3)
     }
 
-    /// Wakes the shard after `pause`, which may be shorter than a tick. The shard receives `done` in `cold`, its inbox
-    /// for the results of background tasks.
-    pub(super) fn wake_after(&self, pause: Duration, done: ColdResult<S::Disk>) {
+    /// Wakes the shard after `pause`, which may be shorter than a tick. The shard receives `wake_reason` in `cold`, its
+    /// inbox for the results of background tasks.
+    pub(super) fn wake_after(&self, pause: Duration, wake_reason: ColdResult<S::Disk>) {
         let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
         self.log.disk().spawn(Box::pin(async move {
             if disk.pause(pause).await.is_ok() {
-                inbox.push(done);
+                inbox.push(wake_reason);
             }
         }));
     }

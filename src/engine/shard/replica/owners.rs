@@ -36,7 +36,7 @@ impl Group {
         let Some(principal) = principal.filter(|_| host.rules() >= Rules::ACCESS) else {
             return Ok(None);
         };
-        if !self.has_caught_up_with_term() {
+        if !self.has_applied_current_term() {
             return Err(NOT_READY);
         }
         match host.session_of(client).and_then(|it| host.owner_of(it)) {
@@ -55,7 +55,7 @@ impl Group {
 
     /// Returns whether the machine has applied an entry of the current term. Until then, an earlier leader may have
     /// given a session an owner that this replica does not know of.
-    fn has_caught_up_with_term(&self) -> bool {
+    fn has_applied_current_term(&self) -> bool {
         self.machine.host.term() == self.replica.term()
     }
 }
@@ -70,9 +70,9 @@ impl Leader<'_> {
     ) -> Result<(), Refusal> {
         let host = &self.machine.host;
         let sessions_max = host.limits().sessions_max;
-        let has_share = host.sessions_owned_by(owner)
+        let is_at_quota = host.sessions_owned_by(owner)
             >= sessions_max - sessions_max / SESSIONS_RESERVED_DIVISOR;
-        match has_share && host.session_of(client).is_none() {
+        match is_at_quota && host.session_of(client).is_none() {
             true => Err(Refusal::TooManySessions),
             false => Ok(()),
         }
@@ -89,8 +89,9 @@ impl Leader<'_> {
         session: SessionId,
     ) -> bool {
         let requester = context.origins.principal(to.connection);
-        let both = requester.and_then(|it| Some((it.id, self.machine.host.owner_of(session)?)));
-        both.is_some_and(|(requester, owner)| requester != owner)
+        let requester_and_owner =
+            requester.and_then(|it| Some((it.id, self.machine.host.owner_of(session)?)));
+        requester_and_owner.is_some_and(|(requester, owner)| requester != owner)
     }
 
     /// Appends the entry that makes `owner` the owner of the session of `client`. Such an entry has no kind of its own.
@@ -102,7 +103,7 @@ impl Leader<'_> {
         owner: PrincipalId,
     ) -> Result<(), Refusal> {
         let payload = Ownership::new(client, owner);
-        self.admit_housekeeping(context, size_of::<Ownership>())?;
+        self.admit_entry(context, size_of::<Ownership>())?;
         self.append(context, EntryKind::Expire, payload.as_bytes())
             .map(drop)
     }

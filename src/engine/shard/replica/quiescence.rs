@@ -43,7 +43,7 @@ impl<S: Environment> ShardContext<S> {
     fn try_rely_on(&mut self, nodes: &[NodeId], group: GroupId) -> bool {
         let silence_ticks = self.timing.quiescence_timeout_ticks();
         let since_tick = (self.alarms.tick() + 1).saturating_sub(silence_ticks);
-        self.peers.rely_on(nodes, group, since_tick)
+        self.peers.try_rely_on(nodes, group, since_tick)
     }
 }
 
@@ -64,13 +64,17 @@ impl Group {
         let group = self.id();
         // A silent passive (non-voting) member prevents quiescence while its node is connected, because nothing would
         // wake the group for that member later. If the node is disconnected, its reconnection wakes the group.
-        let is_missed = |it: Member| {
+        let is_silent_but_connected = |it: Member| {
             self.replica.is_absent_passive(it.number) && context.peers.is_up(it.node, group)
         };
-        let is_due = self.is_settled()
+        let is_idle = self.is_steady_without_backup()
             && !self.is_busy(context)
-            && !self.replica.configuration().members().any(is_missed);
-        if !is_due || !context.try_rely_on(&nodes, group) {
+            && !self
+                .replica
+                .configuration()
+                .members()
+                .any(is_silent_but_connected);
+        if !is_idle || !context.try_rely_on(&nodes, group) {
             return false;
         }
         self.send_quiescence(context, RestSays::Rest);
@@ -131,8 +135,8 @@ impl Group {
         let (tick, group) = (context.alarms.tick(), self.id());
         let heard = self.relied_on();
         let heard = heard.filter_map(|(_, node)| context.peers.last_shard_heartbeat(node, group));
-        let heard_tick = heard.min().unwrap_or(tick);
-        self.count_ticks_from(heard_tick);
+        let oldest_tick = heard.min().unwrap_or(tick);
+        self.skip_ticks_until(oldest_tick);
         self.quiescence = Quiescence {
             is_quiescent: false,
             idle_since: (self.replica.last_index(), tick),
@@ -158,10 +162,10 @@ impl Group {
         }
         self.advance_ticks(context);
         let from = message.envelope.from;
-        let is_same_here = self
+        let matches_leader = self
             .replica
             .can_quiesce_as_follower(from, message.term, message.last);
-        if is_same_here && !self.is_busy(context) && context.try_rely_on(&[node], self.id()) {
+        if matches_leader && !self.is_busy(context) && context.try_rely_on(&[node], self.id()) {
             self.quiescence.is_quiescent = true;
             self.clear_alarm();
         } else {
@@ -189,12 +193,12 @@ pub(crate) fn send_shard_heartbeats<S: Environment>(
         .peers
         .take_silent(tick.saturating_sub(context.timing.quiescence_timeout_ticks()))
     {
-        wake_groups_with(groups, context, peer);
+        wake_groups_relying_on(groups, context, peer);
     }
 }
 
 /// Wakes the quiescent groups that rely on this peer.
-pub(crate) fn wake_groups_with<S: Environment>(
+pub(crate) fn wake_groups_relying_on<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     peer: PeerId,
@@ -223,7 +227,7 @@ pub(crate) fn on_shard_heartbeat<S: Environment>(
     for message in messages {
         let id = message.envelope.group;
         if let Some(group) = groups.get_mut(&id)
-            && group.accepts(&message.envelope, peer.node)
+            && group.accept_message(&message.envelope, peer.node)
             && context.peers.peer_of(peer.node, id) == peer
         {
             group.on_quiescence_message(context, message, peer.node);

@@ -61,12 +61,12 @@ impl Group {
 
     /// Returns a warning for operators if this replica does not count towards quorums. That happens if it may have
     /// forgotten votes or entries, or if its log has diverged.
-    pub(crate) fn standing_notice(&self) -> Option<Notice> {
+    pub(crate) fn quorum_exclusion_notice(&self) -> Option<Notice> {
         // Find the node that has supplied the evidence against this replica, if any.
-        let by = self
+        let evidence_node = self
             .replica
             .evidence()
             .and_then(|it| self.routing().node_of(it.by));
-        Notice::of_standing(self.id(), &self.replica, by)
+        Notice::of_fenced_or_split(self.id(), &self.replica, evidence_node)
     }
 }

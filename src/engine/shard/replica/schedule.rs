@@ -16,13 +16,16 @@ use margay_types::GroupId;
 ///
 /// Frees the finished read's slot. Then offers the free slots first to groups that need entries to apply, and next to
 /// leaders that need entries for their followers.
-pub(crate) fn give_load_slots<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
-    for id in context.loads.end() {
+pub(crate) fn on_disk_read_done<S: Environment>(
+    groups: &mut Groups,
+    context: &mut ShardContext<S>,
+) {
+    for id in context.loads.release_slot() {
         if let Some(group) = groups.get_mut(&id) {
-            group.on_load_slot(context);
+            group.retry_applying(context);
         }
     }
-    catch_up::give_slots_to_followers(groups, context);
+    catch_up::assign_read_slots(groups, context);
 }
 
 /// Lets the state machines apply committed entries, until the budget of this turn is spent. Returns whether group 0
@@ -53,8 +56,8 @@ pub(crate) fn apply_groups<S: Environment>(
             group.schedule_housekeeping(context);
         }
     }
-    let (served, left) = to_apply.split_at(served);
-    context.ready_list.put_first(left);
+    let (served, unserved) = to_apply.split_at(served);
+    context.ready_list.put_first(unserved);
     let is_system_served = served.contains(&GroupId::SYSTEM);
     context.ready_list.recycle(to_apply);
     is_system_served
@@ -96,12 +99,12 @@ pub(crate) fn tick<S: Environment>(
         }
     }
     quiescence::send_shard_heartbeats(groups, context, space);
-    for id in context.deferred.take_blocked() {
+    for id in context.deferred_reads.take_blocked() {
         if let Some(group) = groups.get_mut(&id) {
             group.schedule_apply(context);
         }
     }
-    for id in context.housekeeping.take_due(context.observed.ns()) {
+    for id in context.housekeeping.take_due(context.observed_time.ns()) {
         if let Some(group) = groups.get_mut(&id) {
             group.maintain_sessions(context);
         }
@@ -112,7 +115,7 @@ pub(crate) fn tick<S: Environment>(
 /// Sends messages and applies entries before the end of the turn, if many groups are waiting to do so. Returns whether
 /// group 0 was among the groups that were given the chance to apply.
 #[inline]
-pub(crate) fn serve_if_many<S: Environment>(
+pub(crate) fn serve_early_if_many<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
 ) -> bool {
@@ -131,10 +134,11 @@ pub(crate) fn check_invariants<S: Environment>(groups: &Groups, context: &ShardC
     assert!(context.effects.is_empty(), "effects were not executed");
     let group = || groups.values().map(|group| &**group);
     let (sends, applies) = context.ready_list.counts();
-    let flagged = |is: fn(&Group) -> bool| group().filter(|group| is(group)).count();
+    let count_flagged =
+        |has_flag: fn(&Group) -> bool| group().filter(|group| has_flag(group)).count();
     assert!(
-        sends == flagged(|group| group.ready_flags().sends())
-            && applies == flagged(|group| group.ready_flags().applies()),
+        sends == count_flagged(|group| group.ready_flags().sends())
+            && applies == count_flagged(|group| group.ready_flags().applies()),
         "{sends} groups are to send and {applies} to apply, and others believe they are"
     );
     for group in group() {
@@ -147,7 +151,7 @@ impl<S: Environment> ShardContext<S> {
     /// Sets the time of a new turn, and renews the budget for applying entries.
     pub(crate) fn begin_turn(&mut self) {
         self.now_ns = self.clock.now_ns().max(self.now_ns);
-        self.observed.observe(self.now_ns);
+        self.observed_time.observe(self.now_ns);
         self.budget.renew();
     }
 
@@ -169,7 +173,7 @@ impl<S: Environment> ShardContext<S> {
     /// followers are sent entries. Returns the sequence number of the last durable batch.
     pub(crate) fn on_write_completed(&mut self) -> Sequence {
         let durable = self.log.durable();
-        self.pacer.on_write_completed(durable, self.now_ns);
+        self.catch_up_pacer.on_write_completed(durable, self.now_ns);
         self.meters.on_write_completed(durable, self.now_ns);
         durable
     }

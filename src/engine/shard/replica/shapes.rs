@@ -34,7 +34,8 @@ pub(crate) fn fingerprint(registry: &Registry, machine: &str) -> Option<String> 
 /// Returns whether the shape that `machine` has in this binary is in force. The cluster stores fingerprints in the same
 /// table as the versions of machines.
 pub(crate) fn is_in_force<S: Environment>(context: &ShardContext<S>, machine: &str) -> bool {
-    fingerprint(&context.registry, machine).is_some_and(|it| context.versions.of(&it).is_some())
+    fingerprint(&context.registry, machine)
+        .is_some_and(|it| context.versions.version_of(&it).is_some())
 }
 
 /// Describes the types of each machine in this binary. Omits machines whose types are unknown.
@@ -45,7 +46,7 @@ pub(crate) fn machine_types<S: Environment>(context: &ShardContext<S>) -> Vec<Ma
         (offer.name, offer.version) = (name.to_owned(), registry.version(name).ok()?);
         offer.flaws = types.flaws().iter().map(ToString::to_string).collect();
         offer.options = registry.default_options(name);
-        offer.obstacles = obstacles(context, name, offer.version);
+        offer.obstacles = upgrade_obstacles(context, name, offer.version);
         if let Some(fingerprint) = fingerprint(registry, name) {
             (offer.shape, offer.fingerprint) = (types.shape().to_vec(), fingerprint);
         }
@@ -58,12 +59,15 @@ pub(crate) fn machine_types<S: Environment>(context: &ShardContext<S>) -> Vec<Ma
 /// Returns the flaws that prevent an upgrade of `machine` to `version`, as texts. A flaw is a type whose values cannot
 /// be serialised, or are read back differently. The result is empty unless the cluster uses an older version of the
 /// machine.
-pub(crate) fn obstacles<S: Environment>(
+pub(crate) fn upgrade_obstacles<S: Environment>(
     context: &ShardContext<S>,
     machine: &str,
     version: u32,
 ) -> Vec<String> {
-    let in_force = context.versions.of(machine).filter(|it| *it < version);
+    let in_force = context
+        .versions
+        .version_of(machine)
+        .filter(|it| *it < version);
     let flaws = in_force
         .into_iter()
         .flat_map(|it| context.registry.flaws_after(machine, it));

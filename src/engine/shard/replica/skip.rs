@@ -33,7 +33,7 @@ pub(crate) struct Skips {
     /// The callbacks for which a committed skip has been found.
     found: BTreeSet<Callback>,
     /// The index up to which the log has been searched.
-    searched: Index,
+    searched_up_to: Index,
     /// Whether entries or the checkpoint are being read.
     is_reading: bool,
     /// The earliest time of the next read, after a read has failed.
@@ -54,7 +54,7 @@ impl Skips {
 /// from its checkpoint.
 impl Task for Skips {
     fn is_due<S: Environment>(group: &Group, _: &ShardContext<S>) -> bool {
-        group.awaits_skip()
+        group.has_skip_work()
     }
 
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
@@ -100,13 +100,13 @@ impl Group {
     ///
     /// * No skip has been found yet, and committed entries remain to be searched.
     /// * A skip has been found, and the newest checkpoint is older than the callback to skip.
-    fn awaits_skip(&self) -> bool {
+    fn has_skip_work(&self) -> bool {
         if self.machine.state.is_running() || self.machine.host.failed_callback().is_none() {
             return false;
         }
         match self.missed_skip() {
             Some(missed) => self.checkpoints.index() < missed.index(),
-            None => self.skips.searched < self.replica.commit_index(),
+            None => self.skips.searched_up_to < self.replica.commit_index(),
         }
     }
 
@@ -123,8 +123,8 @@ impl Group {
         if stopped.reason == StopReason::SkipCameLate {
             self.skips.found.insert(failed);
         }
-        self.skips.searched = self.skips.searched.max(stopped.index);
-        if !self.awaits_skip() || self.skips.is_reading || context.now_ns < self.skips.retry_ns {
+        self.skips.searched_up_to = self.skips.searched_up_to.max(stopped.index);
+        if !self.has_skip_work() || self.skips.is_reading || context.now_ns < self.skips.retry_ns {
             return;
         }
         if self.missed_skip().is_none() {
@@ -141,7 +141,7 @@ impl Group {
     fn search_skips<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let (group, first, last) = (
             self.id(),
-            self.skips.searched.next(),
+            self.skips.searched_up_to.next(),
             self.replica.commit_index(),
         );
         match context
@@ -155,7 +155,7 @@ impl Group {
                     (group, self.replica.number()),
                     first,
                     last,
-                    LoadPurpose::Skips,
+                    LoadPurpose::FindSkips,
                 );
             }
             EntryLookup::OnDisk | EntryLookup::Absent => {}
@@ -186,7 +186,7 @@ impl Group {
             {
                 self.skips.found.insert(callback);
             }
-            self.skips.searched = self.skips.searched.max(record.index());
+            self.skips.searched_up_to = self.skips.searched_up_to.max(record.index());
         }
     }
 
@@ -197,10 +197,10 @@ impl Group {
         if self.checkpoints.index() == Index::ZERO {
             let description = self.identity.description();
             let host = description
-                .host_of(&context.registry, self.identity.created())
+                .host_for_replica(&context.registry, self.identity.created())
                 .ok();
-            let members = description.configuration().map(|it| (Index::ZERO, it));
-            self.rewind_to(context, host.zip(members));
+            let initial_config = description.configuration().map(|it| (Index::ZERO, it));
+            self.rewind_to(context, host.zip(initial_config));
         } else if let Some(chunks) = context.log.read_newest_checkpoint(group) {
             self.skips.is_reading = true;
             context.decode_checkpoint(group, chunks, move |result| ColdResult::ReloadedForSkip {
@@ -219,7 +219,7 @@ impl Group {
         result: Result<Box<DecodedState>, DecodeFailure>,
     ) {
         self.skips.is_reading = false;
-        if !self.awaits_skip() || self.is_loading() {
+        if !self.has_skip_work() || self.is_loading() {
             return;
         }
         let decoded = result.ok().filter(|it| it.is_at(self.checkpoints.index()));
@@ -239,7 +239,7 @@ impl Group {
             return;
         };
         let missed = self.missed_skip();
-        self.end_reads(context);
+        self.refuse_all_reads(context);
         self.replace_host(context, host, configuration);
         if let Some(mut leader) = self.as_leader() {
             leader.block_until_replayed();
@@ -273,7 +273,7 @@ impl Leader<'_> {
             callback,
             operation: stopped.operation.map(|it| it.number()),
             message: stopped.message.clone(),
-            unsure: self.nodes_not_stopped_at(failed.index()),
+            unsure: self.nodes_not_known_stopped(failed.index()),
         };
         if request.intent == Intent::Begin
             && request.callback == callback
@@ -288,7 +288,7 @@ impl Leader<'_> {
 
     /// Returns the nodes of the members that are not known to have stopped at `index` too. Unresponsive passive
     /// (non-voting) members are left out.
-    fn nodes_not_stopped_at(&self, index: Index) -> Vec<NodeId> {
+    fn nodes_not_known_stopped(&self, index: Index) -> Vec<NodeId> {
         let others = self
             .replica
             .progress()

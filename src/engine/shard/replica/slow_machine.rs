@@ -10,7 +10,7 @@
 //!   repeat.
 
 use crate::shard::parts::{Environment, Notice};
-use crate::shard::replica::group::applying::keeping_entry;
+use crate::shard::replica::group::applying::decode_keeping_entry;
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::record::RecordView;
 use margay_machine::Input;
@@ -49,19 +49,19 @@ impl SlowEntries {
 pub(super) struct SlowWindow {
     since_ns: u64,
     last_ns: u64,
-    times: u32,
+    occurrences: u32,
     /// The notice about the most recent slow entry.
-    last: Notice,
+    notice: Notice,
 }
 
 impl SlowWindow {
-    /// Counts a slow entry, which `last` describes. Returns whether the entry starts a new window, and so should be
+    /// Counts a slow entry, which `notice` describes. Returns whether the entry starts a new window, and so should be
     /// logged.
-    pub(crate) fn count(slow: &mut Option<Self>, last: &Notice, now_ns: u64) -> bool {
+    pub(crate) fn count(slow: &mut Option<Self>, notice: &Notice, now_ns: u64) -> bool {
         match slow {
             Some(slow) if !slow.is_window_over(now_ns) => {
-                slow.times += 1;
-                slow.last = last.clone();
+                slow.occurrences += 1;
+                slow.notice = notice.clone();
                 slow.last_ns = now_ns;
                 false
             }
@@ -69,8 +69,8 @@ impl SlowWindow {
                 *slow = Some(Self {
                     since_ns: now_ns,
                     last_ns: now_ns,
-                    times: 1,
-                    last: last.clone(),
+                    occurrences: 1,
+                    notice: notice.clone(),
                 });
                 true
             }
@@ -78,9 +78,9 @@ impl SlowWindow {
     }
 
     fn reason(&self, now_ns: u64) -> Option<&Notice> {
-        let is_new = now_ns.saturating_sub(self.last_ns) <= WARNING_DURATION_NS;
-        let is_lasting = self.times >= OCCURRENCES_MIN && is_new;
-        is_lasting.then_some(&self.last)
+        let is_recent = now_ns.saturating_sub(self.last_ns) <= WARNING_DURATION_NS;
+        let must_warn = self.occurrences >= OCCURRENCES_MIN && is_recent;
+        must_warn.then_some(&self.notice)
     }
 
     fn is_window_over(&self, now_ns: u64) -> bool {
@@ -92,17 +92,17 @@ impl SlowWindow {
 #[derive(Debug, Default)]
 pub(crate) struct Overruns {
     since_ns: u64,
-    times: u32,
+    occurrences: u32,
 }
 
 impl Overruns {
     /// Counts an overrun. Returns whether it should be logged, which is true at most once per window.
     pub(crate) fn count(&mut self, now_ns: u64) -> bool {
         if now_ns.saturating_sub(self.since_ns) > WINDOW_NS {
-            (self.since_ns, self.times) = (now_ns, 0);
+            (self.since_ns, self.occurrences) = (now_ns, 0);
         }
-        self.times += 1;
-        self.times == OCCURRENCES_MIN
+        self.occurrences += 1;
+        self.occurrences == OCCURRENCES_MIN
     }
 }
 
@@ -121,9 +121,10 @@ impl Group {
             return;
         }
         let (machine, _) = self.machine.host.machine();
-        let last = Notice::of_slow_machine(self.id(), machine, &describe_entry(entry), took_ns);
-        if !is_slow || SlowWindow::count(&mut self.machine.slow.0, &last, context.now_ns) {
-            context.notices.push(last);
+        let notice = Notice::of_slow_machine(self.id(), machine, &describe_entry(entry), took_ns);
+        if !is_slow || SlowWindow::count(&mut self.machine.slow_entries.0, &notice, context.now_ns)
+        {
+            context.notices.push(notice);
         }
     }
 }
@@ -132,7 +133,7 @@ impl Group {
 fn describe_entry(entry: &RecordView<'_>) -> String {
     let (index, view) = (entry.index(), entry.entry().expect("the log lends entries"));
     if view.kind == EntryKind::CommandKeeping
-        && let Ok(kept) = keeping_entry(entry)
+        && let Ok(kept) = decode_keeping_entry(entry)
     {
         return format!("{index} (command {})", kept.command.operation);
     }

@@ -49,7 +49,7 @@ pub(crate) fn adopt<S: Environment>(
     }
     for (id, group) in groups.iter() {
         if group.is_leading() {
-            context.housekeeping.add(id);
+            context.housekeeping.add_periodic(id);
         }
     }
 }
@@ -64,7 +64,9 @@ impl Task for Versions {
 
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         let rules = context.versions.rules();
-        if !Self::is_due(group, context) || !group.may_maintain() || !context.format.request(rules)
+        if !Self::is_due(group, context)
+            || !group.may_append_housekeeping()
+            || !context.format.request(rules)
         {
             return;
         }
@@ -72,15 +74,15 @@ impl Task for Versions {
             return;
         };
         let host = &leader.machine.host;
-        let wanted = context.versions.of(host.machine().0);
+        let wanted = context.versions.version_of(host.machine().0);
         let raised = wanted.and_then(|it| host.raised_settings(rules, it));
         // If no version must be raised, the group may still have to record a newer *shape*, the description of its
         // machine's types.
-        let shaped = || {
+        let with_new_shape = || {
             host.settings_with_own_types()
                 .filter(|_| shapes::is_in_force(context, host.machine().0))
         };
-        if let Some(settings) = raised.or_else(shaped) {
+        if let Some(settings) = raised.or_else(with_new_shape) {
             leader.append_housekeeping(context, EntryKind::Settings, &settings);
         }
     }
@@ -101,7 +103,7 @@ impl Group {
         }
         let (machine, version) = self.machine.host.machine();
         let versions = &context.versions;
-        let wanted = versions.of(machine);
+        let wanted = versions.version_of(machine);
         self.needs_versioned_checkpoint()
             || (self.machine.host.has_older_types() && shapes::is_in_force(context, machine))
             || wanted.is_some_and(|wanted| {
@@ -122,16 +124,19 @@ impl<S: Environment> ShardContext<S> {
         });
         let rules = settings.map(|it| Settings::decode(it).map_or(Rules::NEWEST, |it| it.rules));
         // A configuration entry in a newer encoding needs the format of `Rules::MEMBERS`.
-        let is_newer = |record: &RecordView<'_>| {
+        let is_newer_configuration = |record: &RecordView<'_>| {
             record.kind() == RecordKind::Entry(EntryKind::Configuration)
                 && record
                     .entry()
                     .is_some_and(|it| !Configuration::is_version_1_payload(it.payload))
         };
-        let members = records.iter().any(is_newer).then_some(Rules::MEMBERS);
+        let members_rules = records
+            .iter()
+            .any(is_newer_configuration)
+            .then_some(Rules::MEMBERS);
         rules
             .max()
-            .max(members)
+            .max(members_rules)
             .is_none_or(|rules| self.format.request(rules))
     }
 
@@ -144,7 +149,7 @@ impl<S: Environment> ShardContext<S> {
                 name: name.to_owned(),
                 oldest,
                 newest,
-                in_force: self.versions.of(name),
+                in_force: self.versions.version_of(name),
             })
         });
         machines.collect()

@@ -44,7 +44,7 @@ impl Preamble {
     /// * `Some(None)` if the bytes do not decode. More bytes may be needed.
     /// * `None` if the format version is unknown.
     #[expect(clippy::option_option, reason = "to read on is not to give up")]
-    fn take(bytes: &[u8]) -> Option<Option<(Self, &[u8])>> {
+    fn parse(bytes: &[u8]) -> Option<Option<(Self, &[u8])>> {
         let Ok((mut preamble, remaining)) = postcard::take_from_bytes::<Self>(bytes) else {
             return Some(None);
         };
@@ -116,15 +116,15 @@ impl CheckpointHeader {
     /// Reads the preamble from the first chunks of a stream. Returns it with the rest of the last chunk that was read.
     /// Returns `None` if the stream has an unknown format version or is damaged.
     pub(crate) fn read(chunks: &mut impl Iterator<Item = Vec<u8>>) -> Option<(Self, Vec<u8>)> {
-        let mut head = chunks.next()?;
-        let (preamble, head_bytes) = loop {
-            if let Some((preamble, remaining)) = Preamble::take(&head)? {
-                break (preamble, head.len() - remaining.len());
+        let mut buffer = chunks.next()?;
+        let (preamble, preamble_bytes) = loop {
+            if let Some((preamble, remaining)) = Preamble::parse(&buffer)? {
+                break (preamble, buffer.len() - remaining.len());
             }
             // The preamble did not decode, so it may continue in the next chunk.
-            head.extend(chunks.next()?);
+            buffer.extend(chunks.next()?);
         };
-        head.drain(..head_bytes);
+        buffer.drain(..preamble_bytes);
         let configuration = Configuration::decode(&preamble.configuration).ok()?;
         let created = CreatedRecord {
             incarnation: preamble.incarnation,
@@ -138,7 +138,7 @@ impl CheckpointHeader {
             description: preamble.description,
             configuration: (preamble.configuration_index, configuration),
         };
-        Some((header, head))
+        Some((header, buffer))
     }
 }
 
@@ -154,9 +154,9 @@ impl DecodedStream {
     /// and is not copied.
     pub(crate) fn decode(chunks: VecDeque<Vec<u8>>) -> Option<Self> {
         let mut chunks = chunks.into_iter();
-        let (header, head) = CheckpointHeader::read(&mut chunks)?;
+        let (header, buffer) = CheckpointHeader::read(&mut chunks)?;
         let mut host: VecDeque<Vec<u8>> = chunks.collect();
-        host.push_front(head);
+        host.push_front(buffer);
         Some(Self { header, host })
     }
 }

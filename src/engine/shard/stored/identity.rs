@@ -96,18 +96,18 @@ impl Description {
 
     /// Decodes a description. Returns `None` if the bytes have an unknown format version or are damaged.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (mut known, remaining) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        match known.format {
+        let (mut decoded, remaining) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        match decoded.format {
             FORMAT => {}
-            FORMAT_WITH_SETTINGS => known.settings = Some(remaining.to_vec()),
+            FORMAT_WITH_SETTINGS => decoded.settings = Some(remaining.to_vec()),
             FORMAT_WITH_STAMP => {
                 let (stamp, settings) = remaining.split_first_chunk()?;
-                known.stamp = Stamp::new(u64::from_le_bytes(*stamp));
-                known.settings = (!settings.is_empty()).then(|| settings.to_vec());
+                decoded.stamp = Stamp::new(u64::from_le_bytes(*stamp));
+                decoded.settings = (!settings.is_empty()).then(|| settings.to_vec());
             }
             _ => return None,
         }
-        Some(known)
+        Some(decoded)
     }
 
     /// Creates the `Host` (the machine with its sessions and timers) in the initial state of the group.
@@ -136,7 +136,7 @@ impl Description {
     ///
     /// # Errors
     /// Fails if this binary cannot run the group's machine with these options or settings.
-    pub(crate) fn host_of(
+    pub(crate) fn host_for_replica(
         &self,
         registry: &Registry,
         created: &CreatedRecord,
@@ -160,7 +160,7 @@ impl Description {
     /// * The group is restored from a backup.
     /// * The replica was invited, and the description lacks settings that its format requires.
     pub(crate) fn can_replay_from_start(&self, replica: ReplicaNumber) -> bool {
-        self.seed().is_none() && (self.is_complete() || self.is_first_member(replica))
+        self.seed().is_none() && (self.has_required_settings() || self.is_first_member(replica))
     }
 
     /// Returns the seed, which identifies the initial state of a group that is restored from a backup. Returns `None`
@@ -196,7 +196,7 @@ impl Description {
 
     /// Returns whether the description has all the settings that its format requires. A description that was taken from
     /// a checkpoint lacks them.
-    fn is_complete(&self) -> bool {
+    fn has_required_settings(&self) -> bool {
         let settings = self.settings.as_ref();
         self.format == FORMAT || settings.is_some_and(|settings| !settings.is_empty())
     }
@@ -253,7 +253,7 @@ impl NewReplica {
             keyspace: String::new(),
             machine_version: 1,
             options: genesis.encode(),
-            configuration: configuration_of(
+            configuration: encode_voters(
                 genesis
                     .members()
                     .map(|member| (member.replica, member.node)),
@@ -314,14 +314,14 @@ impl NewReplica {
     /// replica number.
     pub(crate) fn tombstone(proof: &Proof, node: NodeId, incarnation: Incarnation) -> Option<Self> {
         let number = proof.greatest;
-        let last = Configuration {
+        let final_config = Configuration {
             voters: vec![Member { number, node }],
             history: proof.history.clone(),
             ..Configuration::default()
         };
-        last.check().ok()?;
+        final_config.check().ok()?;
         let mut configuration = Vec::new();
-        last.encode(&mut configuration);
+        final_config.encode(&mut configuration);
         let description = Description {
             format: FORMAT_WITH_STAMP,
             created: proof.origin.0,
@@ -351,7 +351,7 @@ impl NewReplica {
         let own = creation.members.iter().find(|member| member.node == node)?;
         let members = creation.members.iter();
         let members = members.map(|member| (member.replica, member.node));
-        let description = Description::of_creation(creation, configuration_of(members));
+        let description = Description::of_creation(creation, encode_voters(members));
         let number = own.replica;
         Some(Self::new(
             creation.group,
@@ -443,7 +443,7 @@ const fn limits_of_first_rules() -> Limits {
 }
 
 /// Encodes a configuration in which all these members vote.
-fn configuration_of(members: impl Iterator<Item = (ReplicaNumber, NodeId)>) -> Vec<u8> {
+fn encode_voters(members: impl Iterator<Item = (ReplicaNumber, NodeId)>) -> Vec<u8> {
     let configuration = Configuration {
         voters: members
             .map(|(number, node)| Member { number, node })

@@ -15,7 +15,7 @@ use crate::shard::stored::checkpoint_format::DecodedStream;
 use crate::shard::stored::identity::Description;
 use crate::storage::payload::CreatedRecord;
 use crate::storage::recovery::{FoundCheckpoint, GroupStatus, LogDamage, Peers, RecoveredGroup};
-use crate::storage::{Disk, Log, StorageError, memory_left_for_states, record};
+use crate::storage::{Disk, Log, StorageError, memory_left_for_group, record};
 use margay_machine::Outline;
 use margay_raft::{Configuration, Position, Standing, TermRun};
 use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Stamp};
@@ -44,7 +44,7 @@ pub enum ReplicaError {
     /// Each chunk of the replica's checkpoint is intact, but the hash of all chunks differs from the hash that the log
     /// has recorded. This counts as damage.
     #[error("the checkpoint of group {group} differs from what was written")]
-    OtherCheckpoint {
+    CheckpointMismatch {
         /// The affected group.
         group: GroupId,
     },
@@ -56,7 +56,7 @@ enum FailureScope {
     /// Only this replica is stopped. The other replicas on the node do not depend on it.
     Replica,
     /// The whole node fails to start.
-    Start,
+    Node,
 }
 
 impl ReplicaError {
@@ -71,7 +71,7 @@ impl ReplicaError {
         match (self, peers) {
             (Self::Unreadable { .. }, Peers::Some | Peers::None)
             | (
-                Self::OtherCheckpoint { .. }
+                Self::CheckpointMismatch { .. }
                 | Self::Storage(
                     StorageError::Record { .. }
                     | StorageError::Misplaced { .. }
@@ -79,8 +79,8 @@ impl ReplicaError {
                 ),
                 Peers::Some,
             ) => FailureScope::Replica,
-            (Self::OtherCheckpoint { .. } | Self::Storage(_), Peers::Some | Peers::None) => {
-                FailureScope::Start
+            (Self::CheckpointMismatch { .. } | Self::Storage(_), Peers::Some | Peers::None) => {
+                FailureScope::Node
             }
         }
     }
@@ -179,7 +179,7 @@ impl RecoveredReplicas {
                             is_lost = !matches!(error, ReplicaError::Unreadable { .. });
                             error.to_string()
                         }
-                        FailureScope::Start => return Err(error),
+                        FailureScope::Node => return Err(error),
                     },
                 },
                 GroupStatus::Damaged { range, reason } => {
@@ -188,8 +188,8 @@ impl RecoveredReplicas {
             };
             let base = read_base(log, &group, ReadExtent::Full).await.ok();
             let members = base.as_ref().and_then(|base| {
-                let known = (base.configuration.0, base.configuration.1.clone());
-                let all = configurations_from(group.group, known, &group.configurations);
+                let base_members = (base.configuration.0, base.configuration.1.clone());
+                let all = configurations_from(group.group, base_members, &group.configurations);
                 all.ok()?.pop().map(|(_, members)| members)
             });
             let description = base.map(|base| base.description);
@@ -250,7 +250,7 @@ impl ReadExtent {
             .as_ref()
             .map_or(0, |it| it.pointer.stream_bytes);
         let is_large = bytes > log.segment_bytes() / DEFERRED_BUILD_DIVISOR;
-        let may_fit = memory_left_for_states(log.disk(), found.group) > bytes;
+        let may_fit = memory_left_for_group(log.disk(), found.group) > bytes;
         match is_large && may_fit && found.group != GroupId::SYSTEM {
             true => Self::Header,
             false => Self::Full,
@@ -268,7 +268,7 @@ pub(crate) fn read_group<D: Disk>(
     let checkpoint = checkpoint.unwrap_or(Position::ZERO);
     let extent = ReadExtent::of(log, found);
     let base = read_base(log, found, extent);
-    let last_entry = last_log_time(log, group, checkpoint.index, found.last.index);
+    let last_entry_time = last_log_time(log, group, checkpoint.index, found.last.index);
     let changes = found.configurations.clone();
     let term_runs = found.term_runs.iter().map(|run| TermRun {
         first: run.first,
@@ -286,8 +286,8 @@ pub(crate) fn read_group<D: Disk>(
     async move {
         let base = base.await?;
         let configurations = configurations_from(group, base.configuration, &changes)?;
-        let log_time_max = match last_entry.await? {
-            LogTime::ZERO => base_log_time(base.host.as_ref()),
+        let log_time_max = match last_entry_time.await? {
+            LogTime::ZERO => checkpoint_log_time(base.host.as_ref()),
             time => time,
         };
         Ok(RecoveredReplica {
@@ -313,7 +313,7 @@ fn read_base<D: Disk>(
     found: &RecoveredGroup,
     extent: ReadExtent,
 ) -> impl Future<Output = Result<BaseState, ReplicaError>> + use<D> {
-    let (group, own) = (found.group, found.identity);
+    let (group, identity) = (found.group, found.identity);
     let created = found.created.as_ref().map(|(created, _)| created.clone());
     let checkpoint = found.checkpoint.as_ref();
     let stream =
@@ -326,10 +326,10 @@ fn read_base<D: Disk>(
         base.is_truncated =
             std::mem::replace(&mut base.checkpoint_bytes, stream_bytes) < stream_bytes;
         // The checkpoint may have been received from another replica, so take this replica's identity from the log.
-        if let Some(own) = own {
-            base.created.incarnation = own.incarnation;
-            base.created.replica = own.replica;
-            base.created.recovery_number = own.recovery_number;
+        if let Some(identity) = identity {
+            base.created.incarnation = identity.incarnation;
+            base.created.replica = identity.replica;
+            base.created.recovery_number = identity.recovery_number;
         }
         Ok(base.with_creation_settings(created.as_ref()))
     }
@@ -428,16 +428,16 @@ fn read_stream<D: Disk>(
 ) -> impl Future<Output = Result<VecDeque<Vec<u8>>, ReplicaError>> + use<D> {
     let pointer = checkpoint.pointer;
     let at = (group, pointer.at.index);
-    let stored = (0..pointer.chunks).map(|number| (number, checkpoint.chunk(number)));
+    let stored = (0..pointer.chunk_count).map(|number| (number, checkpoint.chunk(number)));
     let stored = stored.map(|(number, location)| log.load_chunk_at(at, number, location));
     let (stored, disk): (Vec<_>, D) = (stored.collect(), log.disk().clone());
     async move {
         let (mut chunks, mut hash) = (VecDeque::new(), Xxh3::new());
-        let is_wanted = extent == ReadExtent::Full
-            && memory_left_for_states(&disk, group) > pointer.stream_bytes;
+        let reads_all = extent == ReadExtent::Full
+            && memory_left_for_group(&disk, group) > pointer.stream_bytes;
         for chunk in stored {
             if chunks.len() >= HEADER_CHUNKS
-                && !(is_wanted && memory_left_for_states(&disk, group) > 0)
+                && !(reads_all && memory_left_for_group(&disk, group) > 0)
             {
                 chunks.truncate(HEADER_CHUNKS);
                 return Ok(chunks);
@@ -447,7 +447,7 @@ fn read_stream<D: Disk>(
             chunks.push_back(chunk);
         }
         if hash.digest128().to_le_bytes() != pointer.stream_hash {
-            return Err(ReplicaError::OtherCheckpoint { group });
+            return Err(ReplicaError::CheckpointMismatch { group });
         }
         Ok(chunks)
     }
@@ -478,7 +478,7 @@ fn last_log_time<D: Disk>(
 ///
 /// The time is read from the first chunks, without building the state machine. A replica that cannot build its machine
 /// may still become leader, and must then keep the log time from going backwards.
-fn base_log_time(host: Option<&VecDeque<Vec<u8>>>) -> LogTime {
+fn checkpoint_log_time(host: Option<&VecDeque<Vec<u8>>>) -> LogTime {
     let header: Vec<Vec<u8>> = host
         .into_iter()
         .flatten()
@@ -497,7 +497,7 @@ mod tests {
 
     /// The data of another version is intact, and that version can read it. So only the group waits for it.
     #[test]
-    fn what_this_version_cannot_read_is_a_matter_of_its_group() {
+    fn unreadable_data_stops_only_its_replica() {
         let unreadable = ReplicaError::Unreadable {
             group: GROUP,
             what: "the creation record",
@@ -508,25 +508,25 @@ mod tests {
     }
 
     #[test]
-    fn damage_ends_a_start_where_there_is_no_other_copy() {
+    fn damage_fails_the_node_if_there_is_no_other_copy() {
         let absent = StorageError::Absent {
             group: GROUP,
             index: Index::new(7),
         };
-        let other = ReplicaError::OtherCheckpoint { group: GROUP };
+        let other = ReplicaError::CheckpointMismatch { group: GROUP };
         for damage in [other, absent.into()] {
             assert_eq!(damage.scope(Peers::Some), FailureScope::Replica);
-            assert_eq!(damage.scope(Peers::None), FailureScope::Start);
+            assert_eq!(damage.scope(Peers::None), FailureScope::Node);
         }
     }
 
     #[test]
-    fn a_disk_that_does_not_answer_says_nothing_about_a_replica() {
+    fn an_io_error_fails_the_node_and_not_only_the_replica() {
         let cause = std::io::Error::from_raw_os_error(libc::EMFILE);
         let failed = StorageError::io("read", "segment".as_ref(), cause);
         assert_eq!(
             ReplicaError::from(failed).scope(Peers::Some),
-            FailureScope::Start
+            FailureScope::Node
         );
     }
 }

@@ -39,15 +39,15 @@ impl<S: Environment> Shard<S> {
         self.health.run_checks(groups, context, repairs);
         let have_all_started = self.siblings.ready_count() == context.siblings().count();
         disk_rollback::maintain(groups, context, have_all_started);
-        self.audit.collect(context, |context, records| {
+        self.audit.record_from(context, |context, records| {
             journal::write(groups, context, records, FlushMode::Periodic);
         });
         self.audit.send(&mut SystemGroup::of(groups, context));
         self.access.refresh_grants(groups, context);
-        repairs.request_replacements(context);
+        repairs.request_repairs_if_due(context);
         self.tombstones.ask_about_removals(groups, context, repairs);
         manifest.persist_peers(&SystemGroup::of(groups, context));
-        self.timeouts.follow(groups, context, manifest);
+        self.timeouts.poll(groups, context, manifest);
         self.nodes.persist(context);
         let (system, changes) = (&mut SystemGroup::of(groups, context), &mut self.changes);
         self.nodes.commit_addresses(system, changes, manifest);
@@ -71,7 +71,7 @@ impl<S: Environment> Shard<S> {
         self.context.log.on_time(elapsed);
         self.context.log.reclaim_segments();
         self.retry_creations();
-        self.end_late_gathers();
+        self.expire_gathers();
         self.maintain_map_fallback();
         divergence::fail_if_outvoted(&self.groups, &mut self.context);
     }
@@ -82,7 +82,7 @@ impl<S: Environment> Shard<S> {
     /// A holder may have no replica here any more, only a tombstone (the record of the replica's removal). The
     /// tombstone is then written again at the end of the log, so that it no longer holds the old segment.
     fn visit_groups(&mut self) {
-        let holders = checkpoint::mark_segment_holders(
+        let holders = checkpoint::flag_groups_for_checkpoint(
             &mut self.groups,
             &mut self.context,
             (&self.space, self.health.headroom()),

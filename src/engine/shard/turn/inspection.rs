@@ -29,7 +29,7 @@ pub struct ReplicaView<'a> {
     /// The number of requests that wait for an entry to be applied. It is 0 unless the replica is the leader.
     pub waiters_count: usize,
     /// The number of checkpoints (snapshots) that the replica has received from other replicas and installed.
-    pub refills: u64,
+    pub received_checkpoints: u64,
     /// Whether the replica has sent its state to another member, and still waits for other voters (*witnesses*) to
     /// confirm that this state is correct.
     pub awaits_witness: bool,
@@ -51,7 +51,7 @@ impl<S: Environment> Shard<S> {
             host: &group.machine.host,
             stopped: group.machine.state.stopped(),
             waiters_count: group.leader_state().map_or(0, LeaderState::waiters_count),
-            refills: self.context.log.stream_epoch(group.id()),
+            received_checkpoints: self.context.log.stream_epoch(group.id()),
             awaits_witness: group.awaits_witness(),
         })
     }
@@ -82,7 +82,7 @@ impl<S: Environment> Shard<S> {
 
     /// Returns the cluster id and node id that this node announces when it connects, or `None` if it belongs to no
     /// cluster yet.
-    pub fn membership(&self) -> Option<(ClusterId, NodeId)> {
+    pub fn cluster_and_node(&self) -> Option<(ClusterId, NodeId)> {
         let context = &self.context;
         (!context.cluster.is_zero()).then_some((context.cluster, context.node))
     }
@@ -94,7 +94,10 @@ impl<S: Environment> Shard<S> {
 
     /// Returns the address of this node in the cluster's table of nodes, if the table has the node.
     pub fn known_address(&self) -> Option<&str> {
-        let own = self.context.nodes.row_of(self.context.facts.incarnation);
+        let own = self
+            .context
+            .nodes
+            .row_by_incarnation(self.context.facts.incarnation);
         own.map(|row| row.address.as_str())
     }
 

@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Maximum total size of the requests that a shard holds. Further requests are forwarded immediately.
-/// Test: `so_many_bytes_are_held_and_none_of_a_closed_connection`.
+/// Test: `held_bytes_are_limited_and_closed_connections_are_dropped`.
 const HELD_BYTES_MAX: usize = 32 << 10;
 
 /// The time, in ticks of 10 ms, within which shard 0 must answer a ping.
@@ -53,12 +53,12 @@ pub(crate) struct MapFallback {
     held_bytes: usize,
     /// The requesters that will be answered from the copy, grouped by the optional fields of the map that they
     /// requested. The copy is encoded once for each set of fields.
-    due: BTreeMap<MapFields, Vec<Requester>>,
+    queued: BTreeMap<MapFields, Vec<Requester>>,
 }
 
 impl MapFallback {
     /// Records on shard 0 that a sibling has this version of the map, and is ready for another copy.
-    pub(crate) fn on_copied(&mut self, sibling: ShardId, version: Index) {
+    pub(crate) fn on_copy_acknowledged(&mut self, sibling: ShardId, version: Index) {
         self.versions.insert(sibling, version);
     }
 
@@ -70,8 +70,8 @@ impl MapFallback {
 
     /// Queues a request for the map, to be answered by `answer_from`. Called when this shard handles a held request
     /// itself, after the request has passed the access checks.
-    pub(crate) fn on_map(&mut self, to: Requester, fields: MapFields) {
-        self.due.entry(fields).or_default().push(to);
+    pub(crate) fn queue_map_request(&mut self, to: Requester, fields: MapFields) {
+        self.queued.entry(fields).or_default().push(to);
     }
 
     fn try_hold(&mut self, to: Requester, bytes: &[u8]) -> bool {
@@ -98,7 +98,7 @@ impl MapFallback {
         context: &mut ShardContext<S>,
         copy: &ClusterMap,
     ) {
-        for (fields, to) in std::mem::take(&mut self.due) {
+        for (fields, to) in std::mem::take(&mut self.queued) {
             cluster_map::send_map(context, &to, copy, fields);
         }
     }
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn so_many_bytes_are_held_and_none_of_a_closed_connection() {
+    fn held_bytes_are_limited_and_closed_connections_are_dropped() {
         let [stays, closes] = [1, 2].map(|number| Requester {
             connection: ConnectionId {
                 shard: ShardId::new(1),
@@ -201,11 +201,11 @@ mod tests {
             request: number,
             purpose: Purpose::Output,
         });
-        let (mut stand_in, half) = (MapFallback::default(), vec![0; HELD_BYTES_MAX / 2]);
-        assert!(stand_in.try_hold(stays, &half) && stand_in.try_hold(closes, &half));
-        assert!(!stand_in.try_hold(stays, &[0]));
-        stand_in.on_closed(closes.connection);
-        assert!(stand_in.take_held().iter().map(|it| it.0.request).eq([1]));
-        assert!(stand_in.try_hold(stays, &half));
+        let (mut fallback, half) = (MapFallback::default(), vec![0; HELD_BYTES_MAX / 2]);
+        assert!(fallback.try_hold(stays, &half) && fallback.try_hold(closes, &half));
+        assert!(!fallback.try_hold(stays, &[0]));
+        fallback.on_closed(closes.connection);
+        assert!(fallback.take_held().iter().map(|it| it.0.request).eq([1]));
+        assert!(fallback.try_hold(stays, &half));
     }
 }

@@ -21,7 +21,7 @@
 use crate::shard::control::access::Access;
 use crate::shard::control::audit::Audit;
 use crate::shard::control::boot::RecoveredShard;
-use crate::shard::control::bootstrap::Founding;
+use crate::shard::control::bootstrap::BootstrapState;
 use crate::shard::control::nodes::Departure;
 use crate::shard::control::recovery::promised_ballot::PromisedBallot;
 use crate::shard::control::timeouts::Timeouts;
@@ -61,7 +61,7 @@ pub struct Shard<S: Environment> {
     // Components of the `control` layer, which manages the node and the cluster
     pub(crate) manifest: Manifest<S::Disk>,
     /// Handles the requests that form a new cluster.
-    pub(crate) founding: Founding,
+    pub(crate) founding: BootstrapState,
     /// This node's copy of the table that lists the cluster's nodes.
     pub(crate) nodes: NodeTableCopy<S::Disk>,
     /// Tracks this node's removal from the cluster.
@@ -129,14 +129,14 @@ impl<S: Environment> Shard<S> {
             membership: Membership::new(recovered.manifest.created_up_to),
             recovery_ballot: PromisedBallot::new(recovered.manifest.promised_ballot),
             manifest: Manifest::new(recovered.manifest, recovered.manifest_files),
-            founding: Founding::default(),
+            founding: BootstrapState::default(),
             nodes: recovered.nodes,
             leaving: Departure::default(),
             take_overs: TakeOvers::default(),
             histories: OtherHistories::default(),
             tombstones: Tombstones::default(),
             changes: Changes::default(),
-            repairs: Repairs::new(recovered.found.damaged),
+            repairs: Repairs::new(recovered.replicas.damaged),
             builds: checkpoint::MachineBuilds::default(),
             repacking: Repacker::default(),
             health: Health::new(context.now_ns),
@@ -162,9 +162,9 @@ impl<S: Environment> Shard<S> {
         for damaged in shard.repairs.damaged() {
             shard.context.notices.push(Notice::of_damaged(damaged));
         }
-        shard.restart_replicas(recovered.found.intact);
+        shard.restart_replicas(recovered.replicas.intact);
         shard.context.notify_siblings(|| SiblingPayload::Ready);
-        disk_rollback::resume(&shard.groups, &mut shard.context);
+        disk_rollback::on_shard_start(&shard.groups, &mut shard.context);
         shard.announce_format();
         shard.resume_bootstrap();
         let system = &mut SystemGroup::of(&mut shard.groups, &mut shard.context);
@@ -198,12 +198,12 @@ impl<S: Environment> Shard<S> {
         self.turns += 1;
         self.context.begin_turn();
         while let Some(done) = self.context.next_cold_result() {
-            self.on_cold_done(done);
+            self.on_cold_result(done);
         }
     }
 
     /// Passes the result of a cold task to the component that started the task.
-    fn on_cold_done(&mut self, done: ColdResult<S::Disk>) {
+    fn on_cold_result(&mut self, done: ColdResult<S::Disk>) {
         let (groups, context, builds) = (&mut self.groups, &mut self.context, &mut self.builds);
         let repairs = &mut self.repairs;
         match done {
@@ -256,7 +256,9 @@ impl<S: Environment> Shard<S> {
                 replica,
                 result,
             } => self.with_replica(id, replica, |it, context| it.on_reloaded(context, result)),
-            ColdResult::Built { group, result } => builds.on_read(groups, context, group, result),
+            ColdResult::Decoded { group, result } => {
+                builds.on_decoded(groups, context, group, result)
+            }
             ColdResult::SegmentsGone(segments) => {
                 repairs.on_segments_gone(context, &segments);
                 self.stop.advance(groups, context, repairs);
@@ -285,24 +287,24 @@ impl<S: Environment> Shard<S> {
         purpose: LoadPurpose,
         result: Result<LoadedEntries, StorageError>,
     ) {
-        schedule::give_load_slots(&mut self.groups, &mut self.context);
+        schedule::on_disk_read_done(&mut self.groups, &mut self.context);
         let result = result.inspect_err(|error| self.context.on_read_error(error));
         self.with_replica(group, replica, |it, context| {
             it.on_loaded(context, purpose, result)
         });
     }
 
-    /// Calls `take` with the replica that started a cold task. Does nothing if that replica has been replaced or
+    /// Calls `handle` with the replica that started a cold task. Does nothing if that replica has been replaced or
     /// deleted meanwhile.
     fn with_replica(
         &mut self,
         id: GroupId,
         replica: ReplicaNumber,
-        take: impl FnOnce(&mut Group, &mut ShardContext<S>),
+        handle: impl FnOnce(&mut Group, &mut ShardContext<S>),
     ) {
         let group = self.groups.get_mut(&id);
         if let Some(group) = group.filter(|it| it.replica.number() == replica) {
-            take(group, &mut self.context);
+            handle(group, &mut self.context);
         }
     }
 
@@ -352,7 +354,7 @@ impl<S: Environment> Shard<S> {
         self.has_system_applied |= schedule::apply_groups(&mut self.groups, &mut self.context);
         if std::mem::take(&mut self.has_system_applied) {
             let (groups, context) = (&mut self.groups, &mut self.context);
-            upgrade::learn(groups, context, &self.space, &self.repairs);
+            upgrade::learn_versions(groups, context, &self.space, &self.repairs);
             self.access.refresh_grants(groups, context);
             leader_balance::refresh_policies(groups, context);
             self.apply_system_changes();
@@ -374,7 +376,8 @@ impl<S: Environment> Shard<S> {
     /// work early is faster, because the groups' data is still in the CPU caches. Called after inputs that may have
     /// given a group work.
     pub(crate) fn serve_if_many(&mut self) {
-        self.has_system_applied |= schedule::serve_if_many(&mut self.groups, &mut self.context);
+        self.has_system_applied |=
+            schedule::serve_early_if_many(&mut self.groups, &mut self.context);
     }
 
     /// Returns whether the shard has work to do even without new input. If so, the next turn should begin immediately.
@@ -412,14 +415,14 @@ impl<S: Environment> Shard<S> {
         let StopPhase::HandingOver { until_tick, .. } = self.stop else {
             return false;
         };
-        let is_shared_leader = |group: &Group| {
+        let must_hand_over = |group: &Group| {
             group.replica.is_leader()
                 && group.replica.configuration().voters.len() > 1
                 && !group.is_set_aside()
         };
         self.context.alarms.tick() >= until_tick
             || !(self.audit.has_pending(&self.context)
-                || self.groups.values().any(|it| is_shared_leader(it)))
+                || self.groups.values().any(|it| must_hand_over(it)))
     }
 
     /// Takes the error that prevents this shard from continuing, if there is any. Each error is returned only once.

@@ -25,12 +25,12 @@ pub(crate) enum StopPhase {
         until_tick: u64,
         /// The log's total of written bytes, and the tick at which that total last changed. Used to detect a stalled
         /// rewrite.
-        written: (u64, u64),
+        last_progress: (u64, u64),
     },
     HandingOver {
         until_tick: u64,
         /// Whether the wait for the rewrite timed out.
-        has_given_up: bool,
+        rewrite_timed_out: bool,
     },
 }
 
@@ -49,7 +49,8 @@ impl StopPhase {
         match self {
             Self::Rewriting { .. } => Some(RewriteStatus::Awaited),
             Self::HandingOver {
-                has_given_up: true, ..
+                rewrite_timed_out: true,
+                ..
             } => Some(RewriteStatus::GivenUp),
             Self::Running | Self::CheckingFiles { .. } | Self::HandingOver { .. } => None,
         }
@@ -77,22 +78,22 @@ impl StopPhase {
         if let Self::CheckingFiles { until_tick } = *self
             && (!repairs.is_checking_files() || tick >= until_tick)
         {
-            let (until_tick, written) = (tick + STOP_REWRITE_TICKS_MAX, (0, tick));
+            let (until_tick, last_progress) = (tick + STOP_REWRITE_TICKS_MAX, (0, tick));
             *self = Self::Rewriting {
                 until_tick,
-                written,
+                last_progress,
             };
         }
         if let Self::Rewriting {
             until_tick,
-            written,
+            last_progress,
         } = self
         {
-            if context.log.written_bytes() != written.0 {
-                *written = (context.log.written_bytes(), tick);
+            if context.log.written_bytes() != last_progress.0 {
+                *last_progress = (context.log.written_bytes(), tick);
             }
             let is_rewriting = repairs.is_rewriting(context);
-            if is_rewriting && tick < (*until_tick).min(written.1 + STOP_REWRITE_IDLE_TICKS) {
+            if is_rewriting && tick < (*until_tick).min(last_progress.1 + STOP_REWRITE_IDLE_TICKS) {
                 return;
             }
             if is_rewriting {
@@ -101,7 +102,7 @@ impl StopPhase {
             let until_tick = tick + STOP_TICKS_MAX.min(STOP_TICKS + context.timing.extra_ticks());
             *self = Self::HandingOver {
                 until_tick,
-                has_given_up: is_rewriting,
+                rewrite_timed_out: is_rewriting,
             };
         }
         if *self != Self::Running {

@@ -41,7 +41,7 @@ struct InFlightWrite {
     /// up to that sequence are covered.
     durable_at_submit: u64,
     /// The writes of Raft groups that are durable once this batch is durable.
-    groups: Vec<(GroupId, WriteId)>,
+    group_writes: Vec<(GroupId, WriteId)>,
     is_completed: bool,
 }
 
@@ -49,7 +49,7 @@ struct InFlightWrite {
 #[derive(Debug)]
 pub(crate) struct DurableBatch {
     /// The writes of Raft groups that became durable with this batch.
-    pub(crate) groups: Vec<(GroupId, WriteId)>,
+    pub(crate) group_writes: Vec<(GroupId, WriteId)>,
 }
 
 /// The writes in flight of one log, and how far its batches are durable and covered.
@@ -67,20 +67,20 @@ pub(crate) struct GroupCommit {
 }
 
 impl GroupCommit {
-    /// Creates the state after a restart. `restart` describes the batch that recovery wrote, which is already durable.
-    /// All batches up to the sequence `covered` are covered.
-    pub(crate) fn new(writes_max: usize, restart: WitnessItem, covered: u64) -> Self {
+    /// Creates the state after a restart. `restart_batch` describes the batch that recovery wrote, which is already
+    /// durable. All batches up to the sequence `covered` are covered.
+    pub(crate) fn new(writes_max: usize, restart_batch: WitnessItem, covered: u64) -> Self {
         assert!(
-            covered < restart.sequence,
+            covered < restart_batch.sequence,
             "batch {covered} is covered, and the restart batch is {}",
-            restart.sequence
+            restart_batch.sequence
         );
         Self {
             writes_max,
             in_flight: VecDeque::new(),
-            durable: restart.sequence,
+            durable: restart_batch.sequence,
             covered,
-            unwitnessed: vec![(WriteKind::Ordinary, restart)],
+            unwitnessed: vec![(WriteKind::Ordinary, restart_batch)],
         }
     }
 
@@ -95,7 +95,7 @@ impl GroupCommit {
     }
 
     /// Returns whether a write slot is free for a batch with records.
-    pub(crate) fn has_slot(&self) -> bool {
+    pub(crate) fn has_free_slot(&self) -> bool {
         let ordinary = self
             .in_flight
             .iter()
@@ -149,13 +149,13 @@ impl GroupCommit {
         })
     }
 
-    /// Records that the write of the batch described by `item` has started. `on_completed` returns `groups` once the
-    /// batch is durable.
+    /// Records that the write of the batch described by `item` has started. `on_completed` returns `group_writes` once
+    /// the batch is durable.
     pub(crate) fn on_submitted(
         &mut self,
         kind: WriteKind,
         item: WitnessItem,
-        groups: Vec<(GroupId, WriteId)>,
+        group_writes: Vec<(GroupId, WriteId)>,
     ) {
         let newest = self
             .in_flight
@@ -171,7 +171,7 @@ impl GroupCommit {
             kind,
             item,
             durable_at_submit,
-            groups,
+            group_writes,
             is_completed: false,
         });
     }
@@ -194,8 +194,8 @@ impl GroupCommit {
         write.is_completed = true;
         let mut durable = Vec::new();
         if mutant::is(Mutant::DurableOutOfOrder) {
-            let groups = std::mem::take(&mut write.groups);
-            durable.push(DurableBatch { groups });
+            let group_writes = std::mem::take(&mut write.group_writes);
+            durable.push(DurableBatch { group_writes });
         }
         while self
             .in_flight
@@ -209,7 +209,7 @@ impl GroupCommit {
             self.covered = self.covered.max(write.durable_at_submit);
             self.unwitnessed.push((write.kind, write.item));
             durable.push(DurableBatch {
-                groups: write.groups,
+                group_writes: write.group_writes,
             });
         }
         assert!(self.covered < self.durable, "a batch cannot cover itself");
@@ -240,8 +240,8 @@ mod tests {
 
     fn submit(commit: &mut GroupCommit, sequence: u64) {
         let group = GroupId::new(u32::try_from(sequence).unwrap());
-        let groups = vec![(group, WriteId(sequence))];
-        commit.on_submitted(WriteKind::Ordinary, item(sequence), groups);
+        let group_writes = vec![(group, WriteId(sequence))];
+        commit.on_submitted(WriteKind::Ordinary, item(sequence), group_writes);
     }
 
     #[test]
@@ -249,21 +249,21 @@ mod tests {
         let mut commit = GroupCommit::new(2, item(1), 0);
         submit(&mut commit, 2);
         submit(&mut commit, 3);
-        assert!(!commit.has_slot());
+        assert!(!commit.has_free_slot());
         assert!(commit.on_completed(3).is_empty());
         assert_eq!(commit.durable(), 1);
         let durable = commit.on_completed(2);
-        let groups: Vec<_> = durable
+        let group_writes: Vec<_> = durable
             .into_iter()
-            .flat_map(|durable| durable.groups)
+            .flat_map(|durable| durable.group_writes)
             .collect();
-        let numbers: Vec<u64> = groups.iter().map(|(_, write)| write.0).collect();
-        assert_eq!(numbers, [2, 3]);
+        let write_ids: Vec<u64> = group_writes.iter().map(|(_, write)| write.0).collect();
+        assert_eq!(write_ids, [2, 3]);
         assert_eq!(commit.durable(), 3);
     }
 
     #[test]
-    fn a_batch_is_covered_by_the_next_durable_one_that_names_it() {
+    fn a_batch_is_covered_once_its_witness_is_durable() {
         let mut commit = GroupCommit::new(1, item(1), 0);
         assert!(commit.take_witness().is_some());
         submit(&mut commit, 2);
@@ -278,11 +278,11 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_witness_takes_no_slot_and_wants_no_witness() {
+    fn an_idle_witness_takes_no_slot_and_needs_no_witness() {
         let mut commit = GroupCommit::new(1, item(1), 0);
         commit.take_witness();
         commit.on_submitted(WriteKind::IdleWitness, item(2), Vec::new());
-        assert!(commit.has_slot());
+        assert!(commit.has_free_slot());
         commit.on_completed(2);
         assert!(!commit.needs_witness());
         assert_eq!(commit.covered(), 1);
@@ -290,7 +290,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "is not under way")]
-    fn a_completion_that_nobody_waits_for_is_our_own_mistake() {
+    fn completing_a_write_that_is_not_in_flight_panics() {
         GroupCommit::new(1, item(1), 0).on_completed(7);
     }
 }

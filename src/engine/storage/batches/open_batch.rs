@@ -69,7 +69,7 @@ pub struct SealContext {
     /// The sequence of the last durable batch. All earlier batches are durable too.
     pub durable_sequence: u64,
     /// Hash of the previous batch's header.
-    pub previous: HeaderHash,
+    pub previous_hash: HeaderHash,
     /// The exact size that the sealed batch must have, if the offset of the next batch is already fixed. With `None`,
     /// the batch is padded to the next multiple of `WRITE_UNIT_BYTES`.
     pub length: Option<usize>,
@@ -184,7 +184,7 @@ impl OpenBatch {
     /// Returns the size on disk of a batch with one record of `record_bytes` bytes and a witness of `witness_bytes`
     /// bytes.
     #[must_use]
-    pub fn bytes_min(record_bytes: usize, witness_bytes: usize) -> usize {
+    pub fn bytes_for_one_record(record_bytes: usize, witness_bytes: usize) -> usize {
         let directory = directory::directory_bytes(1);
         (BATCH_HEADER_BYTES + record_bytes + directory + witness_bytes)
             .next_multiple_of(WRITE_UNIT_BYTES)
@@ -222,7 +222,7 @@ impl OpenBatch {
     /// Returns whether another record fits. `record_bytes` is its size, including padding.
     #[must_use]
     pub fn has_space(&self, record_bytes: usize) -> bool {
-        self.runs.len() < self.runs_max && self.bytes_with(record_bytes, 1) <= self.bytes_max
+        self.runs.len() < self.runs_max && self.sealed_bytes_with(record_bytes, 1) <= self.bytes_max
     }
 
     /// Returns whether a record of `record_bytes` fits, and leaves space for a second record of `reserved_bytes`. If
@@ -230,7 +230,7 @@ impl OpenBatch {
     pub(crate) fn has_space_for_two(&self, record_bytes: usize, reserved_bytes: usize) -> bool {
         let runs = if reserved_bytes == 0 { 1 } else { 2 };
         self.runs.len() + runs <= self.runs_max
-            && self.bytes_with(record_bytes + reserved_bytes, runs) <= self.bytes_max
+            && self.sealed_bytes_with(record_bytes + reserved_bytes, runs) <= self.bytes_max
     }
 
     /// Returns whether a record of `record_bytes` fits, and leaves space for two more records with a total size of
@@ -245,7 +245,7 @@ impl OpenBatch {
     /// Returns the size that the batch would have if it were sealed now, with a witness of the maximum size.
     #[must_use]
     pub fn sealed_bytes_max(&self) -> usize {
-        self.bytes_with(0, 0)
+        self.sealed_bytes_with(0, 0)
     }
 
     /// Returns whether the directory has reached its maximum number of runs.
@@ -267,10 +267,10 @@ impl OpenBatch {
     }
 
     /// Returns what `sealed_bytes_max` would be after adding `record_bytes` of records and `runs` more runs.
-    fn bytes_with(&self, record_bytes: usize, runs: usize) -> usize {
+    fn sealed_bytes_with(&self, record_bytes: usize, runs: usize) -> usize {
         let records = self.block.written_bytes() - self.start + record_bytes;
-        let behind = self.directory_bytes() + runs * RUN_BYTES + self.witness_bytes_max;
-        (records + behind).next_multiple_of(WRITE_UNIT_BYTES)
+        let trailer_bytes = self.directory_bytes() + runs * RUN_BYTES + self.witness_bytes_max;
+        (records + trailer_bytes).next_multiple_of(WRITE_UNIT_BYTES)
     }
 
     /// Appends a record. Its payload consists of `pieces`, each of which is copied once.
@@ -426,7 +426,7 @@ impl OpenBatch {
             witness_checksum: witness
                 .first_chunk()
                 .map_or(0, |bytes| u32::from_le_bytes(*bytes)),
-            previous: context.previous,
+            previous_hash: context.previous_hash,
         };
         let sealed = self.fill_headers(context, &header, directory);
         (sealed, self.block)
@@ -447,7 +447,7 @@ impl OpenBatch {
                 size_bytes: context.segment_bytes,
                 first_sequence: self.sequence,
                 recovery_epoch: context.recovery_epoch,
-                previous: context.previous,
+                previous_hash: context.previous_hash,
             }
             .encode(),
         };
@@ -508,7 +508,7 @@ mod tests {
             offset,
             segment_bytes: 1 << 20,
             durable_sequence: 6,
-            previous: HeaderHash([5; 16]),
+            previous_hash: HeaderHash([5; 16]),
             length: None,
         }
     }
@@ -531,7 +531,7 @@ mod tests {
         assert_eq!(view.hash(), sealed.item.hash);
         let runs = view.directory().unwrap().runs;
         assert_eq!(runs.iter().map(|run| run.count).collect::<Vec<_>>(), [2, 1]);
-        let indexes: Vec<u64> = record::records(view.record_bytes())
+        let indexes: Vec<u64> = record::records(view.encoded_records())
             .map(|record| record.unwrap().index().number())
             .collect();
         assert_eq!(indexes, [1, 2, 1]);
@@ -539,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_keeps_room_for_directory_and_witness() {
+    fn a_batch_reserves_space_for_directory_and_witness() {
         let mut batch = open(BatchPrefix::Nothing);
         let payload = [0; 100];
         let mut index = 1;
@@ -571,7 +571,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_directory_closes_the_batch() {
+    fn a_batch_with_a_full_directory_has_no_space() {
         let block = Block::with_capacity(1 << 20);
         let mut batch = OpenBatch::new(block, BatchPrefix::Nothing, 7, 1 << 20, 0);
         let mut count = 0;
@@ -583,7 +583,7 @@ mod tests {
     }
 
     #[test]
-    fn no_view_of_a_damaged_batch_panics_and_headers_bind_what_they_name() {
+    fn damage_never_panics_and_is_detected_in_directory_and_witness() {
         let mut batch = open(BatchPrefix::Nothing);
         for index in 1..20 {
             batch.append(&fields(index % 2, u64::from(index)), &[&[0xA5; 40]]);
@@ -609,9 +609,9 @@ mod tests {
                     header.witness_offset + header.witness_length,
                 )
             };
-            let is_named = (directory as usize..end as usize).contains(&at);
-            assert_eq!(is_intact, !is_named, "byte {at}");
-            let _ = record::records(view.record_bytes()).count();
+            let is_in_directory_or_witness = (directory as usize..end as usize).contains(&at);
+            assert_eq!(is_intact, !is_in_directory_or_witness, "byte {at}");
+            let _ = record::records(view.encoded_records()).count();
         }
     }
 

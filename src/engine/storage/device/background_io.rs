@@ -50,7 +50,7 @@ impl Timeline {
     }
 
     /// Returns the nanoseconds from `now_ns` until the last span ends, or 0 if it has ended.
-    pub(super) fn ahead_ns(&self, now_ns: u64) -> u64 {
+    pub(super) fn remaining_ns(&self, now_ns: u64) -> u64 {
         self.0.load(Ordering::Relaxed).saturating_sub(now_ns)
     }
 
@@ -62,9 +62,9 @@ impl Timeline {
 
 /// One timeline of booked pauses for each kind of background I/O, shared by the shards of a node.
 #[derive(Debug, Default)]
-pub struct BackgroundIoBudgets([Timeline; BACKGROUND_IO_KINDS]);
+pub struct BackgroundIoTimelines([Timeline; BACKGROUND_IO_KINDS]);
 
-impl BackgroundIoBudgets {
+impl BackgroundIoTimelines {
     /// Books a pause of `pause_ns` after all earlier pauses of the same kind of I/O. Returns the nanoseconds until the
     /// pause begins.
     pub fn book(&self, io_kind: BackgroundIo, pause_ns: u64, now_ns: u64) -> u64 {
@@ -78,28 +78,28 @@ mod tests {
 
     /// The pieces that each shard does in the time of 3,200 pauses.
     fn pieces(shards: usize) -> Vec<u64> {
-        let (budgets, mut shards) = (BackgroundIoBudgets::default(), vec![(0, 0); shards]);
+        let (timelines, mut shards) = (BackgroundIoTimelines::default(), vec![(0, 0); shards]);
         while let Some((now_ns, pieces)) = shards.iter_mut().min().filter(|it| it.0 < 32_000) {
-            *now_ns += budgets.book(BackgroundIo::Filling, 10, *now_ns) + 10;
+            *now_ns += timelines.book(BackgroundIo::Filling, 10, *now_ns) + 10;
             *pieces += u64::from(*now_ns <= 32_000);
         }
         shards.into_iter().map(|it| it.1).collect()
     }
 
     #[test]
-    fn busy_shards_share_a_budget_evenly_and_a_single_one_has_it_all() {
+    fn busy_shards_share_the_rate_evenly_and_a_lone_shard_gets_all_of_it() {
         assert_eq!(pieces(1), [3_200]);
         assert_eq!(pieces(32), [100; 32]);
     }
 
     #[test]
-    fn a_budget_is_of_one_chore_and_is_not_saved_up() {
-        let budgets = BackgroundIoBudgets::default();
-        let chores = [
+    fn each_kind_has_its_own_timeline_and_idle_time_is_not_saved() {
+        let timelines = BackgroundIoTimelines::default();
+        let kinds = [
             BackgroundIo::Filling,
             BackgroundIo::Scrub,
             BackgroundIo::Filling,
         ];
-        assert_eq!(chores.map(|it| budgets.book(it, 10, 500)), [0, 0, 10]);
+        assert_eq!(kinds.map(|it| timelines.book(it, 10, 500)), [0, 0, 10]);
     }
 }

@@ -30,9 +30,9 @@ use std::rc::Rc;
 
 /// Returns whether all bytes are zero. Compares eight bytes at a time, for speed.
 #[must_use]
-pub fn is_blank(bytes: &[u8]) -> bool {
-    let (before, words, behind) = bytemuck::pod_align_to::<u8, u64>(bytes);
-    words.iter().all(|word| *word == 0) && before.iter().chain(behind).all(|byte| *byte == 0)
+pub fn is_all_zeros(bytes: &[u8]) -> bool {
+    let (before, words, after) = bytemuck::pod_align_to::<u8, u64>(bytes);
+    words.iter().all(|word| *word == 0) && before.iter().chain(after).all(|byte| *byte == 0)
 }
 
 /// An owned allocation that is aligned for direct I/O.
@@ -104,7 +104,7 @@ impl Block {
     #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
         let region = Region::new(capacity.next_multiple_of(WRITE_UNIT_BYTES));
-        Self::of(Memory {
+        Self::from_memory(Memory {
             region: Some(region),
             pool: None,
         })
@@ -130,7 +130,7 @@ impl Block {
         block
     }
 
-    fn of(memory: Memory) -> Self {
+    fn from_memory(memory: Memory) -> Self {
         Self {
             part: 0..memory.region().capacity,
             memory: Rc::new(memory),
@@ -142,7 +142,7 @@ impl Block {
     /// Returns the offset in the underlying memory at which this block ends. For a block that starts at offset 0, this
     /// is its capacity. Only a block returned by `split_off` can start elsewhere.
     #[must_use]
-    pub fn capacity_bytes(&self) -> usize {
+    pub fn end_offset(&self) -> usize {
         self.part.end
     }
 
@@ -156,7 +156,7 @@ impl Block {
     /// Returns the number of bytes that can still be appended.
     #[must_use]
     pub fn remaining_bytes(&self) -> usize {
-        self.capacity_bytes() - self.written
+        self.end_offset() - self.written
     }
 
     /// Shortens the block so that it ends at offset `end`, and returns the remainder as a separate block. Offsets in
@@ -246,8 +246,8 @@ impl Block {
             "{range:?} is not written"
         );
         if let Some(hole) = &self.hole {
-            let apart = range.end <= hole.start || hole.end <= range.start;
-            assert!(apart, "{range:?} touches the hole {hole:?}");
+            let avoids_hole = range.end <= hole.start || hole.end <= range.start;
+            assert!(avoids_hole, "{range:?} touches the hole {hole:?}");
         }
         Slice {
             memory: Rc::clone(&self.memory),
@@ -292,7 +292,7 @@ impl Block {
 
     /// Returns whether a slice or another block shares this block's memory.
     #[must_use]
-    pub fn is_lent(&self) -> bool {
+    pub fn is_shared(&self) -> bool {
         Rc::strong_count(&self.memory) > 1
     }
 
@@ -330,7 +330,7 @@ impl fmt::Debug for Block {
             formatter,
             "Block({} of {} bytes)",
             self.written,
-            self.capacity_bytes()
+            self.end_offset()
         )
     }
 }
@@ -433,7 +433,7 @@ impl Pool {
             }
             None => return None,
         };
-        Some(Block::of(Memory {
+        Some(Block::from_memory(Memory {
             region: Some(region),
             pool: Some(Rc::clone(&self.state)),
         }))
@@ -479,7 +479,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_parts_of_a_block_grow_apart_and_return_together() {
+    fn split_blocks_grow_independently_and_return_to_the_pool_together() {
         let pool = Pool::new(8192, 8192);
         let mut block = pool.try_take().unwrap();
         block.append(b"first");
@@ -499,18 +499,18 @@ mod tests {
     }
 
     #[test]
-    fn one_byte_anywhere_makes_it_written() {
+    fn a_nonzero_byte_is_detected_at_any_position() {
         let mut bytes = [0_u8; 37];
-        assert!(is_blank(&bytes[1..]));
+        assert!(is_all_zeros(&bytes[1..]));
         for at in 1..bytes.len() {
             bytes[at] = 1;
-            assert!(!is_blank(&bytes[1..]), "byte {at}");
+            assert!(!is_all_zeros(&bytes[1..]), "byte {at}");
             bytes[at] = 0;
         }
     }
 
     #[test]
-    fn what_is_lent_stays_while_the_block_grows() {
+    fn a_slice_is_unchanged_while_its_block_grows() {
         let mut block = Block::with_capacity(100);
         let start = block.append(b"first");
         let slice = block.slice(start..block.written_bytes());
@@ -523,7 +523,7 @@ mod tests {
     #[test]
     fn memory_is_aligned_for_direct_writes() {
         let block = Block::with_capacity(1);
-        assert_eq!(block.capacity_bytes(), WRITE_UNIT_BYTES);
+        assert_eq!(block.end_offset(), WRITE_UNIT_BYTES);
         assert!(
             block
                 .bytes()
@@ -538,10 +538,10 @@ mod tests {
         let mut block = Block::with_capacity(100);
         block.reserve_hole(3);
         block.append(b"behind");
-        let behind = block.slice(3..9);
+        let after = block.slice(3..9);
         block.fill_hole(b"abc");
         assert_eq!(&block.as_slice()[..], b"abcbehind");
-        assert_eq!(&behind[..], b"behind");
+        assert_eq!(&after[..], b"behind");
     }
 
     #[test]
@@ -554,14 +554,14 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "a lent block cannot be changed")]
-    fn a_lent_block_is_not_read_into() {
+    fn a_shared_block_cannot_be_borrowed_mutably() {
         let mut block = Block::for_reading(10);
         let _lent = block.as_slice();
         block.bytes_mut();
     }
 
     #[test]
-    fn a_pool_is_bounded_and_takes_back_what_nobody_holds() {
+    fn a_pool_is_bounded_and_reuses_unreferenced_memory() {
         let pool = Pool::new(4096, 8192);
         let first = pool.try_take().unwrap();
         let mut second = pool.try_take().unwrap();

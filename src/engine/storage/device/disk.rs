@@ -152,10 +152,11 @@ pub trait Disk: Clone + 'static {
     }
 
     /// Returns how long background work should pause after an I/O of `bytes`. The pause is computed from the disk
-    /// budget if there is one, and is `usual` otherwise.
-    fn background_io_pause(&self, bytes: usize, usual: Duration) -> Duration {
-        self.budget()
-            .map_or(usual, |it| it.background_io_pause(bytes as u64, usual))
+    /// budget if there is one, and is `default_pause` otherwise.
+    fn background_io_pause(&self, bytes: usize, default_pause: Duration) -> Duration {
+        self.budget().map_or(default_pause, |it| {
+            it.background_io_pause(bytes as u64, default_pause)
+        })
     }
 
     /// *Books* a pause of background work: appends it to a queue of pauses that all shards of the node share. Queued
@@ -186,13 +187,16 @@ pub trait Disk: Clone + 'static {
         is_urgent: impl Fn() -> bool,
     ) -> impl Future<Output = ()> {
         async move {
-            let mut left = if is_urgent() || pause.is_zero() {
+            let mut remaining = if is_urgent() || pause.is_zero() {
                 Duration::ZERO
             } else {
                 self.book_pause(io_kind, pause)
             };
-            while !left.is_zero() && !is_urgent() && self.pause(left.min(pause)).await.is_ok() {
-                left = left.saturating_sub(pause);
+            while !remaining.is_zero()
+                && !is_urgent()
+                && self.pause(remaining.min(pause)).await.is_ok()
+            {
+                remaining = remaining.saturating_sub(pause);
             }
         }
     }
@@ -217,7 +221,7 @@ pub trait Disk: Clone + 'static {
 ///
 /// Returns `u64::MAX` if the memory use is unknown. The system group, which holds the cluster's metadata, also gets
 /// `u64::MAX`.
-pub(crate) fn memory_left_for_states(disk: &impl Disk, group: GroupId) -> u64 {
+pub(crate) fn memory_left_for_group(disk: &impl Disk, group: GroupId) -> u64 {
     let usage = disk.memory().filter(|_| group != GroupId::SYSTEM);
     usage.map_or(u64::MAX, |it| it.bytes_below(MEMORY_EXHAUSTED_PERCENT))
 }

@@ -44,7 +44,7 @@ pub struct DiskBudget {
     /// The booked pauses of background I/O.
     background_io: Timeline,
     /// The debt on the bandwidth limit, as of the start of the most recent I/O.
-    backlog_ns: AtomicU64,
+    bandwidth_debt_ns: AtomicU64,
     /// The time from which the logs count as idle, unless a log books another write before then.
     idle_from_ns: AtomicU64,
 }
@@ -53,27 +53,27 @@ impl DiskBudget {
     /// Creates a budget that uses `DISK_BUDGET_PERCENT` of the given limits. Returns `None` if neither limit is given.
     #[must_use]
     pub fn new(iops: Option<u64>, bytes_per_second: Option<u64>) -> Option<Self> {
-        let second_ns = 100_000_000_000 / DISK_BUDGET_PERCENT;
+        let scaled_second_ns = 100_000_000_000 / DISK_BUDGET_PERCENT;
         iops.or(bytes_per_second).map(|_| Self {
-            operation_ns: iops.map_or(0, |it| second_ns.div_ceil(it)),
-            mebibyte_ns: bytes_per_second.map_or(0, |it| (second_ns << 20).div_ceil(it)),
+            operation_ns: iops.map_or(0, |it| scaled_second_ns.div_ceil(it)),
+            mebibyte_ns: bytes_per_second.map_or(0, |it| (scaled_second_ns << 20).div_ceil(it)),
             ..Self::default()
         })
     }
 
     /// Returns the time that an I/O of `bytes` costs under the IOPS limit. A large I/O counts as several operations.
-    const fn operations_ns(&self, bytes: u64) -> u64 {
+    const fn iops_time_ns(&self, bytes: u64) -> u64 {
         bytes.div_ceil(DISK_OPERATION_BYTES) * self.operation_ns
     }
 
     /// Returns the time that an I/O of `bytes` costs under the bandwidth limit.
-    const fn bytes_ns(&self, bytes: u64) -> u64 {
+    const fn bandwidth_time_ns(&self, bytes: u64) -> u64 {
         (bytes * self.mebibyte_ns) >> 20
     }
 
     /// Returns the time that an I/O of `bytes` costs under the stricter of the two limits.
     pub(crate) fn cost_ns(&self, bytes: u64) -> u64 {
-        self.operations_ns(bytes).max(self.bytes_ns(bytes))
+        self.iops_time_ns(bytes).max(self.bandwidth_time_ns(bytes))
     }
 
     /// Books the next write of a log in advance. Its size is not known yet, so it counts as one operation; `charge`
@@ -81,7 +81,7 @@ impl DiskBudget {
     /// `DISK_BURST_NS` causes no wait.
     pub(crate) fn book_write(&self, now_ns: u64) -> u64 {
         self.idle_from_ns.store(now_ns + IDLE_NS, Relaxed);
-        let bytes_ns = self.bytes.ahead_ns(now_ns + DISK_BURST_NS);
+        let bytes_ns = self.bytes.remaining_ns(now_ns + DISK_BURST_NS);
         self.operations
             .book(self.operation_ns, now_ns)
             .max(bytes_ns)
@@ -92,9 +92,11 @@ impl DiskBudget {
     pub(crate) fn charge(&self, bytes: u64, is_booked: bool, now_ns: u64) {
         let booked_ns = u64::from(is_booked) * self.operation_ns;
         self.operations
-            .book(self.operations_ns(bytes).saturating_sub(booked_ns), now_ns);
-        self.backlog_ns
-            .store(self.bytes.book(self.bytes_ns(bytes), now_ns), Relaxed);
+            .book(self.iops_time_ns(bytes).saturating_sub(booked_ns), now_ns);
+        self.bandwidth_debt_ns.store(
+            self.bytes.book(self.bandwidth_time_ns(bytes), now_ns),
+            Relaxed,
+        );
         self.operations.truncate_at(now_ns + DISK_DEBT_NS_MAX);
         self.bytes.truncate_at(now_ns + DISK_DEBT_NS_MAX);
     }
@@ -102,8 +104,8 @@ impl DiskBudget {
     /// Returns the debt on the IOPS limit or on the bandwidth limit, whichever is greater.
     pub(crate) fn debt_ns(&self, now_ns: u64) -> u64 {
         self.operations
-            .ahead_ns(now_ns)
-            .max(self.bytes.ahead_ns(now_ns))
+            .remaining_ns(now_ns)
+            .max(self.bytes.remaining_ns(now_ns))
     }
 
     /// Returns how long the disk needs to work off its debt and then do a log write of `bytes`. If this time is too
@@ -114,7 +116,7 @@ impl DiskBudget {
     pub(crate) fn drain_time_ns(&self, bytes: u64, now_ns: u64) -> u64 {
         match bytes > DISK_OPERATION_BYTES {
             true => self.debt_ns(now_ns) + self.cost_ns(bytes),
-            false => self.bytes.ahead_ns(now_ns) + self.bytes_ns(bytes),
+            false => self.bytes.remaining_ns(now_ns) + self.bandwidth_time_ns(bytes),
         }
     }
 
@@ -124,11 +126,11 @@ impl DiskBudget {
     /// The I/O is booked piece by piece. Debt lengthens the interval between two pieces, to at most three times the
     /// normal interval.
     pub async fn admit(&self, bytes: u64, now_ns: impl Fn() -> u64, pause: impl AsyncFn(Duration)) {
-        let mut left = bytes;
-        while left > 0 {
-            let piece = left.min(DISK_OPERATION_BYTES);
+        let mut remaining_bytes = bytes;
+        while remaining_bytes > 0 {
+            let piece = remaining_bytes.min(DISK_OPERATION_BYTES);
             let is_idle = now_ns() >= self.idle_from_ns.load(Relaxed);
-            let share_ns = if is_idle {
+            let interval_ns = if is_idle {
                 self.cost_ns(piece)
             } else {
                 self.urgent_pause_ns(piece)
@@ -136,12 +138,12 @@ impl DiskBudget {
             let debt_ns = self.debt_ns(now_ns() + DISK_BURST_NS);
             let wait_ns = self
                 .non_log_io
-                .book(share_ns + debt_ns.min(2 * share_ns), now_ns());
+                .book(interval_ns + debt_ns.min(2 * interval_ns), now_ns());
             if wait_ns > 0 {
                 pause(Duration::from_nanos(wait_ns)).await;
             }
             self.charge(piece, false, now_ns());
-            left -= piece;
+            remaining_bytes -= piece;
         }
     }
 
@@ -153,17 +155,18 @@ impl DiskBudget {
 
     /// Returns how long to pause after a background I/O of `bytes`. The pause grows with the debt on the bandwidth.
     ///
-    /// `usual` is the pause that would apply without a budget. If only one limit is set, the result is at least
-    /// `usual`.
-    pub(crate) fn background_io_pause(&self, bytes: u64, usual: Duration) -> Duration {
-        let share_ns = (4 * self.operations_ns(bytes)).max(2 * self.bytes_ns(bytes));
-        let yielded_ns = BACKGROUND_SLOWDOWN_MAX * self.backlog_ns.load(Relaxed);
-        let pause =
-            Duration::from_nanos(yielded_ns.clamp(share_ns, BACKGROUND_SLOWDOWN_MAX * share_ns));
+    /// `default_pause` is the pause that would apply without a budget. If only one limit is set, the result is at least
+    /// `default_pause`.
+    pub(crate) fn background_io_pause(&self, bytes: u64, default_pause: Duration) -> Duration {
+        let interval_ns = (4 * self.iops_time_ns(bytes)).max(2 * self.bandwidth_time_ns(bytes));
+        let backoff_ns = BACKGROUND_SLOWDOWN_MAX * self.bandwidth_debt_ns.load(Relaxed);
+        let pause = Duration::from_nanos(
+            backoff_ns.clamp(interval_ns, BACKGROUND_SLOWDOWN_MAX * interval_ns),
+        );
         if self.has_both_limits() {
             pause
         } else {
-            pause.max(usual)
+            pause.max(default_pause)
         }
     }
 
@@ -193,7 +196,7 @@ mod tests {
     }
 
     /// The writes that each of these busy logs makes in a second.
-    fn writes(budget: &DiskBudget, logs: usize, bytes: u64) -> Vec<u64> {
+    fn writes_per_second(budget: &DiskBudget, logs: usize, bytes: u64) -> Vec<u64> {
         let mut logs: Vec<_> = (0..logs).map(|_| (budget.book_write(0), 0)).collect();
         while let Some((now_ns, count)) = logs.iter_mut().min().filter(|it| it.0 < SECOND_NS) {
             budget.charge(bytes, true, *now_ns);
@@ -205,15 +208,15 @@ mod tests {
 
     #[test]
     fn busy_logs_share_the_tighter_limit_and_a_large_write_counts_as_several() {
-        assert_eq!(writes(&budget(), 1, 4096), [900]);
-        assert_eq!(writes(&budget(), 4, 4096), [225; 4]);
-        assert_eq!(writes(&budget(), 1, 1 << 20), [91]);
-        let few = DiskBudget::new(Some(1_000), None).unwrap();
-        assert_eq!(writes(&few, 1, 1 << 20), [225]);
+        assert_eq!(writes_per_second(&budget(), 1, 4096), [900]);
+        assert_eq!(writes_per_second(&budget(), 4, 4096), [225; 4]);
+        assert_eq!(writes_per_second(&budget(), 1, 1 << 20), [91]);
+        let iops_only = DiskBudget::new(Some(1_000), None).unwrap();
+        assert_eq!(writes_per_second(&iops_only, 1, 1 << 20), [225]);
     }
 
     #[test]
-    fn many_logs_with_small_batches_are_no_load_to_refuse() {
+    fn the_drain_time_of_a_small_write_ignores_iops_debt() {
         let budget = budget();
         (0..500).for_each(|_| budget.charge(4096, false, 0));
         assert_eq!(
@@ -223,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_overdrawn_is_forgotten_soon() {
+    fn debt_is_capped() {
         let budget = budget();
         budget.charge(1 << 30, false, 0);
         assert_eq!(budget.debt_ns(0), DISK_DEBT_NS_MAX);
@@ -231,13 +234,26 @@ mod tests {
     }
 
     #[test]
-    fn chores_yield_to_the_logs_and_do_not_starve() {
-        let (budget, usual) = (budget(), Duration::from_secs(1));
-        assert_eq!(budget.background_io_pause(1 << 20, usual).as_millis(), 22);
-        writes(&budget, 8, 2 << 20);
-        assert_eq!(budget.background_io_pause(1 << 20, usual).as_millis(), 111);
-        let partial = DiskBudget::new(Some(1_000), None).unwrap();
-        assert_eq!(partial.background_io_pause(1 << 20, usual), usual);
+    fn background_io_yields_to_the_logs_and_does_not_starve() {
+        let (budget, default_pause) = (budget(), Duration::from_secs(1));
+        assert_eq!(
+            budget
+                .background_io_pause(1 << 20, default_pause)
+                .as_millis(),
+            22
+        );
+        writes_per_second(&budget, 8, 2 << 20);
+        assert_eq!(
+            budget
+                .background_io_pause(1 << 20, default_pause)
+                .as_millis(),
+            111
+        );
+        let one_limit = DiskBudget::new(Some(1_000), None).unwrap();
+        assert_eq!(
+            one_limit.background_io_pause(1 << 20, default_pause),
+            default_pause
+        );
     }
 
     #[test]

@@ -23,7 +23,7 @@ type Bytes = Rc<RefCell<Vec<u8>>>;
 
 /// A durable write that was started but has not completed.
 #[derive(Clone, Debug)]
-pub(crate) struct HotWrite {
+pub(crate) struct QueuedWrite {
     pub(crate) token: WriteToken,
     pub(crate) file: TestFile,
     pub(crate) offset: u64,
@@ -37,18 +37,18 @@ pub(crate) struct TestFile(Bytes);
 pub(crate) struct TestDisk {
     files: Rc<RefCell<BTreeMap<PathBuf, Bytes>>>,
     /// The durable writes that wait for `perform_write`.
-    hot: Rc<RefCell<VecDeque<HotWrite>>>,
+    queued_writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
     tasks: Rc<RefCell<Vec<ColdTask>>>,
     /// The free space, in bytes.
-    pub(crate) free: Rc<Cell<u64>>,
+    pub(crate) free_space: Rc<Cell<u64>>,
     /// If set, `allocate` fails with `QuotaExceeded`, even if the disk has free space.
     pub(crate) quota_is_used_up: Rc<Cell<bool>>,
     /// The total number of bytes that were passed to `punch_hole`.
-    pub(crate) punched: Rc<Cell<u64>>,
+    pub(crate) punched_bytes: Rc<Cell<u64>>,
     /// If set, `remove` fails.
     pub(crate) refuses_removals: Rc<Cell<bool>>,
     /// The total duration of all pauses.
-    pub(crate) paused: Rc<Cell<Duration>>,
+    pub(crate) total_paused: Rc<Cell<Duration>>,
     /// For this kind of background I/O, `book_pause` returns a wait of 31 pauses, as if 31 other shards had booked
     /// first.
     pub(crate) contended_kind: Rc<Cell<Option<BackgroundIo>>>,
@@ -58,27 +58,27 @@ pub(crate) struct TestDisk {
     pub(crate) is_concurrent: bool,
     pub(crate) budget: Option<Arc<DiskBudget>>,
     /// The number of calls of `read` so far.
-    pub(crate) reads: Rc<Cell<usize>>,
+    pub(crate) read_count: Rc<Cell<usize>>,
     /// If set, a read of any file fails with `EIO` if its range includes this offset.
-    pub(crate) unreadable: Rc<Cell<Option<u64>>>,
+    pub(crate) unreadable_offset: Rc<Cell<Option<u64>>>,
 }
 
 impl TestDisk {
     pub(crate) fn new() -> Self {
         let disk = Self::default();
-        disk.free.set(u64::MAX);
+        disk.free_space.set(u64::MAX);
         disk
     }
 
     /// Performs the oldest queued durable write, and returns it.
-    pub(crate) fn perform_write(&self) -> Option<HotWrite> {
-        let write = self.hot.borrow_mut().pop_front()?;
+    pub(crate) fn perform_write(&self) -> Option<QueuedWrite> {
+        let write = self.queued_writes.borrow_mut().pop_front()?;
         write_at(&write.file.0, write.offset, &write.bytes);
         Some(write)
     }
 
     pub(crate) fn writes_in_flight(&self) -> usize {
-        self.hot.borrow().len()
+        self.queued_writes.borrow().len()
     }
 
     /// Runs all spawned background tasks to completion.
@@ -133,13 +133,13 @@ impl Disk for TestDisk {
             "a direct write of {} bytes at {offset_bytes}",
             bytes.len()
         );
-        let write = HotWrite {
+        let write = QueuedWrite {
             token,
             file: file.clone(),
             offset: offset_bytes,
             bytes,
         };
-        self.hot.borrow_mut().push_back(write);
+        self.queued_writes.borrow_mut().push_back(write);
     }
 
     async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<TestFile> {
@@ -164,8 +164,9 @@ impl Disk for TestDisk {
         if self.quota_is_used_up.get() {
             return Err(io::ErrorKind::QuotaExceeded.into());
         }
-        let free = self.free.get().checked_sub(size_bytes);
-        self.free.set(free.ok_or(io::ErrorKind::StorageFull)?);
+        let free_space = self.free_space.get().checked_sub(size_bytes);
+        self.free_space
+            .set(free_space.ok_or(io::ErrorKind::StorageFull)?);
         write_at(&file.0, size_bytes, &[]);
         Ok(())
     }
@@ -181,7 +182,8 @@ impl Disk for TestDisk {
         let length = usize::try_from(size_bytes).unwrap();
         let end = (start + length).min(bytes.len());
         bytes[start..end].fill(0);
-        self.punched.set(self.punched.get() + size_bytes);
+        self.punched_bytes
+            .set(self.punched_bytes.get() + size_bytes);
         Ok(())
     }
 
@@ -194,9 +196,13 @@ impl Disk for TestDisk {
         let file = file.0.borrow();
         let start = usize::try_from(offset_bytes).unwrap().min(file.len());
         let length = buffer.written_bytes().min(file.len() - start);
-        self.reads.set(self.reads.get() + 1);
+        self.read_count.set(self.read_count.get() + 1);
         let read = offset_bytes..offset_bytes + length as u64;
-        if self.unreadable.get().is_some_and(|at| read.contains(&at)) {
+        if self
+            .unreadable_offset
+            .get()
+            .is_some_and(|at| read.contains(&at))
+        {
             return (Err(io::Error::from_raw_os_error(5)), buffer);
         }
         buffer.bytes_mut()[..length].copy_from_slice(&file[start..start + length]);
@@ -222,8 +228,8 @@ impl Disk for TestDisk {
 
     async fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         let files = self.files.borrow();
-        let inside = files.keys().filter(|file| file.parent() == Some(path));
-        Ok(inside
+        let children = files.keys().filter(|file| file.parent() == Some(path));
+        Ok(children
             .map(|file| file.file_name().unwrap().to_string_lossy().into_owned())
             .collect())
     }
@@ -234,8 +240,8 @@ impl Disk for TestDisk {
         }
         let removed = self.files.borrow_mut().remove(path);
         let removed = removed.ok_or(io::ErrorKind::NotFound)?;
-        self.free.set(
-            self.free
+        self.free_space.set(
+            self.free_space
                 .get()
                 .saturating_add(removed.borrow().len() as u64),
         );
@@ -243,7 +249,7 @@ impl Disk for TestDisk {
     }
 
     async fn free_bytes(&self, _path: &Path) -> io::Result<u64> {
-        Ok(self.free.get())
+        Ok(self.free_space.get())
     }
 
     fn budget(&self) -> Option<Arc<DiskBudget>> {
@@ -251,15 +257,16 @@ impl Disk for TestDisk {
     }
 
     fn book_pause(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
-        let is_shared = self.contended_kind.get() == Some(io_kind);
-        self.bookings.update(|count| count + usize::from(is_shared));
-        31 * pause * u32::from(is_shared)
+        let is_contended = self.contended_kind.get() == Some(io_kind);
+        self.bookings
+            .update(|count| count + usize::from(is_contended));
+        31 * pause * u32::from(is_contended)
     }
 
     async fn pause(&self, duration: Duration) -> io::Result<()> {
-        self.paused.set(self.paused.get() + duration);
-        let mut waits = self.is_concurrent;
-        poll_fn(|_| match std::mem::take(&mut waits) {
+        self.total_paused.set(self.total_paused.get() + duration);
+        let mut must_yield = self.is_concurrent;
+        poll_fn(|_| match std::mem::take(&mut must_yield) {
             true => Poll::Pending,
             false => Poll::Ready(Ok(())),
         })

@@ -47,7 +47,7 @@
 pub use crate::storage::format::names::{BATCH_HEADER_BYTES, HeaderHash, SegmentName};
 
 use crate::limits;
-use crate::storage::device::block::is_blank;
+use crate::storage::device::block::is_all_zeros;
 use crate::storage::format::directory::{Directory, DirectoryError};
 use crate::storage::format::record::{RECORD_ALIGNMENT, RecordView};
 use crate::storage::format::witness::{Witness, WitnessError};
@@ -92,7 +92,7 @@ pub struct BatchHeader {
     /// Checksum of the witness record; 0 if there is none.
     pub witness_checksum: u32,
     /// The hash of the previous batch's header.
-    pub previous: HeaderHash,
+    pub previous_hash: HeaderHash,
 }
 
 /// The on-disk layout of a batch header, as listed in the module documentation.
@@ -117,7 +117,7 @@ struct Layout {
     durable_sequence: U64,
     directory_checksum: U32,
     witness_checksum: U32,
-    previous: [u8; 16],
+    previous_hash: [u8; 16],
 }
 
 /// The reason why bytes could not be parsed as a batch.
@@ -150,7 +150,7 @@ pub enum BatchError {
     },
     /// The header's checksum is correct, but its offsets, lengths or sequences are inconsistent.
     #[error("the offsets in the header are invalid")]
-    Offsets,
+    Inconsistent,
 }
 
 impl BatchHeader {
@@ -180,7 +180,7 @@ impl BatchHeader {
             durable_sequence: U64::new(self.durable_sequence),
             directory_checksum: U32::new(self.directory_checksum),
             witness_checksum: U32::new(self.witness_checksum),
-            previous: self.previous.0,
+            previous_hash: self.previous_hash.0,
         };
         layout.checksum = U32::new(crc32c::crc32c(&layout.as_bytes()[8..]));
         let mut bytes = [0; BATCH_HEADER_BYTES];
@@ -197,7 +197,7 @@ impl BatchHeader {
             bytes.first_chunk().ok_or(BatchError::Short(bytes.len()))?;
         let layout = Layout::ref_from_bytes(bytes).map_err(|_| BatchError::Short(bytes.len()))?;
         if layout.magic != MAGIC {
-            return Err(if is_blank(bytes) {
+            return Err(if is_all_zeros(bytes) {
                 BatchError::Blank
             } else {
                 BatchError::Magic
@@ -215,7 +215,7 @@ impl BatchHeader {
         }
         let header = Self::from_layout(layout);
         if !header.is_consistent() {
-            return Err(BatchError::Offsets);
+            return Err(BatchError::Inconsistent);
         }
         Ok((header, HeaderHash::of(bytes)))
     }
@@ -238,7 +238,7 @@ impl BatchHeader {
             durable_sequence: layout.durable_sequence.get(),
             directory_checksum: layout.directory_checksum.get(),
             witness_checksum: layout.witness_checksum.get(),
-            previous: HeaderHash(layout.previous),
+            previous_hash: HeaderHash(layout.previous_hash),
         }
     }
 
@@ -247,13 +247,13 @@ impl BatchHeader {
     fn is_consistent(&self) -> bool {
         let directory_end = u64::from(self.directory_offset) + u64::from(self.directory_length);
         let witness_end = u64::from(self.witness_offset) + u64::from(self.witness_length);
-        let witness_fits = match self.witness_length {
+        let is_witness_offset_valid = match self.witness_length {
             0 => self.witness_offset == 0,
             _ => u64::from(self.witness_offset) == directory_end,
         };
         self.directory_offset as usize >= BATCH_HEADER_BYTES
             && self.directory_length as usize <= limits::DIRECTORY_BYTES_MAX
-            && witness_fits
+            && is_witness_offset_valid
             && witness_end.max(directory_end) <= u64::from(self.length)
             && self.length as usize <= limits::BATCH_BYTES_MAX
             && (self.directory_offset as usize).is_multiple_of(RECORD_ALIGNMENT)
@@ -278,13 +278,13 @@ impl<'a> BatchView<'a> {
     /// Fails if the header is invalid, or `bytes` does not hold the whole batch.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let (header, hash) = BatchHeader::parse(bytes)?;
-        let whole = bytes
+        let batch_bytes = bytes
             .get(..header.length as usize)
             .ok_or(BatchError::Short(bytes.len()))?;
         Ok(Self {
             header,
             hash,
-            bytes: whole,
+            bytes: batch_bytes,
         })
     }
 
@@ -302,7 +302,7 @@ impl<'a> BatchView<'a> {
 
     /// Returns the encoded records, which are the bytes between the header and the directory.
     #[must_use]
-    pub fn record_bytes(&self) -> &'a [u8] {
+    pub fn encoded_records(&self) -> &'a [u8] {
         let end = self.header.directory_offset as usize;
         self.bytes.get(BATCH_HEADER_BYTES..end).unwrap_or_default()
     }
@@ -345,7 +345,7 @@ impl<'a> BatchView<'a> {
         let bytes = self.bytes.get(start..end).unwrap_or_default();
         let record = RecordView::parse(bytes).map_err(WitnessError::Record)?;
         if record.checksum() != self.header.witness_checksum {
-            return Err(WitnessError::Foreign);
+            return Err(WitnessError::WrongBatch);
         }
         Witness::parse(&record, self.header.sequence).map(Some)
     }
@@ -373,12 +373,12 @@ mod tests {
             durable_sequence: 4,
             directory_checksum: 0x0403_0201,
             witness_checksum: 9,
-            previous: HeaderHash([0xAB; 16]),
+            previous_hash: HeaderHash([0xAB; 16]),
         }
     }
 
     #[test]
-    fn the_bytes_of_a_header_stay_as_they_were_first_written() {
+    fn the_header_encoding_is_stable() {
         let bytes = header().encode();
         let golden: [u8; 88] = [
             1, 0, 0, 0, 3, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 7,
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_reads_back_with_its_hash() {
+    fn a_header_round_trips_with_its_hash() {
         let bytes = header().encode();
         assert_eq!(
             BatchHeader::parse(&bytes),
@@ -411,13 +411,13 @@ mod tests {
     }
 
     #[test]
-    fn blank_is_not_damage() {
+    fn an_all_zero_header_is_reported_as_blank() {
         assert_eq!(BatchHeader::parse(&[0; 4096]), Err(BatchError::Blank));
         assert_eq!(BatchHeader::parse(&[1; 4096]), Err(BatchError::Magic));
     }
 
     #[test]
-    fn a_newer_format_is_named_as_such() {
+    fn a_newer_format_is_reported_as_newer() {
         let mut bytes = header().encode();
         bytes[8] = 2;
         let checksum = crc32c::crc32c(&bytes[8..]);

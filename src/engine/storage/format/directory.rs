@@ -212,17 +212,17 @@ impl Run {
     /// Merges `next` into this run if both consist of entries and `next` directly continues this run. Returns whether
     /// the runs were merged.
     pub fn extend(&mut self, next: &Run) -> bool {
-        let follows = self.class.is_entries()
+        let can_merge = self.class.is_entries()
             && self.class == next.class
             && self.group == next.group
             && self.term == next.term
             && self.last().next() == next.first
             && self.end() == u64::from(next.offset);
-        if follows {
+        if can_merge {
             self.count += next.count;
             self.bytes += next.bytes;
         }
-        follows
+        can_merge
     }
 }
 
@@ -339,17 +339,19 @@ impl Directory {
     /// # Errors
     /// Fails if the bytes are not an intact directory, or the directory belongs to another batch.
     pub fn parse(bytes: &[u8], sequence: u64) -> Result<Self, DirectoryError> {
-        let length = |runs| DirectoryError::Length {
+        let length_error = |runs| DirectoryError::Length {
             runs,
             given: bytes.len(),
         };
-        let (header, _) = HeaderLayout::ref_from_prefix(bytes).map_err(|_| length(0))?;
+        let (header, _) = HeaderLayout::ref_from_prefix(bytes).map_err(|_| length_error(0))?;
         let count = header.runs.get();
         let runs = usize::try_from(count).ok().filter(|runs| *runs <= RUNS_MAX);
-        let runs = runs.ok_or(length(count))?;
-        let whole = bytes.get(..directory_bytes(runs)).ok_or(length(count))?;
+        let runs = runs.ok_or(length_error(count))?;
+        let encoded = bytes
+            .get(..directory_bytes(runs))
+            .ok_or(length_error(count))?;
         let stored = header.checksum.get();
-        let computed = crc32c::crc32c(&whole[4..]);
+        let computed = crc32c::crc32c(&encoded[4..]);
         if stored != computed {
             return Err(DirectoryError::Checksum { stored, computed });
         }
@@ -358,7 +360,7 @@ impl Directory {
                 found: header.sequence.get(),
             });
         }
-        let runs = whole[DIRECTORY_HEADER_BYTES..]
+        let runs = encoded[DIRECTORY_HEADER_BYTES..]
             .chunks_exact(RUN_BYTES)
             .enumerate();
         let runs = runs.map(|(number, bytes)| parse_run(bytes).ok_or(DirectoryError::Run(number)));
@@ -382,8 +384,8 @@ fn parse_run(bytes: &[u8]) -> Option<Run> {
     let class = RunClass::from_number(layout.class.get())?;
     let (first, count) = (layout.first.get(), layout.count.get());
     let is_aligned = (layout.offset.get() as usize).is_multiple_of(RECORD_ALIGNMENT);
-    let sensible = count > 0 && first.checked_add(u64::from(count)).is_some() && is_aligned;
-    sensible.then(|| Run {
+    let is_valid = count > 0 && first.checked_add(u64::from(count)).is_some() && is_aligned;
+    is_valid.then(|| Run {
         group: GroupId::new(layout.group.get()),
         term: Term::new(layout.term.get()),
         first: Index::new(first),
@@ -411,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_a_directory_stay_as_they_were_first_written() {
+    fn the_directory_encoding_is_stable() {
         let mut bytes = Vec::new();
         let checksum = encode(0x0807_0605_0403_0201, &[run(9, 3, 96, 120)], &mut bytes);
         let golden = [
@@ -424,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_reads_back() {
+    fn a_directory_round_trips() {
         let runs = [run(1, 3, 96, 120), run(9, 1, 216, 40)];
         let mut bytes = Vec::new();
         let checksum = encode(77, &runs, &mut bytes);
@@ -447,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_found() {
+    fn every_flipped_bit_and_every_truncation_is_detected() {
         let mut bytes = Vec::new();
         encode(77, &[run(1, 3, 96, 120)], &mut bytes);
         for bit in 0..bytes.len() * 8 {
@@ -455,34 +457,34 @@ mod tests {
             bad[bit / 8] ^= 1 << (bit % 8);
             assert!(Directory::parse(&bad, 77).is_err(), "bit {bit} went unseen");
         }
-        for length in 0..bytes.len() {
+        for length_error in 0..bytes.len() {
             assert!(
-                Directory::parse(&bytes[..length], 77).is_err(),
-                "cut at {length}"
+                Directory::parse(&bytes[..length_error], 77).is_err(),
+                "cut at {length_error}"
             );
         }
     }
 
     #[test]
-    fn a_run_takes_what_follows_in_index_term_class_and_place() {
-        let mut whole = run(1, 3, 96, 120);
-        assert!(whole.extend(&run(4, 1, 216, 40)));
-        assert_eq!(whole, run(1, 4, 96, 160));
-        assert!(!whole.extend(&run(6, 1, 256, 40)), "an index is missing");
+    fn runs_merge_only_if_index_term_class_and_offset_match() {
+        let mut encoded = run(1, 3, 96, 120);
+        assert!(encoded.extend(&run(4, 1, 216, 40)));
+        assert_eq!(encoded, run(1, 4, 96, 160));
+        assert!(!encoded.extend(&run(6, 1, 256, 40)), "an index is missing");
         assert!(
-            !whole.extend(&run(5, 1, 296, 40)),
+            !encoded.extend(&run(5, 1, 296, 40)),
             "another group's record is between"
         );
         let other_term = Run {
             term: Term::new(3),
             ..run(5, 1, 256, 40)
         };
-        assert!(!whole.extend(&other_term));
+        assert!(!encoded.extend(&other_term));
         let keeping = Run {
             class: RunClass::Keeping,
             ..run(5, 1, 256, 40)
         };
-        assert!(!whole.extend(&keeping));
+        assert!(!encoded.extend(&keeping));
     }
 
     #[test]

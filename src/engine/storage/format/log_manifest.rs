@@ -155,27 +155,28 @@ impl LogManifest {
     /// Parses the body of a log's manifest.
     ///
     /// # Errors
-    /// Returns `ManifestError::Body` if the bytes are not a valid body.
+    /// Returns `ManifestError::InvalidBody` if the bytes are not a valid body.
     pub fn parse(body: &[u8]) -> Result<Self, ManifestError> {
         let (header, entries) =
-            HeaderLayout::ref_from_prefix(body).map_err(|_| ManifestError::Body)?;
-        let count = usize::try_from(header.entries.get()).map_err(|_| ManifestError::Body)?;
+            HeaderLayout::ref_from_prefix(body).map_err(|_| ManifestError::InvalidBody)?;
+        let count =
+            usize::try_from(header.entries.get()).map_err(|_| ManifestError::InvalidBody)?;
         if count > limits::SEGMENTS_MAX || entries.len() != count * ENTRY_BYTES {
-            return Err(ManifestError::Body);
+            return Err(ManifestError::InvalidBody);
         }
         let segments = entries.chunks_exact(ENTRY_BYTES).map(parse_entry);
         let segments = segments
             .collect::<Option<Vec<_>>>()
-            .ok_or(ManifestError::Body)?;
-        let ordered = segments.is_sorted_by(|a, b| a.name.number < b.name.number);
+            .ok_or(ManifestError::InvalidBody)?;
+        let is_sorted = segments.is_sorted_by(|a, b| a.name.number < b.name.number);
         let (log_id, segment_bytes) = (header.log_id.get(), header.segment_bytes.get());
-        match ordered {
+        match is_sorted {
             true => Ok(Self {
                 log_id,
                 segment_bytes,
                 segments,
             }),
-            false => Err(ManifestError::Body),
+            false => Err(ManifestError::InvalidBody),
         }
     }
 }
@@ -229,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_a_log_manifest_stay_as_they_were_first_written() {
+    fn the_log_manifest_encoding_is_stable() {
         let mut golden = vec![
             1, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
         ];
@@ -244,24 +245,24 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_reads_back_and_cuts_are_refused() {
+    fn a_manifest_round_trips_and_truncations_are_refused() {
         let bytes = manifest().encode();
         assert_eq!(LogManifest::parse(&bytes), Ok(manifest()));
         for length in 0..bytes.len() {
             assert_eq!(
                 LogManifest::parse(&bytes[..length]),
-                Err(ManifestError::Body)
+                Err(ManifestError::InvalidBody)
             );
         }
     }
 
     #[test]
     fn one_segment_listed_twice_is_refused() {
-        let mut twice = manifest();
-        twice.segments[1].name.number = 3;
+        let mut duplicated = manifest();
+        duplicated.segments[1].name.number = 3;
         assert_eq!(
-            LogManifest::parse(&twice.encode()),
-            Err(ManifestError::Body)
+            LogManifest::parse(&duplicated.encode()),
+            Err(ManifestError::InvalidBody)
         );
     }
 }

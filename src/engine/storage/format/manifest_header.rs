@@ -11,7 +11,7 @@ pub const MANIFEST_HEADER_BYTES: usize = 32;
 pub enum ManifestError {
     /// The file is missing, too short, or not a manifest.
     #[error("not a manifest")]
-    Absent,
+    NotAManifest,
     /// The copy is damaged, or was only partly written.
     #[error("manifest checksum mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Checksum {
@@ -31,5 +31,5 @@ pub enum ManifestError {
     /// The checksum is correct, but the body has invalid values. Also returned for the wrong kind of manifest, such as
     /// a log's instead of a node's.
     #[error("the contents of the manifest are invalid")]
-    Body,
+    InvalidBody,
 }

@@ -219,10 +219,10 @@ impl NodeManifest {
     /// to list seven replaced nodes with long names.
     #[must_use]
     pub fn replacements_bytes_max(&self) -> usize {
-        let others = size_of::<HeaderLayout>() + self.logs.len() * LOG_BYTES + STAMP_BYTES;
+        let other_bytes = size_of::<HeaderLayout>() + self.logs.len() * LOG_BYTES + STAMP_BYTES;
         FILE_BYTES
             - MANIFEST_HEADER_BYTES
-            - others
+            - other_bytes
             - size_of::<RecoveryLayout>()
             - GENESIS_BYTES_MAX
     }
@@ -293,32 +293,32 @@ impl NodeManifest {
     /// Parses the body of a node's manifest.
     ///
     /// # Errors
-    /// Returns `ManifestError::Body` if the bytes are not a valid body.
+    /// Returns `ManifestError::InvalidBody` if the bytes are not a valid body.
     pub fn parse(body: &[u8]) -> Result<Self, ManifestError> {
-        Self::try_parse(body).ok_or(ManifestError::Body)
+        Self::try_parse(body).ok_or(ManifestError::InvalidBody)
     }
 
     fn try_parse(body: &[u8]) -> Option<Self> {
-        let (header, behind) = HeaderLayout::ref_from_prefix(body).ok()?;
+        let (header, rest) = HeaderLayout::ref_from_prefix(body).ok()?;
         let count = usize::from(header.logs.get());
         if count > limits::LOGS_MAX {
             return None;
         }
-        let (logs, behind) = behind.split_at_checked(count * LOG_BYTES)?;
-        let (created_stamp, copies) = match behind {
-            [] => (0, behind),
+        let (logs, rest) = rest.split_at_checked(count * LOG_BYTES)?;
+        let (created_stamp, trailer) = match rest {
+            [] => (0, rest),
             _ => {
-                let (stamp, copies) = behind.split_first_chunk()?;
-                (u64::from_le_bytes(*stamp), copies)
+                let (stamp, trailer) = rest.split_first_chunk()?;
+                (u64::from_le_bytes(*stamp), trailer)
             }
         };
         let replacements_length = header.replacements_length.get();
-        let (recovery, copies) = match replacements_length & HAS_RECOVERY {
-            0 => (RecoveryLayout::default(), copies),
-            _ => RecoveryLayout::read_from_prefix(copies).ok()?,
+        let (recovery, trailer) = match replacements_length & HAS_RECOVERY {
+            0 => (RecoveryLayout::default(), trailer),
+            _ => RecoveryLayout::read_from_prefix(trailer).ok()?,
         };
         let (replacements, genesis) =
-            copies.split_at_checked((replacements_length & !HAS_RECOVERY).into())?;
+            trailer.split_at_checked((replacements_length & !HAS_RECOVERY).into())?;
         let name = header.name.get(..usize::from(header.name_length.get()))?;
         let logs = logs.chunks_exact(LOG_BYTES).map(|log| {
             let log = LogLayout::ref_from_bytes(log).ok()?;
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_and_a_history_are_read_beside_the_copies() {
+    fn recovery_fields_round_trip_with_genesis_and_replacements() {
         let manifest = NodeManifest {
             created_history: 1 << 31,
             promised_ballot: Ballot::new(77),
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_a_node_manifest_stay_as_they_were_first_written() {
+    fn the_node_manifest_encoding_is_stable() {
         let mut golden = vec![0xC1; 16];
         golden.extend([0x1C; 16]);
         golden.extend([
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_reads_back_and_cuts_are_refused() {
+    fn a_manifest_round_trips_and_truncations_are_refused() {
         let plain = manifest();
         let stamped = NodeManifest {
             created_stamp: Stamp::new(7),
@@ -424,15 +424,15 @@ mod tests {
             assert_eq!(NodeManifest::parse(&bytes), Ok(manifest));
             for length in (0..bytes.len()).filter(|length| *length != plain_length) {
                 let cut = NodeManifest::parse(&bytes[..length]);
-                assert_eq!(cut, Err(ManifestError::Body));
+                assert_eq!(cut, Err(ManifestError::InvalidBody));
             }
         }
     }
 
     #[test]
-    fn a_name_that_leads_out_of_its_field_is_refused() {
+    fn a_name_longer_than_its_field_is_refused() {
         let mut bytes = manifest().encode();
         bytes[68] = 65;
-        assert_eq!(NodeManifest::parse(&bytes), Err(ManifestError::Body));
+        assert_eq!(NodeManifest::parse(&bytes), Err(ManifestError::InvalidBody));
     }
 }

@@ -94,9 +94,9 @@ impl CreatedRecord {
         if record.kind() != RecordKind::Created {
             return None;
         }
-        let (layout, behind) = CreatedLayout::ref_from_prefix(record.payload()).ok()?;
+        let (layout, rest) = CreatedLayout::ref_from_prefix(record.payload()).ok()?;
         let length = usize::try_from(layout.machine_length.get()).ok()?;
-        let (machine, description) = behind.split_at_checked(length)?;
+        let (machine, description) = rest.split_at_checked(length)?;
         Some(Self {
             incarnation: Incarnation::new(layout.incarnation),
             replica: replica(layout.replica)?,
@@ -296,8 +296,8 @@ pub fn encode_marks(marks: &[ReleaseMark]) -> Vec<u8> {
 #[must_use]
 pub fn parse_marks(record: &RecordView<'_>) -> Option<Vec<ReleaseMark>> {
     let layouts = <[MarkLayout]>::ref_from_bytes(record.payload()).ok()?;
-    let own = record.kind() == RecordKind::Marks;
-    own.then(|| {
+    let is_expected_kind = record.kind() == RecordKind::Marks;
+    is_expected_kind.then(|| {
         let marks = layouts.iter().map(|layout| ReleaseMark {
             index: Index::new(layout.index.get()),
             part: layout.part.get(),
@@ -345,12 +345,12 @@ impl ChunkHeader {
     #[must_use]
     pub fn parse<'a>(record: &RecordView<'a>) -> Option<(Self, &'a [u8])> {
         let (layout, bytes) = ChunkLayout::ref_from_prefix(record.payload()).ok()?;
-        let own = record.kind() == RecordKind::CheckpointChunk;
+        let is_expected_kind = record.kind() == RecordKind::CheckpointChunk;
         let header = Self {
             stream_epoch: layout.stream_epoch.get(),
             number: layout.number.get(),
         };
-        own.then_some((header, bytes))
+        is_expected_kind.then_some((header, bytes))
     }
 }
 
@@ -361,7 +361,7 @@ pub enum TailAction {
     /// The entries stay, because the replica's log matches the checkpoint.
     Keep,
     /// The entries are removed.
-    Cut,
+    Remove,
 }
 
 /// The record that completes a checkpoint. It is written after the checkpoint's chunks. From then on, the log's owner
@@ -402,15 +402,15 @@ pub struct CheckpointPointer {
     /// In earlier batches, the entries up to `at` are obsolete.
     ///
     /// 0 for a checkpoint that the replica took itself.
-    pub first_origin: u64,
+    pub install_sequence: u64,
     /// The total size of the chunks' data, in bytes.
     pub stream_bytes: u64,
     /// The number of chunks.
-    pub chunks: u32,
+    pub chunk_count: u32,
     /// The replica that the checkpoint belongs to.
     pub replica: ReplicaNumber,
     /// What happens to the entries after the checkpoint.
-    pub tail: TailAction,
+    pub tail_action: TailAction,
     /// The 128-bit hash of the chunks' data.
     pub stream_hash: [u8; 16],
     /// Unused, and written as zeros. Reserved for a hash of the *live* entries: those that the state machine keeps as
@@ -426,18 +426,18 @@ pub struct CheckpointPointer {
 #[repr(C)]
 struct PointerLayout {
     stream_epoch: U64,
-    first_origin: U64,
+    install_sequence: U64,
     stream_bytes: U64,
-    chunks: U32,
+    chunk_count: U32,
     replica: U16,
-    tail: u8,
+    tail_action: u8,
     zero: u8,
     stream_hash: [u8; 16],
     live_hash: [u8; 16],
     effect_chain: [u8; 16],
     floor_index: U64,
     floor_term: U32,
-    zero_too: U32,
+    zero_2: U32,
 }
 
 /// The size of a checkpoint pointer's payload, in bytes.
@@ -450,13 +450,13 @@ impl CheckpointPointer {
     pub fn encode(&self) -> [u8; POINTER_BYTES] {
         let layout = PointerLayout {
             stream_epoch: U64::new(self.stream_epoch),
-            first_origin: U64::new(self.first_origin),
+            install_sequence: U64::new(self.install_sequence),
             stream_bytes: U64::new(self.stream_bytes),
-            chunks: U32::new(self.chunks),
+            chunk_count: U32::new(self.chunk_count),
             replica: U16::new(self.replica.number()),
-            tail: match self.tail {
+            tail_action: match self.tail_action {
                 TailAction::Keep => 0,
-                TailAction::Cut => 1,
+                TailAction::Remove => 1,
             },
             zero: 0,
             stream_hash: self.stream_hash,
@@ -464,7 +464,7 @@ impl CheckpointPointer {
             effect_chain: self.effect_chain,
             floor_index: U64::new(self.floor.index.number()),
             floor_term: U32::new(self.floor.term.number()),
-            zero_too: U32::ZERO,
+            zero_2: U32::ZERO,
         };
         zerocopy::transmute!(layout)
     }
@@ -476,9 +476,9 @@ impl CheckpointPointer {
         if record.kind() != RecordKind::CheckpointPointer {
             return None;
         }
-        let tail = match layout.tail {
+        let tail_action = match layout.tail_action {
             0 => TailAction::Keep,
-            1 => TailAction::Cut,
+            1 => TailAction::Remove,
             _ => return None,
         };
         Some(Self {
@@ -488,11 +488,11 @@ impl CheckpointPointer {
                 index: Index::new(layout.floor_index.get()),
             },
             stream_epoch: layout.stream_epoch.get(),
-            first_origin: layout.first_origin.get(),
+            install_sequence: layout.install_sequence.get(),
             stream_bytes: layout.stream_bytes.get(),
-            chunks: layout.chunks.get(),
+            chunk_count: layout.chunk_count.get(),
             replica: replica(layout.replica)?,
-            tail,
+            tail_action,
             stream_hash: layout.stream_hash,
             live_hash: layout.live_hash,
             effect_chain: layout.effect_chain,
@@ -540,8 +540,8 @@ impl RestartRecord {
     #[must_use]
     pub fn parse(record: &RecordView<'_>) -> Option<Self> {
         let layout = RestartLayout::ref_from_bytes(record.payload()).ok()?;
-        let own = record.kind() == RecordKind::Restart;
-        own.then(|| Self {
+        let is_expected_kind = record.kind() == RecordKind::Restart;
+        is_expected_kind.then(|| Self {
             last_kept: record.index().number(),
             last_hash: HeaderHash(layout.last_hash),
             boot_id: ProcessLife::new(layout.boot_id.get()),
@@ -579,11 +579,11 @@ mod tests {
                 index: Index::new(2),
             },
             stream_epoch: 5,
-            first_origin: 6,
+            install_sequence: 6,
             stream_bytes: 7,
-            chunks: 8,
+            chunk_count: 8,
             replica: ReplicaNumber::new(9),
-            tail: TailAction::Cut,
+            tail_action: TailAction::Remove,
             stream_hash: [0xAA; 16],
             live_hash: [0xBB; 16],
             effect_chain: [0xCC; 16],
@@ -611,7 +611,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_a_pointer_and_a_head_stay_as_they_were_first_written() {
+    fn the_pointer_and_head_encodings_are_stable() {
         let mut golden = vec![
             5, 0, 0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0,
         ];
@@ -628,7 +628,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_small_payloads_stay_as_they_were_first_written() {
+    fn the_encodings_of_small_payloads_are_stable() {
         let hard_state = HardState {
             term: Term::new(1),
             voted_for: Some(ReplicaNumber::new(2)),
@@ -674,7 +674,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_reads_back() {
+    fn payloads_round_trip() {
         let bytes = record(RecordKind::CheckpointPointer, 3, 4, &pointer().encode());
         let view = RecordView::parse(&bytes).unwrap();
         assert_eq!(CheckpointPointer::parse(&view), Some(pointer()));
@@ -697,7 +697,7 @@ mod tests {
     }
 
     #[test]
-    fn a_birth_reads_back_and_its_cuts_are_refused() {
+    fn a_created_record_round_trips_and_truncations_are_refused() {
         let created = CreatedRecord {
             incarnation: Incarnation::new([1; 16]),
             replica: ReplicaNumber::new(2),
@@ -722,7 +722,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_replica_zero() {
+    fn replica_number_zero_parses_as_none() {
         let bytes = record(RecordKind::HardState, 7, 0, &[0; 8]);
         let hard_state = parse_hard_state(&RecordView::parse(&bytes).unwrap());
         assert_eq!(

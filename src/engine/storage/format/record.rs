@@ -126,10 +126,10 @@ pub fn header(fields: &RecordFields, pieces: &[&[u8]]) -> [u8; RECORD_HEADER_BYT
         time: U64::new(fields.time),
     };
     let [_, _, _, _, covered @ ..]: [u8; RECORD_HEADER_BYTES] = zerocopy::transmute!(header);
-    let framed = crc32c(&covered);
-    let checksum = pieces
-        .iter()
-        .fold(framed, |checksum, piece| crc32c_append(checksum, *piece));
+    let checksummed = crc32c(&covered);
+    let checksum = pieces.iter().fold(checksummed, |checksum, piece| {
+        crc32c_append(checksum, *piece)
+    });
     header.checksum = U32::new(checksum);
     let mut bytes = [0; RECORD_HEADER_BYTES];
     bytes.copy_from_slice(header.as_bytes());
@@ -175,15 +175,15 @@ impl<'a> RecordView<'a> {
     /// Fails if there is no complete, intact record of a known kind.
     #[inline(always)]
     pub fn parse(bytes: &'a [u8]) -> Result<Self, RecordError> {
-        Self::read(bytes, Self::verify)
+        Self::parse_with(bytes, Self::verify)
     }
 
     /// Returns the index that the record header at the start of `bytes` contains. Returns `None` if the header is
     /// incomplete, or has another group or term. The checksum is not verified.
     pub(crate) fn claimed_index(bytes: &[u8], group: GroupId, term: Term) -> Option<Index> {
         let (header, _) = Header::ref_from_prefix(bytes).ok()?;
-        let fits = (header.group.get(), header.term.get()) == (group.number(), term.number());
-        fits.then(|| Index::new(header.index.get()))
+        let is_match = (header.group.get(), header.term.get()) == (group.number(), term.number());
+        is_match.then(|| Index::new(header.index.get()))
     }
 
     /// Returns whether the record header at the start of `bytes` has the given group and kind. The checksum is not
@@ -200,9 +200,9 @@ impl<'a> RecordView<'a> {
     /// Fails like [`Self::parse`] if the record is incomplete or its kind is unknown.
     #[inline(always)]
     fn parse_trusted(bytes: &'a [u8]) -> Result<Self, RecordError> {
-        Self::read(bytes, |header, framed| {
+        Self::parse_with(bytes, |header, checksummed| {
             debug_assert_eq!(
-                Self::verify(header, framed),
+                Self::verify(header, checksummed),
                 Ok(()),
                 "a checked record has changed in memory"
             );
@@ -210,10 +210,10 @@ impl<'a> RecordView<'a> {
         })
     }
 
-    /// Verifies the checksum in `header`. `framed` is the part of the record that the checksum covers.
+    /// Verifies the checksum in `header`. `checksummed` is the part of the record that the checksum covers.
     #[inline(always)]
-    fn verify(header: &Header, framed: &[u8]) -> Result<(), RecordError> {
-        let computed = crc32c(framed);
+    fn verify(header: &Header, checksummed: &[u8]) -> Result<(), RecordError> {
+        let computed = crc32c(checksummed);
         let stored = header.checksum.get();
         if stored == computed {
             Ok(())
@@ -224,23 +224,24 @@ impl<'a> RecordView<'a> {
 
     /// Parses the record at the start of `bytes`. `verify` gets the header and the bytes that the checksum covers.
     #[inline(always)]
-    fn read(
+    fn parse_with(
         bytes: &'a [u8],
         verify: impl FnOnce(&Header, &[u8]) -> Result<(), RecordError>,
     ) -> Result<Self, RecordError> {
-        let short = |needed| RecordError::Short {
+        let too_short = |needed| RecordError::Short {
             needed,
             given: bytes.len(),
         };
-        let (header, _) = Header::ref_from_prefix(bytes).map_err(|_| short(RECORD_HEADER_BYTES))?;
+        let (header, _) =
+            Header::ref_from_prefix(bytes).map_err(|_| too_short(RECORD_HEADER_BYTES))?;
         let [a, b, c] = header.length;
         let length = usize::from(a) | usize::from(b) << 8 | usize::from(c) << 16;
-        let whole = bytes
+        let padded = bytes
             .get(..record_bytes(length))
-            .ok_or(short(record_bytes(length)))?;
-        let (framed, _) = whole.split_at(RECORD_HEADER_BYTES + length);
-        let (_, payload) = framed.split_at(RECORD_HEADER_BYTES);
-        verify(header, &framed[CHECKSUM_BYTES..])?;
+            .ok_or(too_short(record_bytes(length)))?;
+        let (checksummed, _) = padded.split_at(RECORD_HEADER_BYTES + length);
+        let (_, payload) = checksummed.split_at(RECORD_HEADER_BYTES);
+        verify(header, &checksummed[CHECKSUM_BYTES..])?;
         let kind =
             RecordKind::from_number(header.kind).ok_or(RecordError::UnknownKind(header.kind))?;
         let fields = RecordFields {
@@ -252,7 +253,7 @@ impl<'a> RecordView<'a> {
         };
         Ok(Self {
             fields,
-            bytes: whole,
+            bytes: padded,
             payload,
         })
     }
@@ -319,7 +320,7 @@ impl<'a> RecordView<'a> {
 
     /// Returns an encoded copy of this record, with its group changed to `group` and its checksum recomputed.
     #[must_use]
-    pub fn moved_to(&self, group: GroupId) -> Vec<u8> {
+    pub fn encode_for_group(&self, group: GroupId) -> Vec<u8> {
         encode(
             &RecordFields {
                 group,
@@ -331,7 +332,7 @@ impl<'a> RecordView<'a> {
 
     /// Returns the checksum that this record would have if it belonged to `group`.
     #[must_use]
-    pub fn checksum_in(&self, group: GroupId) -> u32 {
+    pub fn checksum_for_group(&self, group: GroupId) -> u32 {
         let [a, b, c, d, ..] = header(
             &RecordFields {
                 group,
@@ -375,7 +376,7 @@ impl<'a> RecordView<'a> {
         let parts = self
             .payload
             .get(PART_COUNT_OFFSET..)
-            .and_then(|behind| behind.first_chunk());
+            .and_then(|rest| rest.first_chunk());
         parts.map_or(0, |bytes| u16::from_le_bytes(*bytes))
     }
 }
@@ -393,14 +394,14 @@ pub fn records(bytes: &[u8]) -> Records<'_> {
 /// # Panics
 /// The iterator panics if `bytes` holds anything but whole records, which would be a bug.
 pub fn trusted_records(bytes: &[u8]) -> impl Iterator<Item = RecordView<'_>> {
-    let mut left = bytes;
+    let mut remaining = bytes;
     std::iter::from_fn(move || {
-        if left.is_empty() {
+        if remaining.is_empty() {
             return None;
         }
-        let record = RecordView::parse_trusted(left);
+        let record = RecordView::parse_trusted(remaining);
         let record = record.expect("the log lends whole records");
-        left = left.get(record.bytes.len()..).unwrap_or_default();
+        remaining = remaining.get(record.bytes.len()..).unwrap_or_default();
         Some(record)
     })
 }
@@ -456,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_a_record_stay_as_they_were_first_written() {
+    fn the_record_encoding_is_stable() {
         let bytes = encode(
             &fields(RecordKind::Entry(EntryKind::CommandPlain)),
             b"margay",
@@ -470,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_reads_back() {
+    fn a_record_round_trips() {
         let fields = fields(RecordKind::HardState);
         let bytes = encode(&fields, b"abc");
         let record = RecordView::parse(&bytes).unwrap();
@@ -500,13 +501,13 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_is_found() {
+    fn every_truncation_is_detected() {
         let bytes = encode(&fields(RecordKind::Entry(EntryKind::Tick)), b"margay");
         for length in 0..bytes.len() {
-            let short = RecordView::parse(&bytes[..length]);
+            let too_short = RecordView::parse(&bytes[..length]);
             assert!(
-                matches!(short, Err(RecordError::Short { .. })),
-                "{length}: {short:?}"
+                matches!(too_short, Err(RecordError::Short { .. })),
+                "{length}: {too_short:?}"
             );
         }
     }
@@ -530,15 +531,15 @@ mod tests {
     }
 
     #[test]
-    fn records_end_with_the_first_bad_one() {
+    fn iteration_ends_at_the_first_invalid_record() {
         let mut bytes = encode(&fields(RecordKind::Entry(EntryKind::NoOp)), b"");
-        let good = bytes.len();
+        let valid_bytes = bytes.len();
         bytes.extend_from_slice(&encode(&fields(RecordKind::Entry(EntryKind::Tick)), b"x"));
-        bytes[good] ^= 1;
+        bytes[valid_bytes] ^= 1;
         let mut records = records(&bytes);
         assert!(records.next().unwrap().is_ok());
         assert!(records.next().unwrap().is_err());
-        assert_eq!(records.offset(), good);
+        assert_eq!(records.offset(), valid_bytes);
         assert!(records.next().is_none());
     }
 

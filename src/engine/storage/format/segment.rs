@@ -33,7 +33,7 @@
 //! ```
 
 use crate::limits::SEGMENT_HEADER_BYTES;
-use crate::storage::device::block::is_blank;
+use crate::storage::device::block::is_all_zeros;
 use crate::storage::format::names::{HeaderHash, SegmentName};
 use std::path::{Path, PathBuf};
 use zerocopy::little_endian::{U16, U32, U64};
@@ -44,7 +44,7 @@ pub const SEGMENT_FORMAT: u16 = 1;
 
 const MAGIC: [u8; 8] = *b"MARGAYSG";
 /// The offset of the first header byte that the checksum covers.
-const CHECKED_FROM: usize = 12;
+const CHECKSUMMED_FROM: usize = 12;
 
 /// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub struct SegmentHeader {
     /// Identifies the run of the process that wrote the first batch. The epoch rises with each restart.
     pub recovery_epoch: u64,
     /// The hash of the header of the last batch before this segment. The segment's first batch stores the same hash.
-    pub previous: HeaderHash,
+    pub previous_hash: HeaderHash,
 }
 
 /// The on-disk layout of a segment header, as listed in the module documentation.
@@ -74,11 +74,11 @@ struct Layout {
     log_id: U32,
     number: U32,
     generation: U32,
-    zero_too: U32,
+    zero_2: U32,
     size_bytes: U64,
     first_sequence: U64,
     recovery_epoch: U64,
-    previous: [u8; 16],
+    previous_hash: [u8; 16],
 }
 
 /// The reason why bytes could not be parsed as a segment header.
@@ -121,16 +121,16 @@ impl SegmentHeader {
             log_id: U32::new(self.log_id),
             number: U32::new(self.name.number),
             generation: U32::new(self.name.generation),
-            zero_too: U32::ZERO,
+            zero_2: U32::ZERO,
             size_bytes: U64::new(self.size_bytes),
             first_sequence: U64::new(self.first_sequence),
             recovery_epoch: U64::new(self.recovery_epoch),
-            previous: self.previous.0,
+            previous_hash: self.previous_hash.0,
         };
         let mut bytes = layout.as_bytes().to_vec();
         bytes.resize(SEGMENT_HEADER_BYTES, 0);
-        let checksum = crc32c::crc32c(&bytes[CHECKED_FROM..]);
-        bytes[8..CHECKED_FROM].copy_from_slice(&checksum.to_le_bytes());
+        let checksum = crc32c::crc32c(&bytes[CHECKSUMMED_FROM..]);
+        bytes[8..CHECKSUMMED_FROM].copy_from_slice(&checksum.to_le_bytes());
         bytes
     }
 
@@ -139,18 +139,18 @@ impl SegmentHeader {
     /// # Errors
     /// Fails if there is no intact header of a known format.
     pub fn parse(bytes: &[u8]) -> Result<Self, SegmentError> {
-        let short = SegmentError::Short(bytes.len());
-        let bytes: &[u8; SEGMENT_HEADER_BYTES] = bytes.first_chunk().ok_or(short)?;
-        let (layout, _) = Layout::ref_from_prefix(bytes).map_err(|_| short)?;
+        let too_short = SegmentError::Short(bytes.len());
+        let bytes: &[u8; SEGMENT_HEADER_BYTES] = bytes.first_chunk().ok_or(too_short)?;
+        let (layout, _) = Layout::ref_from_prefix(bytes).map_err(|_| too_short)?;
         if layout.magic != MAGIC {
-            return Err(if is_blank(bytes) {
+            return Err(if is_all_zeros(bytes) {
                 SegmentError::Blank
             } else {
                 SegmentError::Magic
             });
         }
         let stored = layout.checksum.get();
-        let computed = crc32c::crc32c(&bytes[CHECKED_FROM..]);
+        let computed = crc32c::crc32c(&bytes[CHECKSUMMED_FROM..]);
         if stored != computed {
             return Err(SegmentError::Checksum { stored, computed });
         }
@@ -168,7 +168,7 @@ impl SegmentHeader {
             size_bytes: layout.size_bytes.get(),
             first_sequence: layout.first_sequence.get(),
             recovery_epoch: layout.recovery_epoch.get(),
-            previous: HeaderHash(layout.previous),
+            previous_hash: HeaderHash(layout.previous_hash),
         })
     }
 }
@@ -185,12 +185,12 @@ pub(crate) fn segment_number(file_name: &str) -> Option<u32> {
     (segment_path(Path::new(""), number) == Path::new(file_name)).then_some(number)
 }
 
-/// Returns the directory of a log within the data directory `data`.
+/// Returns the directory of a log within the data directory `data_directory`.
 ///
 /// Despite its name, `log_id` is not the random `SegmentHeader::log_id`. It is the number that the node gave the log.
 #[must_use]
-pub fn log_directory(data: &Path, log_id: u32) -> PathBuf {
-    data.join(format!("log-{log_id}"))
+pub fn log_directory(data_directory: &Path, log_id: u32) -> PathBuf {
+    data_directory.join(format!("log-{log_id}"))
 }
 
 #[cfg(test)]
@@ -207,12 +207,12 @@ mod tests {
             size_bytes: 1 << 26,
             first_sequence: 5,
             recovery_epoch: 6,
-            previous: HeaderHash([0xEF; 16]),
+            previous_hash: HeaderHash([0xEF; 16]),
         }
     }
 
     #[test]
-    fn the_bytes_of_a_header_stay_as_they_were_first_written() {
+    fn the_header_encoding_is_stable() {
         let bytes = header().encode();
         let golden = [
             1, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 5,
@@ -226,12 +226,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_reads_back() {
+    fn a_header_round_trips() {
         assert_eq!(SegmentHeader::parse(&header().encode()), Ok(header()));
     }
 
     #[test]
-    fn damage_blank_and_newer_are_told_apart() {
+    fn damaged_blank_and_newer_headers_give_different_errors() {
         let mut bytes = header().encode();
         bytes[4000] = 1;
         assert!(matches!(
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_files_are_frozen() {
+    fn file_names_are_stable() {
         let directory = log_directory(Path::new("data"), 4);
         assert_eq!(
             segment_path(&directory, 12),

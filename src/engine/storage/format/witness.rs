@@ -95,7 +95,7 @@ pub enum WitnessError {
     Record(RecordError),
     /// The record is intact, but is not the witness of this batch.
     #[error("the witness belongs to another batch")]
-    Foreign,
+    WrongBatch,
     /// The record is intact, but the item at this position (counted from 0) is truncated, or its directory is too
     /// large.
     #[error("item {0} of the witness is invalid")]
@@ -159,18 +159,18 @@ impl Witness {
     /// # Errors
     /// Fails if the record is not a witness, belongs to another batch, or has invalid values.
     pub fn parse(record: &RecordView<'_>, sequence: u64) -> Result<Self, WitnessError> {
-        let own = record.kind() == RecordKind::Witness
+        let belongs_to_batch = record.kind() == RecordKind::Witness
             && record.group() == GroupId::LOG
             && record.fields().time == sequence;
-        if !own {
-            return Err(WitnessError::Foreign);
+        if !belongs_to_batch {
+            return Err(WitnessError::WrongBatch);
         }
         let mut items = Vec::new();
         let mut rest = record.payload();
         while !rest.is_empty() {
-            let (item, behind) = parse_item(rest).ok_or(WitnessError::Item(items.len()))?;
+            let (item, remainder) = parse_item(rest).ok_or(WitnessError::Item(items.len()))?;
             items.push(item);
-            rest = behind;
+            rest = remainder;
         }
         Ok(Self {
             durable_sequence: record.index().number(),
@@ -180,9 +180,9 @@ impl Witness {
 }
 
 fn parse_item(bytes: &[u8]) -> Option<(WitnessItem, &[u8])> {
-    let (layout, behind) = Layout::ref_from_prefix(bytes).ok()?;
+    let (layout, remainder) = Layout::ref_from_prefix(bytes).ok()?;
     let length = usize::try_from(layout.directory_length.get()).ok()?;
-    let (directory, rest) = behind.split_at_checked(length)?;
+    let (directory, rest) = remainder.split_at_checked(length)?;
     let item = WitnessItem {
         sequence: layout.sequence.get(),
         recovery_epoch: layout.recovery_epoch.get(),
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_an_item_stay_as_they_were_first_written() {
+    fn the_item_encoding_is_stable() {
         let bytes = witness().encode(7);
         let golden = [
             1, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 0, 16, 0, 0, 0,
@@ -240,15 +240,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_reads_back_in_its_own_batch_only() {
+    fn a_witness_parses_only_in_its_own_batch() {
         let bytes = witness().encode(7);
         let record = RecordView::parse(&bytes).unwrap();
         assert_eq!(Witness::parse(&record, 7), Ok(witness()));
-        assert_eq!(Witness::parse(&record, 8), Err(WitnessError::Foreign));
+        assert_eq!(Witness::parse(&record, 8), Err(WitnessError::WrongBatch));
     }
 
     #[test]
-    fn a_directory_that_leads_out_of_the_witness_is_refused() {
+    fn an_item_with_a_truncated_directory_is_refused() {
         let bytes = witness().encode(7);
         let whole = RecordView::parse(&bytes).unwrap();
         let cut = record::encode(whole.fields(), &whole.payload()[..60]);

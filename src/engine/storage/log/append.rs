@@ -66,7 +66,7 @@ impl<D: Disk> Log<D> {
         let appended = self
             .open_for(record::record_bytes(payload))?
             .append_pieces(&fields, entry.payload);
-        Ok(self.on_entry(&fields, appended, write))
+        Ok(self.on_entry_appended(&fields, appended, write))
     }
 
     /// Appends the group's term and vote, and returns the sequence of the batch that contains them.
@@ -136,7 +136,7 @@ impl<D: Disk> Log<D> {
         );
         let meta = MetaRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
         let address = self.append_meta(meta, &[], Waiter::Core(write))?;
-        self.mark_supersedes_older();
+        self.mark_has_cancellations();
         let removed = self.groups.expect_mut(group).truncate(from);
         self.retire_entries(address.sequence, removed);
         Ok(Sequence(address.sequence))
@@ -152,15 +152,15 @@ impl<D: Disk> Log<D> {
         group: GroupId,
         marks: &[ReleaseMark],
     ) -> Result<Sequence, StorageError> {
-        let newest = marks
+        let released_by_max = marks
             .iter()
             .map(|mark| mark.released_by)
             .max()
             .unwrap_or(Index::ZERO);
-        let meta = MetaRecord::new(RecordKind::Marks, group).at(Term::ZERO, newest);
+        let meta = MetaRecord::new(RecordKind::Marks, group).at(Term::ZERO, released_by_max);
         let payload = payload::encode_marks(marks);
         let address = self.append_meta(meta, &[&payload], Waiter::Nobody)?;
-        self.mark_supersedes_older();
+        self.mark_has_cancellations();
         Ok(Sequence(address.sequence))
     }
 
@@ -243,11 +243,15 @@ impl<D: Disk> Log<D> {
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
-    pub fn recover_group(&mut self, group: GroupId, number: u32) -> Result<(), StorageError> {
+    pub fn record_forced_recovery(
+        &mut self,
+        group: GroupId,
+        number: u32,
+    ) -> Result<(), StorageError> {
         let meta = MetaRecord::new(RecordKind::Recovered, group).at(Term::new(number), Index::ZERO);
         self.append_meta(meta, &[], Waiter::Nobody)?;
-        self.mark_supersedes_older();
-        self.groups.expect_mut(group).on_recovered(number);
+        self.mark_has_cancellations();
+        self.groups.expect_mut(group).set_recovery_number(number);
         Ok(())
     }
 
@@ -259,9 +263,10 @@ impl<D: Disk> Log<D> {
     pub fn remove_group(&mut self, group: GroupId) -> Result<Sequence, StorageError> {
         let meta = MetaRecord::new(RecordKind::GroupRemoved, group);
         let address = self.append_meta(meta, &[], Waiter::Nobody)?;
-        self.mark_supersedes_older();
-        self.ledger.forget_pointers(group);
-        self.kept.remove(group, address.sequence, &mut self.ledger);
+        self.mark_has_cancellations();
+        self.ledger.forget_checkpoints(group);
+        self.kept
+            .remove_group(group, address.sequence, &mut self.ledger);
         if let Some(mut removed) = self.groups.remove(group) {
             self.checkpoint_bytes -= removed.bytes_of_checkpoints();
             let checkpoints = removed.checkpoint_segments();
@@ -276,7 +281,7 @@ impl<D: Disk> Log<D> {
 
     /// Notes that the current segment contains a record that cancels older records, such as a truncation. The segment
     /// may then be freed only after all older segments. Otherwise recovery would bring the cancelled records back.
-    pub(super) fn mark_supersedes_older(&mut self) {
+    pub(super) fn mark_has_cancellations(&mut self) {
         let segment = self.segments.back_mut().expect("a log writes to a segment");
         segment.live.has_cancellations = true;
     }
@@ -314,7 +319,7 @@ impl<D: Disk> Log<D> {
     /// Does the bookkeeping for an entry that was just added to the open batch: updates the group's last position, and
     /// adds the entry to the in-memory index. The index's newest item is extended if it has the same batch and term.
     #[inline(always)]
-    pub(super) fn on_entry(
+    pub(super) fn on_entry_appended(
         &mut self,
         fields: &RecordFields,
         appended: AppendedRecord,
@@ -335,13 +340,13 @@ impl<D: Disk> Log<D> {
             index: fields.index,
         };
         let last_run = std::mem::replace(&mut group.last_run, appended.run);
-        let grows = |item: &IndexItem| {
+        let can_extend = |item: &IndexItem| {
             last_run != NO_RUN && item.sequence == address.sequence && item.term == fields.term
         };
-        if group.tail.newest().is_some_and(|item| grows(&item)) {
+        if group.tail.newest().is_some_and(|item| can_extend(&item)) {
             group
                 .tail
-                .grow(fields.index, address.offset + address.length);
+                .extend_newest(fields.index, address.offset + address.length);
             if last_run != appended.run {
                 let open = self.open.as_mut().expect("the entry is in it");
                 open.batch.link_runs(last_run, appended.run);
@@ -359,7 +364,7 @@ impl<D: Disk> Log<D> {
             });
             self.index_items += 1;
             if is_first {
-                self.ledger.add(UseKind::Entries, [address.segment]);
+                self.ledger.add_uses(UseKind::Entries, [address.segment]);
             }
         }
         if fields.kind != RecordKind::Entry(EntryKind::CommandPlain) {
@@ -377,7 +382,7 @@ impl<D: Disk> Log<D> {
         if fields.kind == RecordKind::Entry(EntryKind::Configuration) {
             let group = self.groups.expect_mut(fields.group);
             group.configurations.push(fields.index);
-            self.mark_supersedes_older();
+            self.mark_has_cancellations();
         } else if fields.kind == RecordKind::Entry(EntryKind::CommandKeeping) {
             let open = self.open.as_ref().expect("the entry is in it");
             let bytes = open
@@ -386,12 +391,12 @@ impl<D: Disk> Log<D> {
             let record = record::trusted_records(&bytes)
                 .next()
                 .expect("it was just placed");
-            self.on_keeping_entry(fields.group, EntryId::of(&record), address);
+            self.register_kept_entry(fields.group, EntryId::of(&record), address);
         }
     }
 
-    /// Puts `write` on the open batch's `waiting` list, so that it is reported when the batch is durable. The list has
-    /// one element per group, and the group's `write_slot` is the position of that element.
+    /// Puts `write` on the open batch's `to_report` list, so that it is reported when the batch is durable. The list
+    /// has one element per group, and the group's `write_slot` is the position of that element.
     ///
     /// A write can span two batches, and must be reported only with the second. So it is removed from the list of the
     /// first batch. The first batch is still in memory, because no batch is submitted between the records of one write.
@@ -405,26 +410,26 @@ impl<D: Disk> Log<D> {
         let group = self.groups.expect_mut(id);
         let (sequence, at) = (group.write_sequence, group.write_slot as usize);
         if sequence == open.batch.sequence() {
-            let noted = open.waiting.get_mut(at).expect("noted in this batch");
+            let waiting_write = open.to_report.get_mut(at).expect("noted in this batch");
             assert!(
-                noted.1 <= write,
+                waiting_write.1 <= write,
                 "write {write:?} of group {id} after {:?}",
-                noted.1
+                waiting_write.1
             );
-            noted.1 = write;
+            waiting_write.1 = write;
         } else {
             group.write_sequence = open.batch.sequence();
-            group.write_slot = u32::try_from(open.waiting.len()).expect("a batch has few groups");
-            open.waiting.push((id, write));
+            group.write_slot = u32::try_from(open.to_report.len()).expect("a batch has few groups");
+            open.to_report.push((id, write));
             if mutant::is(Mutant::SpanningWriteEarly) {
                 return;
             }
-            let before = self.full.back_mut();
-            let before = before.filter(|before| before.batch.sequence() == sequence);
-            if let Some(before) = before
-                && before.waiting.get(at) == Some(&(id, write))
+            let earlier = self.full.back_mut();
+            let earlier = earlier.filter(|earlier| earlier.batch.sequence() == sequence);
+            if let Some(earlier) = earlier
+                && earlier.to_report.get(at) == Some(&(id, write))
             {
-                before.waiting.swap_remove(at);
+                earlier.to_report.swap_remove(at);
             }
         }
     }

@@ -17,7 +17,7 @@
 //!   0           Reserve   the reserve is in use, for example for votes and checkpoints
 //! ```
 //!
-//! The level `Soft` begins earlier if the log wants extra spares. `added_reserve` counts these; they are separate from
+//! The level `Soft` begins earlier if the log wants extra spares. `extra_spares` counts these; they are separate from
 //! the reserve. They have two uses:
 //!
 //! * State machines may retain entries as part of their state. The log needs space to delete such entries, and to copy
@@ -40,7 +40,7 @@ use crate::storage::log::Log;
 /// in the same block while at least a quarter of that block is left.
 const BATCHES_PER_BLOCK: usize = 3;
 
-/// The number of spares that the level `SpaceLevel::Free` requires, not counting `added_reserve`.
+/// The number of spares that the level `SpaceLevel::Free` requires, not counting `extra_spares`.
 const FREE_SPARES_MIN: usize = 3;
 
 /// How full a log is. The levels are ordered from the least to the most full.
@@ -82,10 +82,10 @@ impl<D: Disk> Log<D> {
     }
 
     fn index_space_level(&self) -> SpaceLevel {
-        let most = self.index_items_max;
+        let limit = self.index_items_max;
         match self.index_items {
-            few if few < most - most / limits::INDEX_SOFT_DIVISOR => SpaceLevel::Free,
-            many if many < most => SpaceLevel::Soft,
+            few if few < limit - limit / limits::INDEX_SOFT_DIVISOR => SpaceLevel::Free,
+            many if many < limit => SpaceLevel::Soft,
             _ => SpaceLevel::Hard,
         }
     }
@@ -95,8 +95,8 @@ impl<D: Disk> Log<D> {
         if spares.can_make_spare() {
             // Count not only the ready spares, but also those that could still be created. Otherwise a log that uses
             // segments as fast as it creates them would notice a full disk only when no space is left.
-            let is_short = spares.obtainable_count() < FREE_SPARES_MIN + self.added_reserve;
-            return if is_short {
+            let lacks_spares = spares.obtainable_count() < FREE_SPARES_MIN + self.extra_spares;
+            return if lacks_spares {
                 SpaceLevel::Soft
             } else {
                 SpaceLevel::Free
@@ -105,7 +105,7 @@ impl<D: Disk> Log<D> {
         match spares.ready_count() {
             0 => SpaceLevel::Reserve,
             1 => SpaceLevel::Hard,
-            ready if ready < FREE_SPARES_MIN + self.added_reserve => SpaceLevel::Soft,
+            ready if ready < FREE_SPARES_MIN + self.extra_spares => SpaceLevel::Soft,
             _ => SpaceLevel::Free,
         }
     }
@@ -150,15 +150,17 @@ impl<D: Disk> Log<D> {
         if spares.can_make_spare() {
             return u64::MAX;
         }
-        let kept = self.segment_bytes / limits::LAST_SEGMENT_RESERVE_DIVISOR;
-        let tail = self.segment_bytes.saturating_sub(self.tail_offset + kept);
-        tail + spares.ready_count() as u64 * self.segment_bytes
+        let keep_free = self.segment_bytes / limits::LAST_SEGMENT_RESERVE_DIVISOR;
+        let tail_bytes = self
+            .segment_bytes
+            .saturating_sub(self.tail_offset + keep_free);
+        tail_bytes + spares.ready_count() as u64 * self.segment_bytes
     }
 
     /// Informs the log that the next checkpoints need `bytes` bytes. The log keeps extra spares for them if
     /// `LogOptions::reserves_checkpoints` is set and they need more than half a segment.
     pub fn reserve_for_checkpoints(&mut self, bytes: u64) {
-        let is_wanted = self.options.reserves_checkpoints && bytes > self.segment_bytes / 2;
+        let wants_spares = self.options.reserves_checkpoints && bytes > self.segment_bytes / 2;
         // A record is not split across segments, so up to one record's size may stay empty at the end of each segment.
         let usable_bytes = self.segment_bytes - self.options.record_bytes_max as u64;
         let segments = usize::try_from(bytes.div_ceil(usable_bytes)).unwrap_or(usize::MAX);
@@ -166,21 +168,21 @@ impl<D: Disk> Log<D> {
         // space before the next checkpoint is worthwhile.
         let segments =
             segments.min(self.options.segments_max) + limits::SEGMENTS_BEFORE_CHECKPOINT_WHEN_SHORT;
-        self.checkpoint_reserve = if is_wanted { segments } else { 0 };
-        self.adjust_reserve();
+        self.checkpoint_spares = if wants_spares { segments } else { 0 };
+        self.update_extra_spares();
     }
 
     /// Informs the log that the disk has `bytes` bytes free for it, as measured by [`Self::free_bytes`]. Pass
     /// `u64::MAX` to discard the last measurement.
     pub fn on_free_bytes(&mut self, bytes: u64) {
         let segments = usize::try_from(bytes / self.segment_bytes).unwrap_or(usize::MAX);
-        self.spares.state().borrow_mut().on_space_for(segments);
+        self.spares.state().borrow_mut().on_free_space(segments);
     }
 
     /// Returns the total size of the spares that the log wants to keep for the next checkpoints.
     #[must_use]
     pub fn checkpoint_reserve_bytes(&self) -> u64 {
-        self.checkpoint_reserve as u64 * self.segment_bytes
+        self.checkpoint_spares as u64 * self.segment_bytes
     }
 
     /// Returns the total size of the spares that are ready for use.
@@ -193,17 +195,20 @@ impl<D: Disk> Log<D> {
     /// number is the space in existing segments. The second is the space in segments that can still be created. Both
     /// are 0 unless the level is `SpaceLevel::Free`.
     pub fn bytes_before_soft_mark(&self) -> impl Future<Output = (u64, u64)> + use<D> {
-        let (free, segment_bytes) = (self.free_bytes(), self.segment_bytes);
+        let (disk_free, segment_bytes) = (self.free_bytes(), self.segment_bytes);
         let is_free = self.space_level() == SpaceLevel::Free;
         let ready = self.spares.state().borrow().ready_count();
-        let needed = FREE_SPARES_MIN + self.added_reserve;
-        let tail = segment_bytes.saturating_sub(self.tail_offset);
-        let own = tail + ready.saturating_sub(needed) as u64 * segment_bytes;
-        let missing = needed.saturating_sub(ready) as u64;
+        let needed = FREE_SPARES_MIN + self.extra_spares;
+        let tail_bytes = segment_bytes.saturating_sub(self.tail_offset);
+        let existing_bytes = tail_bytes + ready.saturating_sub(needed) as u64 * segment_bytes;
+        let missing_spares = needed.saturating_sub(ready) as u64;
         async move {
-            let segments = free.await.unwrap_or(0) / segment_bytes;
+            let segments = disk_free.await.unwrap_or(0) / segment_bytes;
             match is_free {
-                true => (own, segments.saturating_sub(missing) * segment_bytes),
+                true => (
+                    existing_bytes,
+                    segments.saturating_sub(missing_spares) * segment_bytes,
+                ),
                 false => (0, 0),
             }
         }
@@ -220,17 +225,18 @@ impl<D: Disk> Log<D> {
     /// a spare.
     #[inline(always)]
     fn has_segment_space(&self, bytes: usize, purpose: SpacePurpose) -> bool {
-        let fits =
-            |kept| self.tail_offset + self.bytes_needed_max(bytes) + kept <= self.segment_bytes;
+        let fits = |keep_free| {
+            self.tail_offset + self.bytes_needed_max(bytes) + keep_free <= self.segment_bytes
+        };
         let spares = self.spares.state().borrow();
         let ready = spares.ready_count();
-        let has_beyond_reserve = match ready {
+        let fits_without_reserve = match ready {
             ..limits::RESERVE_SEGMENTS => false,
             limits::RESERVE_SEGMENTS => fits(0),
             _ => true,
         };
         let has_space = match (purpose, spares.can_make_spare()) {
-            (SpacePurpose::Ordinary, _) | (SpacePurpose::Reclamation, true) => has_beyond_reserve,
+            (SpacePurpose::Ordinary, _) | (SpacePurpose::Reclamation, true) => fits_without_reserve,
             (SpacePurpose::Reclamation, false) => {
                 ready > 0 || fits(self.segment_bytes / limits::LAST_SEGMENT_RESERVE_DIVISOR)
             }
@@ -245,7 +251,7 @@ impl<D: Disk> Log<D> {
     /// Some records, such as votes, are appended without a prior call to `make_space`. The end of the segment is set
     /// aside for them until a spare is ready. Each batch has an overhead, so they take far less of that space if the
     /// write waits and they share one batch.
-    pub(super) fn waits_for_spare(&self) -> bool {
+    pub(super) fn must_wait_for_spare(&self) -> bool {
         let Some(open) = &self.open else { return false };
         let end = self.tail_offset + open.batch.sealed_bytes_max() as u64;
         let is_near_end = end + self.reserved_tail_bytes > self.segment_bytes;
@@ -258,12 +264,13 @@ impl<D: Disk> Log<D> {
     fn bytes_needed_max(&self, bytes: usize) -> u64 {
         let batches = bytes / self.options.batch_bytes_max + 1;
         let directory = directory_bytes(self.options.runs_max());
-        let frame = OpenBatch::bytes_min(directory, self.options.witness_bytes_max());
+        let batch_overhead =
+            OpenBatch::bytes_for_one_record(directory, self.options.witness_bytes_max());
         let open = self
             .open
             .as_ref()
             .map_or(0, |open| open.batch.sealed_bytes_max());
-        (open + bytes + batches * (frame + self.heads_bytes_max())) as u64
+        (open + bytes + batches * (batch_overhead + self.heads_bytes_max())) as u64
     }
 
     /// Evicts old batches from the cache until there is memory for records of `bytes` bytes. Returns whether it
@@ -299,11 +306,11 @@ impl<D: Disk> Log<D> {
         let records = self.groups.len() * limits::RESERVED_RECORDS_PER_GROUP;
         let runs = self.options.runs_max();
         let blocks = records / (runs * BATCHES_PER_BLOCK);
-        let most = self.options.pool_bytes / self.options.block_bytes() / 4;
-        self.reserved_blocks = 1 + blocks.min(most);
-        let small = records.min(runs) * record::record_bytes(payload::HEAD_BYTES);
-        let batch = OpenBatch::bytes_min(
-            small + directory_bytes(runs),
+        let limit = self.options.pool_bytes / self.options.block_bytes() / 4;
+        self.reserved_blocks = 1 + blocks.min(limit);
+        let records_bytes = records.min(runs) * record::record_bytes(payload::HEAD_BYTES);
+        let batch = OpenBatch::bytes_for_one_record(
+            records_bytes + directory_bytes(runs),
             self.options.witness_bytes_max(),
         );
         let reserved = (1 + records / runs) * batch.min(self.options.batch_bytes_max);

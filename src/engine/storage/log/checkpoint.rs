@@ -74,7 +74,7 @@ impl<D: Disk> Log<D> {
             if let Some(unfinished) = state.next_checkpoint.replace(next) {
                 self.checkpoint_bytes -= unfinished.bytes;
                 let chunks = unfinished.chunks.iter().map(|chunk| chunk.segment);
-                self.ledger.drop(UseKind::Checkpoint, chunks);
+                self.ledger.remove_uses(UseKind::Checkpoint, chunks);
             }
         }
         let next = state
@@ -90,17 +90,17 @@ impl<D: Disk> Log<D> {
         next.chunks.push(address);
         next.bytes += u64::from(address.length);
         self.checkpoint_bytes += u64::from(address.length);
-        self.ledger.add(UseKind::Checkpoint, [address.segment]);
+        self.ledger.add_uses(UseKind::Checkpoint, [address.segment]);
         Ok(Sequence(address.sequence))
     }
 
     /// Discards the group's unfinished checkpoint, so that its chunks no longer keep segments (log files) in use.
-    pub fn drop_chunks(&mut self, group: GroupId) {
+    pub fn discard_unfinished(&mut self, group: GroupId) {
         let unfinished = self.groups.expect_mut(group).next_checkpoint.take();
         self.checkpoint_bytes -= unfinished.as_ref().map_or(0, |next| next.bytes);
         let chunks = unfinished.iter().flat_map(|next| &next.chunks);
         let segments = chunks.map(|chunk| chunk.segment);
-        self.ledger.drop(UseKind::Checkpoint, segments);
+        self.ledger.remove_uses(UseKind::Checkpoint, segments);
     }
 
     /// Completes a checkpoint by appending its pointer. The checkpoint is valid once the pointer is durable. The
@@ -139,17 +139,17 @@ impl<D: Disk> Log<D> {
         write: WriteId,
     ) -> Result<Sequence, StorageError> {
         let from = pointer.at.index.next();
-        if pointer.tail == TailAction::Cut && self.last(group).index >= from {
+        if pointer.tail_action == TailAction::Remove && self.last(group).index >= from {
             // The removal of the later entries needs a truncation record, although the pointer records it too. The
             // pointer alone is not enough, because recovery ignores a damaged pointer if a newer one exists.
             let meta = MetaRecord::new(RecordKind::Truncation, group).at(Term::ZERO, from);
             self.append_meta(meta, &[], Waiter::Nobody)?;
-            self.mark_supersedes_older();
+            self.mark_has_cancellations();
         }
         let pointer = CheckpointPointer {
-            // A nonzero `first_origin` marks the checkpoint as streamed. All replaced entries are in batches before
+            // A nonzero `install_sequence` marks the checkpoint as streamed. All replaced entries are in batches before
             // that sequence.
-            first_origin: self.next_sequence,
+            install_sequence: self.next_sequence,
             ..*pointer
         };
         self.append_pointer(group, &pointer, configuration, Waiter::Core(write))
@@ -179,31 +179,31 @@ impl<D: Disk> Log<D> {
         let state = self.groups.expect_mut(group);
         let bytes_before = state.bytes_of_checkpoints();
         let next = state.next_checkpoint.take();
-        let is_own = |next: &NextCheckpoint| {
+        let is_for_pointer = |next: &NextCheckpoint| {
             next.at == pointer.at.index && next.stream_epoch == pointer.stream_epoch
         };
         let chunks = next
-            .filter(is_own)
+            .filter(is_for_pointer)
             .map(|next| next.chunks)
             .unwrap_or_default();
         assert!(
-            chunks.len() == pointer.chunks as usize,
+            chunks.len() == pointer.chunk_count as usize,
             "a pointer of group {group} to {} chunks, {} are written",
-            pointer.chunks,
+            pointer.chunk_count,
             chunks.len()
         );
         let newest = state.checkpoint_index();
-        let follows = newest <= pointer.at.index && pointer.at.index <= state.last.index;
+        let is_in_range = newest <= pointer.at.index && pointer.at.index <= state.last.index;
         assert!(
-            follows || pointer.first_origin > 0,
+            is_in_range || pointer.install_sequence > 0,
             "a pointer of group {group} to {}, behind one to {newest}, in a log that ends at {:?}",
             pointer.at.index,
             state.last
         );
-        let held = state.tail.term(pointer.at.index);
+        let held_term = state.tail.term(pointer.at.index);
         assert!(
-            held.is_none_or(|term| term == pointer.at.term) || pointer.first_origin > 0,
-            "a pointer of group {group} to {:?}, an entry of term {held:?}",
+            held_term.is_none_or(|term| term == pointer.at.term) || pointer.install_sequence > 0,
+            "a pointer of group {group} to {:?}, an entry of term {held_term:?}",
             pointer.at
         );
         assert!(
@@ -213,7 +213,7 @@ impl<D: Disk> Log<D> {
             state.identity.replica
         );
         assert!(
-            pointer.floor == state.floor || pointer.first_origin > 0,
+            pointer.floor == state.floor || pointer.install_sequence > 0,
             "a pointer of group {group} tells of the floor {:?}, which is {:?}",
             pointer.floor,
             state.floor
@@ -221,7 +221,7 @@ impl<D: Disk> Log<D> {
         let meta = MetaRecord::new(RecordKind::CheckpointPointer, group)
             .at(pointer.at.term, pointer.at.index);
         let address = self.append_meta(meta, &[&pointer.encode()], waiter)?;
-        self.ledger.add(UseKind::Checkpoint, [address.segment]);
+        self.ledger.add_uses(UseKind::Checkpoint, [address.segment]);
         let state = self.groups.expect_mut(group);
         let stored = StoredCheckpoint {
             pointer: Some(*pointer),
@@ -230,38 +230,38 @@ impl<D: Disk> Log<D> {
         };
         state.checkpoint_bytes = stored.bytes();
         self.checkpoint_bytes = self.checkpoint_bytes - bytes_before + state.checkpoint_bytes;
-        let before = std::mem::replace(&mut state.checkpoint, stored);
-        let chunks = before.chunks.iter().map(|chunk| chunk.segment);
-        let segments = chunks.chain([before.address.segment]);
+        let previous = std::mem::replace(&mut state.checkpoint, stored);
+        let chunks = previous.chunks.iter().map(|chunk| chunk.segment);
+        let segments = chunks.chain([previous.address.segment]);
         self.ledger
             .retire(address.sequence, UseKind::Checkpoint, segments);
         self.ledger
-            .queue_pointer(address.sequence, group, pointer.at.index);
-        if pointer.first_origin > 0 {
-            self.install_stream(group, pointer, configuration, address.sequence);
+            .queue_checkpoint(address.sequence, group, pointer.at.index);
+        if pointer.install_sequence > 0 {
+            self.drop_replaced_entries(group, pointer, configuration, address.sequence);
         }
         Ok(Sequence(address.sequence))
     }
 
     /// Removes from the in-memory index the entries that a streamed checkpoint replaces. `pointer.tail` says whether
     /// the entries after the checkpoint stay. `sequence` is the pointer's batch.
-    fn install_stream(
+    fn drop_replaced_entries(
         &mut self,
         id: GroupId,
         pointer: &CheckpointPointer,
         configuration: Index,
         sequence: u64,
     ) {
-        self.mark_supersedes_older();
+        self.mark_has_cancellations();
         let group = self.groups.expect_mut(id);
         let at = pointer.at;
-        let removed = match pointer.tail {
+        let removed = match pointer.tail_action {
             TailAction::Keep => group.tail.release(at.index),
-            TailAction::Cut => group.tail.truncate(Index::ZERO),
+            TailAction::Remove => group.tail.truncate(Index::ZERO),
         };
-        match pointer.tail {
+        match pointer.tail_action {
             TailAction::Keep => group.configurations.retain(|index| *index > at.index),
-            TailAction::Cut => group.configurations.clear(),
+            TailAction::Remove => group.configurations.clear(),
         }
         group.configurations.insert(0, configuration);
         group.last_run = NO_RUN;

@@ -49,9 +49,9 @@ impl<D: Disk> Log<D> {
         let is_scrubbable = |segment: &&super::Segment<D::File>| {
             !segment.live.is_held && segment.live.first_sequence <= covered
         };
-        let full = || self.segments.iter().filter(is_scrubbable);
-        let mut behind = full().filter(|segment| segment.live.first_sequence > after_sequence);
-        let segment = behind.next().or_else(|| full().next())?;
+        let scrubbable = || self.segments.iter().filter(is_scrubbable);
+        let mut later = scrubbable().filter(|segment| segment.live.first_sequence > after_sequence);
+        let segment = later.next().or_else(|| scrubbable().next())?;
         Some(ScrubTarget {
             directory: self.spares.directory().to_owned(),
             log_id: self.log_id,
@@ -77,15 +77,15 @@ impl<D: Disk> Log<D> {
             let Ok(files) = disk.list(&directory).await else {
                 return Vec::new();
             };
-            let there: BTreeSet<u32> = files.iter().filter_map(|it| segment_number(it)).collect();
-            names.retain(|it| !there.contains(&it.number));
+            let present: BTreeSet<u32> = files.iter().filter_map(|it| segment_number(it)).collect();
+            names.retain(|it| !present.contains(&it.number));
             names
         }
     }
 
     /// Records that the file of a segment was deleted. Returns `true` if the segment holds batches and was not already
     /// known to be damaged.
-    pub fn on_missing(&mut self, name: SegmentName) -> bool {
+    pub fn on_file_missing(&mut self, name: SegmentName) -> bool {
         let was_damaged = self.is_segment_damaged(name);
         self.spares.state().borrow_mut().on_file_deleted(name);
         self.spares.wake();
@@ -105,7 +105,7 @@ impl<D: Disk> Log<D> {
     /// manifest is the on-disk list of the segments that the next start expects to find.
     #[must_use]
     pub fn has_damaged_segments(&self) -> bool {
-        !self.damaged_segments.is_empty() || !self.spares.state().borrow().unlisting.is_empty()
+        !self.damaged_segments.is_empty() || !self.spares.state().borrow().pending_unlist.is_empty()
     }
 
     /// Returns whether the segment is known to be damaged.
@@ -139,7 +139,7 @@ impl<D: Disk> Log<D> {
             return Vec::new();
         }
         let groups = self.groups.from(GroupId::SYSTEM);
-        let helps = |group: &GroupLog| {
+        let needs_checkpoint = |group: &GroupLog| {
             let is_damaged = |number: u32| self.damaged_segments.contains(&number);
             let checkpoint = group.checkpoint_index();
             group.checkpoint_segments().any(is_damaged)
@@ -148,7 +148,7 @@ impl<D: Disk> Log<D> {
                     .stretches()
                     .any(|it| it.last > checkpoint && is_damaged(it.segment))
         };
-        let holders = groups.filter(|(_, group)| helps(group));
+        let holders = groups.filter(|(_, group)| needs_checkpoint(group));
         holders.map(|(id, _)| id).collect()
     }
 }

@@ -50,8 +50,8 @@ impl<D: Disk> Log<D> {
         }
         let mut entries = CachedEntries::new(first.previous(), bytes_max);
         while let Some(item) = next {
-            let is_known = item.sequence > state.disk_only_up_to;
-            let lender = self.lender(&item).filter(|_| is_known);
+            let may_use_cache = item.sequence > state.disk_only_up_to;
+            let lender = self.lender(&item).filter(|_| may_use_cache);
             if !lender.is_some_and(|it| it.lend(&item, (first, last), &mut entries)) {
                 break;
             }
@@ -66,14 +66,14 @@ impl<D: Disk> Log<D> {
     /// Returns a handle that shares the entries of `item` without copying, or `None` if their batch is not in memory.
     /// An `IndexItem` locates consecutive entries of one group in one batch.
     fn lender(&self, item: &IndexItem) -> Option<BatchLender<'_>> {
-        let holds = |pending: &&PendingBatch| pending.batch.sequence() == item.sequence;
-        if let Some(open) = self.open.as_ref().filter(holds) {
-            return Some(BatchLender::open(&open.batch));
+        let contains_item = |pending: &&PendingBatch| pending.batch.sequence() == item.sequence;
+        if let Some(open) = self.open.as_ref().filter(contains_item) {
+            return Some(BatchLender::for_open_batch(&open.batch));
         }
         let sealed = self.batch_cache.lender(item.sequence);
         sealed.or_else(|| {
-            let full = self.full.iter().find(holds)?;
-            Some(BatchLender::open(&full.batch))
+            let full = self.full.iter().find(contains_item)?;
+            Some(BatchLender::for_open_batch(&full.batch))
         })
     }
 }

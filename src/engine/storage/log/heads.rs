@@ -29,7 +29,9 @@ impl<D: Disk> Log<D> {
     pub(super) fn add_heads(&mut self, reserved_bytes: usize) {
         let head_bytes = record::record_bytes(payload::HEAD_BYTES);
         for _ in 0..self.heads_per_batch() {
-            let Some(from) = self.heads_from else { return };
+            let Some(from) = self.next_head_group else {
+                return;
+            };
             let Some(open) = self.open.as_mut() else {
                 return;
             };
@@ -61,20 +63,20 @@ impl<D: Disk> Log<D> {
                 MetaRecord::new(RecordKind::Head, id).at(head.hard_state.term, head.last.index);
             let fields = meta.fields(open.batch.sequence());
             open.batch.append(&fields, &[&head.encode()]);
-            self.heads_from = Some(GroupId::new(id.number() + 1));
+            self.next_head_group = Some(GroupId::new(id.number() + 1));
         }
         self.note_if_heads_complete();
     }
 
     /// Returns an upper bound on the bytes that head records and recollections add to the next batch.
     pub(super) fn heads_bytes_max(&self) -> usize {
-        let missing = self.heads_from.map_or(0, |_| self.heads_per_batch());
+        let head_count = self.next_head_group.map_or(0, |_| self.heads_per_batch());
         let recollections = match self.recollection_bytes_max {
             0 => 0,
-            most => record::record_bytes(most),
+            payload_bytes => record::record_bytes(payload_bytes),
         };
         let head_bytes = record::record_bytes(payload::HEAD_BYTES) + recollections;
-        missing.min(self.groups.len()) * head_bytes
+        head_count.min(self.groups.len()) * head_bytes
     }
 
     /// Returns the number of head records to add per batch. The number is large enough to reach all groups within the
@@ -82,24 +84,26 @@ impl<D: Disk> Log<D> {
     fn heads_per_batch(&self) -> usize {
         let batches = self.segment_bytes / self.options.batch_bytes_max as u64;
         let batches = usize::try_from(batches).unwrap_or(usize::MAX);
-        let share = self.groups.len() * 2 / batches.max(1);
-        share.max(limits::HEADS_PER_BATCH_MIN)
+        let needed = self.groups.len() * 2 / batches.max(1);
+        needed.max(limits::HEADS_PER_BATCH_MIN)
     }
 
     /// If every group has a head record in the current segment, marks the segment's head records as complete. The mark
     /// is the sequence number of the open batch, or of the next batch if none is open.
     pub(super) fn note_if_heads_complete(&mut self) {
-        let Some(from) = self.heads_from else { return };
+        let Some(from) = self.next_head_group else {
+            return;
+        };
         if self.groups.from(from).next().is_some() {
             return;
         }
-        self.heads_from = None;
+        self.next_head_group = None;
         let sequence = self
             .open
             .as_ref()
             .map_or(self.next_sequence, |open| open.batch.sequence());
         if let Some(last) = self.segments.back_mut() {
-            last.heads_complete = Some(sequence);
+            last.heads_complete_at = Some(sequence);
         }
     }
 }

@@ -58,19 +58,19 @@ struct CoalescedRead<F> {
 
 impl<D: Disk> Log<D> {
     /// Records the address of a newly appended entry that the state machine may keep.
-    pub(super) fn on_keeping_entry(&mut self, group: GroupId, id: EntryId, at: RecordAddress) {
+    pub(super) fn register_kept_entry(&mut self, group: GroupId, id: EntryId, at: RecordAddress) {
         let address = KeptAddress::new(id, at.segment, at.offset, at.length);
         self.kept.put(group, address, &mut self.ledger);
     }
 
     /// Returns the groups that have kept entries, or had some earlier.
-    pub fn keeping_groups(&self) -> impl Iterator<Item = GroupId> {
+    pub fn groups_with_kept(&self) -> impl Iterator<Item = GroupId> {
         self.kept.groups().map(|(id, _)| id)
     }
 
     /// Returns the numbers of the segments that hold kept entries.
     pub fn kept_segments(&self) -> impl Iterator<Item = u32> {
-        let numbers = self.segments.iter().map(|own| own.live.name.number);
+        let numbers = self.segments.iter().map(|segment| segment.live.name.number);
         numbers.filter(|number| self.kept.usage(*number).bytes > 0)
     }
 
@@ -83,8 +83,8 @@ impl<D: Disk> Log<D> {
     /// Do not wait for the log's newest batch instead. An idle log ends with a batch that only confirms earlier
     /// batches, and that last batch stays uncovered.
     #[must_use]
-    pub fn batch_awaited_by_kept(&self, group: GroupId) -> Sequence {
-        let copies = Sequence(self.kept.newest_relocation().unwrap_or(0));
+    pub fn kept_barrier_batch(&self, group: GroupId) -> Sequence {
+        let copies = Sequence(self.kept.last_relocation_sequence().unwrap_or(0));
         copies.max(self.pointer_sequence(group))
     }
 
@@ -100,7 +100,7 @@ impl<D: Disk> Log<D> {
     /// Returns the size of a kept entry's record, if the log has the entry. The record may still turn out to be damaged
     /// when it is read.
     #[must_use]
-    pub fn kept_bytes(&self, group: GroupId, id: EntryId) -> Option<usize> {
+    pub fn kept_entry_bytes(&self, group: GroupId, id: EntryId) -> Option<usize> {
         Some(self.kept_address(group, id)?.length() as usize)
     }
 
@@ -175,7 +175,7 @@ impl<D: Disk> Log<D> {
                 continue;
             }
             let address = entry.address;
-            let mut names = self.segments.iter().map(|own| own.live.name);
+            let mut names = self.segments.iter().map(|segment| segment.live.name);
             match names.find(|name| name.number == address.segment()) {
                 Some(name) => reads.push(CoalescedRead {
                     span: self.span(name.number, address.offset(), address.length()),
@@ -240,10 +240,10 @@ impl<F: Clone> CoalescedRead<F> {
         out: &mut [u8],
         bad: &mut Vec<EntryToRead>,
     ) -> Result<(), StorageError> {
-        let whole = self.span.read(disk).await;
+        let combined = self.span.read(disk).await;
         for entry in &self.entries {
-            let (address, alone) = (entry.address, whole.is_err());
-            let alone = match alone {
+            let (address, separate) = (entry.address, combined.is_err());
+            let separate = match separate {
                 true => Some(
                     self.span
                         .part(address.offset(), address.length())
@@ -252,7 +252,7 @@ impl<F: Clone> CoalescedRead<F> {
                 ),
                 false => None,
             };
-            let bytes = match (&whole, &alone) {
+            let bytes = match (&combined, &separate) {
                 (_, Some(Err(error))) if error.is_cancelled() => return Err(error.clone()),
                 (_, Some(Ok((block, skipped)))) => block.bytes().get(*skipped..),
                 (Ok((block, skipped)), _) => {

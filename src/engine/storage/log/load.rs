@@ -88,12 +88,12 @@ impl<F: Clone> CoalescedRead<F> {
         };
         for item in &self.items {
             let part = self.span.part(item.offset, item.length);
-            let alone = match (&whole, self.items.len()) {
+            let separate = match (&whole, self.items.len()) {
                 (Ok(_), _) => None,
                 (Err(error), 1) => return Err(error.clone()),
                 (Err(_), _) => Some(part.read(disk).await?),
             };
-            let (block, start) = match (&whole, &alone) {
+            let (block, start) = match (&whole, &separate) {
                 (_, Some((block, skipped))) => (block, *skipped),
                 (Ok((block, skipped)), None) => {
                     (block, skipped + (item.offset - self.span.offset) as usize)
@@ -101,7 +101,7 @@ impl<F: Clone> CoalescedRead<F> {
                 (Err(_), None) => unreachable!("then it was read alone"),
             };
             let bytes = block.bytes().get(start..start + item.length as usize);
-            let picker = EntryPicker::of(request, &part);
+            let picker = RecordPicker::for_request(request, &part);
             if !picker.append_wanted(item, bytes.unwrap_or_default(), loaded)? {
                 if let (Some(read_cache), Ok(read)) = (read_cache, whole)
                     && loaded.last < item.last
@@ -124,7 +124,7 @@ pub struct ChunkReader<D: Disk> {
     /// The number of the next chunk to read.
     number: u32,
     /// The locations of the chunks that have not been read yet.
-    left: VecDeque<SegmentSpan<D::File>>,
+    remaining: VecDeque<SegmentSpan<D::File>>,
     /// The running hash of the chunks read so far, and the hash of all chunks according to the pointer. `None` for an
     /// unfinished checkpoint, which has no pointer yet.
     hashes: Option<(Box<Xxh3>, [u8; 16])>,
@@ -137,17 +137,17 @@ impl<D: Disk> ChunkReader<D> {
     /// Fails if the chunk is unreadable or damaged, or if a different record is at its address. Reading the last chunk
     /// also fails if the hash of all chunks differs from the hash in the checkpoint's pointer.
     pub async fn next(&mut self) -> Option<Result<Vec<u8>, StorageError>> {
-        let span = self.left.pop_front()?;
+        let span = self.remaining.pop_front()?;
         let number = self.number;
         self.number += 1;
         let read = read_chunk(&self.disk, (self.group, self.at), number, &span).await;
         if let (Ok(chunk), Some((hash, whole))) = (&read, &mut self.hashes) {
             hash.update(chunk);
-            if self.left.is_empty() && hash.digest128().to_le_bytes() != *whole {
-                return Some(Err(EntryPicker::for_single_record(
+            if self.remaining.is_empty() && hash.digest128().to_le_bytes() != *whole {
+                return Some(Err(RecordPicker::for_single_record(
                     self.group, self.at, &span,
                 )
-                .misplaced(self.at)));
+                .misplaced_error(self.at)));
             }
         }
         Some(read)
@@ -163,7 +163,7 @@ async fn read_chunk<D: Disk>(
     span: &SegmentSpan<D::File>,
 ) -> Result<Vec<u8>, StorageError> {
     let (block, skipped) = span.read(disk).await?;
-    let picker = EntryPicker::for_single_record(group, at, span);
+    let picker = RecordPicker::for_single_record(group, at, span);
     let record = picker.parse(block.bytes(), skipped)?;
     let chunk = ChunkHeader::parse(&record);
     let chunk = chunk.filter(|(header, _)| {
@@ -171,7 +171,7 @@ async fn read_chunk<D: Disk>(
     });
     chunk
         .map(|(_, bytes)| bytes.to_vec())
-        .ok_or(picker.misplaced(at))
+        .ok_or(picker.misplaced_error(at))
 }
 
 impl<D: Disk> Log<D> {
@@ -273,12 +273,12 @@ impl<D: Disk> Log<D> {
         number: u32,
         address: Option<RecordAddress>,
     ) -> impl Future<Output = Result<Vec<u8>, StorageError>> + use<D> {
-        let is_alive = |address: &RecordAddress| {
+        let is_in_use = |address: &RecordAddress| {
             let mut segments = self.segments.iter();
-            segments.any(|own| own.live.name.number == address.segment)
+            segments.any(|candidate| candidate.live.name.number == address.segment)
         };
         let span = address
-            .filter(is_alive)
+            .filter(is_in_use)
             .map(|address| self.record_span(address));
         let disk = self.disk.clone();
         async move {
@@ -299,7 +299,7 @@ impl<D: Disk> Log<D> {
             at: next.map_or(Index::ZERO, |next| next.at),
             hashes: None,
             number: 0,
-            left: chunks.map(|address| self.record_span(*address)).collect(),
+            remaining: chunks.map(|address| self.record_span(*address)).collect(),
         }
     }
 
@@ -318,7 +318,7 @@ impl<D: Disk> Log<D> {
                 .pointer
                 .map(|it| (Box::default(), it.stream_hash)),
             number: 0,
-            left: chunks.map(|address| self.record_span(*address)).collect(),
+            remaining: chunks.map(|address| self.record_span(*address)).collect(),
         })
     }
 
@@ -340,12 +340,12 @@ impl<D: Disk> Log<D> {
             let at = Index::ZERO;
             let span = span.ok_or(StorageError::Absent { group, index: at })?;
             let (block, skipped) = span.read(&disk).await?;
-            let picker = EntryPicker::for_single_record(group, at, &span);
+            let picker = RecordPicker::for_single_record(group, at, &span);
             let record = picker.parse(block.bytes(), skipped)?;
             let created = CreatedRecord::parse(&record);
             created
                 .filter(|_| record.group() == group)
-                .ok_or(picker.misplaced(at))
+                .ok_or(picker.misplaced_error(at))
         }
     }
 
@@ -371,7 +371,7 @@ impl<D: Disk> Log<D> {
         let segment = self
             .segments
             .iter()
-            .rfind(|own| own.live.name.number == number);
+            .rfind(|candidate| candidate.live.name.number == number);
         let segment = segment.unwrap_or_else(|| panic!("segment {number} is needed and not alive"));
         SegmentSpan {
             file: segment.live.file.clone(),
@@ -393,7 +393,7 @@ struct LoadRequest {
 
 /// Extracts the requested records from the bytes of one read, and builds the errors for bad records.
 #[derive(Clone, Copy)]
-struct EntryPicker {
+struct RecordPicker {
     group: GroupId,
     last: Index,
     bytes_max: usize,
@@ -401,8 +401,8 @@ struct EntryPicker {
     span: (u32, u32),
 }
 
-impl EntryPicker {
-    fn of<F>(request: LoadRequest, span: &SegmentSpan<F>) -> Self {
+impl RecordPicker {
+    fn for_request<F>(request: LoadRequest, span: &SegmentSpan<F>) -> Self {
         Self {
             group: request.group,
             last: request.last,
@@ -424,7 +424,7 @@ impl EntryPicker {
     /// Parses a single record. It starts after `skipped` bytes, which were read only for alignment.
     fn parse<'a>(&self, bytes: &'a [u8], skipped: usize) -> Result<RecordView<'a>, StorageError> {
         let bytes = bytes.get(skipped..).unwrap_or_default();
-        RecordView::parse(bytes).map_err(|cause| self.damaged(self.last, cause))
+        RecordView::parse(bytes).map_err(|cause| self.damage_error(self.last, cause))
     }
 
     /// Appends the wanted entries of `item` to `loaded`, skipping all other records in `bytes`. Returns whether the
@@ -439,14 +439,14 @@ impl EntryPicker {
         while loaded.last < item.last.min(self.last) {
             let next = loaded.last.next();
             let rest = bytes.get(offset..).unwrap_or_default();
-            let record = RecordView::parse(rest).map_err(|cause| self.damaged(next, cause))?;
+            let record = RecordView::parse(rest).map_err(|cause| self.damage_error(next, cause))?;
             offset += record.bytes().len();
             let is_entry = matches!(record.kind(), RecordKind::Entry(_));
             if !is_entry || record.group() != self.group || record.index() < next {
                 continue;
             }
             if record.index() != next || record.term() != item.term {
-                return Err(self.misplaced(next));
+                return Err(self.misplaced_error(next));
             }
             let sum = loaded.bytes.len() + record.bytes().len();
             if !loaded.bytes.is_empty() && sum > self.bytes_max {
@@ -458,7 +458,7 @@ impl EntryPicker {
         Ok(loaded.last < self.last)
     }
 
-    fn damaged(&self, index: Index, cause: RecordError) -> StorageError {
+    fn damage_error(&self, index: Index, cause: RecordError) -> StorageError {
         let (segment, offset) = self.span;
         let offset_bytes = u64::from(offset);
         StorageError::Record {
@@ -471,7 +471,7 @@ impl EntryPicker {
     }
 
     /// Returns the error for an intact record that is not the expected one.
-    fn misplaced(&self, index: Index) -> StorageError {
+    fn misplaced_error(&self, index: Index) -> StorageError {
         let (segment, offset) = self.span;
         let offset_bytes = u64::from(offset);
         StorageError::Misplaced {

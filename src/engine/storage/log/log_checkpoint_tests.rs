@@ -2,18 +2,18 @@
 //! should take one.
 
 use super::*;
-use crate::storage::memory::index::ITEMS_SEEN;
+use crate::storage::memory::index::ITEM_ACCESSES;
 
-pub(super) fn pointer(log: &Log<TestDisk>, group: GroupId, chunks: u32) -> CheckpointPointer {
+pub(super) fn pointer(log: &Log<TestDisk>, group: GroupId, chunk_count: u32) -> CheckpointPointer {
     CheckpointPointer {
         at: log.last(group),
         floor: log.floor(group),
         stream_epoch: 0,
-        first_origin: 0,
+        install_sequence: 0,
         stream_bytes: 3,
-        chunks,
+        chunk_count,
         replica: ReplicaNumber::new(1),
-        tail: TailAction::Keep,
+        tail_action: TailAction::Keep,
         stream_hash: [0; 16],
         live_hash: [0; 16],
         effect_chain: [0; 16],
@@ -164,7 +164,11 @@ fn a_checkpoint_helps_when_it_stands_for_all_entries_of_a_segment() {
     checkpoint(&mut log, GROUP);
     settle(&mut log, &disk);
     rest(&mut log, &disk);
-    assert_eq!(log.oldest_holders(), [GROUP, OTHER], "others may lack it");
+    assert_eq!(
+        log.oldest_segment_holders(),
+        [GROUP, OTHER],
+        "others may lack it"
+    );
     let last = log.last(GROUP).index;
     assert!(helped(&log, last).is_empty());
 }
@@ -202,13 +206,13 @@ fn a_look_at_who_holds_room_sees_no_item_of_an_index() {
         disk.run_tasks();
     }
     assert!(log.index_items > 100, "{} items", log.index_items);
-    let before = ITEMS_SEEN.get();
+    let before = ITEM_ACCESSES.get();
     let last = |group| log.last(group).index;
     assert_eq!(log.entry_holders(last), [GROUP]);
-    assert_eq!(log.oldest_holders(), [GROUP, OTHER]);
+    assert_eq!(log.oldest_segment_holders(), [GROUP, OTHER]);
     let _ = log.scattered_checkpoints(1);
     log.reclaim_segments();
-    assert_eq!(ITEMS_SEEN.get(), before);
+    assert_eq!(ITEM_ACCESSES.get(), before);
 }
 
 /// Writes a checkpoint of [`OTHER`] that takes several segments.
@@ -382,8 +386,8 @@ fn a_stream_that_cuts_replaces_the_log_that_was_here() {
     let stream = CheckpointPointer {
         at,
         stream_epoch: 1,
-        first_origin: 2,
-        tail: TailAction::Cut,
+        install_sequence: 2,
+        tail_action: TailAction::Remove,
         ..pointer(&log, GROUP, 1)
     };
     log.write_pointer(GROUP, &stream, Index::new(90)).unwrap();

@@ -55,7 +55,7 @@ fn a_log_that_knows_its_free_space_reaches_the_soft_mark_before_its_last_spare()
 fn a_full_disk_passes_the_marks_one_by_one_and_hard_states_still_go() {
     let disk = TestDisk::new();
     let mut log = with_groups(&disk, options());
-    disk.free.set(0);
+    disk.free_space.set(0);
     let mut marks = vec![log.space_level()];
     while log.make_space(9100) {
         append(&mut log, GROUP, &[7; 9000]);
@@ -76,7 +76,7 @@ fn a_full_disk_passes_the_marks_one_by_one_and_hard_states_still_go() {
     log.save_hard_state(GROUP, hard_state, WriteId(1 << 20))
         .unwrap();
     assert_eq!(settle(&mut log, &disk), [(GROUP, WriteId(1 << 20))]);
-    disk.free.set(u64::MAX);
+    disk.free_space.set(u64::MAX);
     log.reclaim_segments();
     disk.run_tasks();
     assert_eq!(log.space_level(), SpaceLevel::Free);
@@ -99,7 +99,7 @@ fn promise(log: &mut Log<TestDisk>, disk: &TestDisk, term: u32) {
 fn the_reserve_is_for_upkeep_even_while_it_is_written_to() {
     let disk = TestDisk::new();
     let mut log = with_groups(&disk, options());
-    disk.free.set(0);
+    disk.free_space.set(0);
     let mut term = 1;
     // `reclaim_segments` is not called, so the segments of old terms are not freed.
     while log.space_level() < SpaceLevel::Reserve {
@@ -109,7 +109,7 @@ fn the_reserve_is_for_upkeep_even_while_it_is_written_to() {
     }
     assert!(!log.make_space(100), "an ordinary entry would use it up");
     assert!(log.make_space_using_reserve(9100));
-    disk.free.set(u64::MAX);
+    disk.free_space.set(u64::MAX);
     log.reclaim_segments();
     disk.run_tasks();
     assert!(log.make_space(9100));
@@ -119,7 +119,7 @@ fn the_reserve_is_for_upkeep_even_while_it_is_written_to() {
 fn mending_takes_only_a_part_of_the_reserve() {
     let disk = TestDisk::new();
     let mut log = with_groups(&disk, options());
-    disk.free.set(0);
+    disk.free_space.set(0);
     while log.make_space_for_repair(9100) {
         append(&mut log, GROUP, &[7; 9000]);
         settle(&mut log, &disk);
@@ -136,7 +136,7 @@ fn a_checkpoint_that_is_larger_than_the_reserve_leaves_room_for_promises() {
     let disk = TestDisk::new();
     let mut log = with_groups(&disk, options());
     append(&mut log, GROUP, b"x");
-    disk.free.set(0);
+    disk.free_space.set(0);
     let mut number = 0;
     while log.make_space_using_reserve(9100) {
         let header = ChunkHeader {
@@ -257,7 +257,10 @@ fn full_batches_carry_heads_too() {
         log.on_written(write.token, Ok(write.bytes.len())).unwrap();
         disk.run_tasks();
     }
-    let complete = log.segments.iter().filter(|it| it.heads_complete.is_some());
+    let complete = log
+        .segments
+        .iter()
+        .filter(|it| it.heads_complete_at.is_some());
     assert!(complete.count() >= 2, "{log:?}");
 }
 

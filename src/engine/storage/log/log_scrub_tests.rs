@@ -17,10 +17,10 @@ fn scrubbing_shares_the_budget_of_the_node() {
         fill(&mut log, &disk, GROUP, 1);
         rest(&mut log, &disk);
         disk.contended_kind.set(io_kind);
-        disk.paused.take();
+        disk.total_paused.take();
         let wanted = log.next_to_scrub(0).unwrap();
         assert_eq!(run(is_intact(&disk, &wanted)), Some(true));
-        disk.paused.get()
+        disk.total_paused.get()
     });
     assert!(!alone.is_zero() && shared == 32 * alone);
 }

@@ -9,14 +9,18 @@ use crate::storage::log::tests::checkpoints::{
 fn the_oldest_segment_goes_when_nobody_needs_it_and_comes_back_under_a_new_generation() {
     let disk = TestDisk::new();
     let (mut log, _) = with_a_full_segment(&disk);
-    assert_eq!(log.oldest_holders(), [GROUP, OTHER], "births and entries");
+    assert_eq!(
+        log.oldest_segment_holders(),
+        [GROUP, OTHER],
+        "births and entries"
+    );
     checkpoint(&mut log, GROUP);
     settle(&mut log, &disk);
     rest(&mut log, &disk);
     let last = log.last(GROUP).index;
     log.release(GROUP, last);
     log.reclaim_segments();
-    assert_eq!(log.oldest_holders(), [OTHER]);
+    assert_eq!(log.oldest_segment_holders(), [OTHER]);
     checkpoint(&mut log, OTHER);
     settle(&mut log, &disk);
     rest(&mut log, &disk);
@@ -49,7 +53,7 @@ fn a_deleted_segment_is_in_doubt_until_the_manifest_has_dropped_it() {
     checkpoint(&mut log, OTHER);
     settle(&mut log, &disk);
     rest(&mut log, &disk);
-    assert!(log.on_missing(log.segments[0].live.name));
+    assert!(log.on_file_missing(log.segments[0].live.name));
     log.release(GROUP, log.last(GROUP).index);
     log.reclaim_segments();
     assert_eq!(log.segments.len(), 1);
@@ -177,7 +181,7 @@ fn a_removed_group_needs_nothing_once_that_is_covered() {
     assert_eq!(run(log.load_created(OTHER)).unwrap(), created());
     log.remove_group(GROUP).unwrap();
     settle(&mut log, &disk);
-    assert_eq!(log.oldest_holders(), [OTHER]);
+    assert_eq!(log.oldest_segment_holders(), [OTHER]);
 }
 
 #[test]
@@ -190,7 +194,7 @@ fn storage_s_own_records_carry_the_sequence_of_their_batch() {
     log.submit().unwrap();
     let write = disk.perform_write().unwrap();
     let view = BatchView::parse(&write.bytes).unwrap();
-    let record = RecordView::parse(view.record_bytes()).unwrap();
+    let record = RecordView::parse(view.encoded_records()).unwrap();
     assert_eq!(
         (record.kind(), record.fields().time),
         (RecordKind::HardState, sequence.0)
@@ -254,7 +258,7 @@ fn an_append_that_was_asked_for_never_fails_and_reads_back() {
             } else {
                 refusals += 1;
                 settle(&mut log, &disk);
-                for holder in log.oldest_holders() {
+                for holder in log.oldest_segment_holders() {
                     if log.make_space_using_reserve(4096) {
                         checkpoint(&mut log, holder);
                     }
@@ -340,9 +344,9 @@ fn an_unreadable_sector_in_an_empty_segment_does_not_fill_the_disk() {
         ..options()
     };
     drop(with_groups(&disk, options));
-    disk.unreadable.set(Some((256 << 10) - 1));
+    disk.unreadable_offset.set(Some((256 << 10) - 1));
     let (mut log, _) = restarted(&disk, 2);
-    disk.unreadable.set(None);
+    disk.unreadable_offset.set(None);
     for _ in 0..300 {
         append(&mut log, GROUP, &[7; 9000]);
         settle(&mut log, &disk);

@@ -74,7 +74,7 @@ fn begun(disk: &TestDisk, options: LogOptions, generation: u32) -> Log<TestDisk>
         offset: 4096,
         segment_bytes: options.segment_bytes,
         durable_sequence: 0,
-        previous: HeaderHash::ZERO,
+        previous_hash: HeaderHash::ZERO,
         length: None,
     };
     let (sealed, _) = batch.seal(&stamp, None);
@@ -94,11 +94,11 @@ fn begun(disk: &TestDisk, options: LogOptions, generation: u32) -> Log<TestDisk>
         segment_bytes: options.segment_bytes,
         manifest,
         recovery_epoch: 1,
-        restart: sealed.item,
+        restart_batch: sealed.item,
         covered_sequence: 0,
         segments: vec![live],
         spares,
-        held: Vec::new(),
+        lost_segments: Vec::new(),
         has_unidentified_loss: false,
         groups: Vec::new(),
     };
@@ -375,10 +375,10 @@ fn batches_chain_within_a_segment_and_from_one_to_the_next() {
             let view = BatchView::parse(&bytes[at..]).unwrap();
             sequence += 1;
             assert_eq!(
-                (view.header().sequence, view.header().previous),
+                (view.header().sequence, view.header().previous_hash),
                 (sequence, previous)
             );
-            assert!(records(view.record_bytes()).all(|record| record.is_ok()));
+            assert!(records(view.encoded_records()).all(|record| record.is_ok()));
             previous = view.hash();
             at += view.bytes().len();
         }
@@ -403,7 +403,7 @@ fn every_segment_gets_a_head_of_every_group() {
     let path = segment_path(Path::new(DIRECTORY), log.segments[1].live.name.number);
     let bytes = disk.contents(&path).unwrap();
     let view = BatchView::parse(&bytes[4096..]).unwrap();
-    let heads: Vec<_> = records(view.record_bytes())
+    let heads: Vec<_> = records(view.encoded_records())
         .map(Result::unwrap)
         .filter_map(|record| payload::HeadRecord::parse(&record).map(|head| (record.group(), head)))
         .collect();
@@ -412,7 +412,7 @@ fn every_segment_gets_a_head_of_every_group() {
         [GROUP, OTHER]
     );
     assert_eq!(heads[1].1.hard_state, hard_state);
-    assert!(log.segments[1].heads_complete.is_some());
+    assert!(log.segments[1].heads_complete_at.is_some());
 }
 
 #[test]
@@ -532,7 +532,7 @@ fn a_truncation_hides_what_it_cut_in_memory_and_on_disk() {
 fn old_batches_leave_memory_and_are_read_from_disk() {
     let disk = TestDisk::new();
     let options = LogOptions {
-        retained_bytes: 16 << 10,
+        cached_bytes_max: 16 << 10,
         ..options()
     };
     let mut log = with_groups(&disk, options);
@@ -563,7 +563,7 @@ fn old_batches_leave_memory_and_are_read_from_disk() {
 /// Like the log of a leader that received one command after the other: each entry is in its own batch.
 fn many_small_batches(disk: &TestDisk) -> Log<TestDisk> {
     let options = LogOptions {
-        retained_bytes: 16 << 10,
+        cached_bytes_max: 16 << 10,
         ..options()
     };
     let mut log = with_groups(disk, options);
@@ -578,10 +578,10 @@ fn many_small_batches(disk: &TestDisk) -> Log<TestDisk> {
 fn neighbouring_batches_are_read_at_once() {
     let disk = TestDisk::new();
     let log = many_small_batches(&disk);
-    let before = disk.reads.get();
+    let before = disk.read_count.get();
     let loaded = run(log.load(GROUP, Index::new(1), Index::new(32), 1 << 20)).unwrap();
     assert_eq!(loaded.last, Index::new(32));
-    assert_eq!(disk.reads.get() - before, log.used_segments());
+    assert_eq!(disk.read_count.get() - before, log.used_segments());
 }
 
 #[test]
@@ -591,14 +591,14 @@ fn on_a_disk_with_limits_a_batch_is_read_once_for_all_its_pieces() {
     let mut log = with_groups(&disk, options());
     let indexes = [1, 2, 3, 4].map(|it| append(&mut log, GROUP, &[it; 100]));
     settle(&mut log, &disk);
-    let before = disk.reads.get();
+    let before = disk.read_count.get();
     for index in indexes {
         assert_eq!(
             run(log.load(GROUP, index, indexes[3], 1)).unwrap().last,
             index
         );
     }
-    assert_eq!(disk.reads.get() - before, 1);
+    assert_eq!(disk.read_count.get() - before, 1);
 }
 
 /// A sector between the two entries cannot be read. It belongs to another group.
@@ -611,7 +611,7 @@ fn what_cannot_be_read_with_its_neighbours_is_read_alone() {
         settle(&mut log, &disk);
     }
     let other = log.groups.expect(OTHER).tail.newest().unwrap();
-    disk.unreadable.set(Some(u64::from(other.offset)));
+    disk.unreadable_offset.set(Some(u64::from(other.offset)));
     let loaded = run(log.load(GROUP, Index::new(1), Index::new(2), 1 << 20)).unwrap();
     assert_eq!(loaded.last, Index::new(2));
     let lost = run(log.load(OTHER, Index::new(1), Index::new(1), 1 << 20));

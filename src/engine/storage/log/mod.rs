@@ -96,7 +96,7 @@ pub(super) struct Segment<F> {
     pub(super) pin: Rc<()>,
     /// The sequence of the batch that completes this segment's head records. `None` until every group has a head record
     /// in the segment.
-    pub(super) heads_complete: Option<u64>,
+    pub(super) heads_complete_at: Option<u64>,
     /// Whether the segment's final range of batches has been queued for the next write of the manifest.
     pub(super) is_end_recorded: bool,
     /// The offset at which this process stopped filling the segment. It is 0 for the current segment, and for segments
@@ -111,7 +111,7 @@ pub(super) struct PendingBatch {
     pub(super) segment: SegmentName,
     pub(super) offset: u32,
     /// For each group, the id of its latest append that `Log::on_written` must report once this batch is durable.
-    pub(super) waiting: Vec<(GroupId, WriteId)>,
+    pub(super) to_report: Vec<(GroupId, WriteId)>,
 }
 
 /// A summary of the batches that have not been submitted yet, for the shard to decide when to write them.
@@ -144,9 +144,9 @@ pub struct Log<D: Disk> {
     /// The addresses of *kept entries*, which state machines retain as part of their state.
     pub(super) kept: KeptEntries,
     /// The number of extra spares that the log holds for copying kept entries and for large checkpoints.
-    pub(super) added_reserve: usize,
-    /// The number of spares that the next checkpoints need. It is included in `added_reserve`.
-    pub(super) checkpoint_reserve: usize,
+    pub(super) extra_spares: usize,
+    /// The number of spares that the next checkpoints need. It is included in `extra_spares`.
+    pub(super) checkpoint_spares: usize,
     /// The bytes of kept entries that were copied out of old segments since the process started, in order to free those
     /// segments.
     pub(super) relocated_bytes: u64,
@@ -190,7 +190,7 @@ pub struct Log<D: Disk> {
     pub(super) last_hash: HeaderHash,
     /// The lowest group id that may still lack a head record in the last segment. `None` once every group has a head
     /// record there.
-    pub(super) heads_from: Option<GroupId>,
+    pub(super) next_head_group: Option<GroupId>,
     pub(super) failure: Option<StorageError>,
     read_cache: span::ItemReadCache,
     /// The reusable buffer for the result of `on_written`.
@@ -283,11 +283,11 @@ impl<D: Disk> Log<D> {
     /// Fails if the log has failed.
     pub fn submit(&mut self) -> Result<(), StorageError> {
         self.check_not_failed()?;
-        while self.commit.has_slot() {
+        while self.commit.has_free_slot() {
             let full = self.full.pop_front();
             let is_full = full.is_some();
             if !is_full {
-                if self.waits_for_spare() {
+                if self.must_wait_for_spare() {
                     break;
                 }
                 self.add_heads(0);
@@ -303,13 +303,13 @@ impl<D: Disk> Log<D> {
     /// Describes the batches that wait to be written. Returns `None` if [`Self::submit`] would not start a write now.
     pub(crate) fn ready_batches(&self) -> Option<ReadyBatches> {
         let is_full = !self.full.is_empty();
-        let is_ready = is_full || (self.open.is_some() && !self.waits_for_spare());
+        let is_ready = is_full || (self.open.is_some() && !self.must_wait_for_spare());
         let bytes = self
             .full
             .iter()
             .chain(&self.open)
             .map(|it| it.batch.records_bytes() as u64);
-        (is_ready && self.commit.has_slot()).then(|| ReadyBatches {
+        (is_ready && self.commit.has_free_slot()).then(|| ReadyBatches {
             bytes: bytes.sum(),
             is_full,
             newest: self.newest(),
@@ -317,13 +317,13 @@ impl<D: Disk> Log<D> {
     }
 
     /// Returns the size of the records in the open batch, if its write is delayed. The write is delayed if no write
-    /// slot is free, or if `is_in_interval` is set. The caller sets that flag while the minimum time between writes has
+    /// slot is free, or if `is_too_soon` is set. The caller sets that flag while the minimum time between writes has
     /// not passed.
     ///
     /// Returns `None` if there is no open batch, if its write is not delayed, or if a full batch is waiting.
     #[must_use]
-    pub fn waiting_bytes(&self, is_in_interval: bool) -> Option<usize> {
-        let waits = (is_in_interval || !self.commit.has_slot()) && self.full.is_empty();
+    pub fn delayed_bytes(&self, is_too_soon: bool) -> Option<usize> {
+        let waits = (is_too_soon || !self.commit.has_free_slot()) && self.full.is_empty();
         Some(self.open.as_ref().filter(|_| waits)?.batch.records_bytes())
     }
 
@@ -355,9 +355,9 @@ impl<D: Disk> Log<D> {
             limits::SEGMENT_HEADER_BYTES => BatchPrefix::SegmentHeader,
             _ => BatchPrefix::Nothing,
         };
-        let whole = prefix.bytes() + item.length as usize;
+        let expected_bytes = prefix.bytes() + item.length as usize;
         let cause = match result {
-            Ok(written) if written == whole => None,
+            Ok(written) if written == expected_bytes => None,
             Ok(_) => Some(io::ErrorKind::WriteZero.into()),
             Err(error) => Some(error),
         };
@@ -375,13 +375,13 @@ impl<D: Disk> Log<D> {
         let are_several = durable.len() > 1;
         self.reported.clear();
         self.reported
-            .extend(durable.into_iter().flat_map(|durable| durable.groups));
+            .extend(durable.into_iter().flat_map(|durable| durable.group_writes));
         if are_several {
             self.dedup_reported();
         }
-        self.note_full_segments();
+        self.record_segment_ends();
         self.on_covered();
-        self.evict_old_batches(self.options.retained_bytes);
+        self.evict_old_batches(self.options.cached_bytes_max);
         Ok(&self.reported)
     }
 
@@ -400,7 +400,7 @@ impl<D: Disk> Log<D> {
         if !is_idle || !self.make_space_for_heads() {
             return Ok(());
         }
-        let needs_heads = self.heads_from.is_some() && self.segments.len() > 1;
+        let needs_heads = self.next_head_group.is_some() && self.segments.len() > 1;
         if needs_heads {
             self.open_for(record::record_bytes(payload::HEAD_BYTES))?;
             return self.submit();
@@ -443,7 +443,7 @@ impl<D: Disk> Log<D> {
     /// Evicts most of the cached batches, and returns the free memory to the allocator. The cache grows again with
     /// later writes.
     pub(crate) fn shrink_cache(&mut self) {
-        self.evict_old_batches(self.options.retained_bytes / limits::SHRUNK_CACHE_DIVISOR);
+        self.evict_old_batches(self.options.cached_bytes_max / limits::SHRUNK_CACHE_DIVISOR);
         self.pool.trim();
     }
 
@@ -487,7 +487,7 @@ impl<F> Segment<F> {
         Self {
             live,
             pin: Rc::new(()),
-            heads_complete: None,
+            heads_complete_at: None,
             is_end_recorded: false,
             written_bytes: 0,
         }

@@ -25,12 +25,12 @@ impl<D: Disk> Log<D> {
     #[must_use]
     pub fn with_contents(disk: D, options: LogOptions, contents: LogContents<D>) -> Self {
         let options = options.fitted_to(contents.segment_bytes);
-        options.check();
+        options.assert_valid();
         assert!(
             contents
                 .segments
                 .last()
-                .is_some_and(|last| last.name == contents.restart.segment),
+                .is_some_and(|last| last.name == contents.restart_batch.segment),
             "the restart batch stands in the last segment"
         );
         assert!(
@@ -39,7 +39,7 @@ impl<D: Disk> Log<D> {
             contents.groups.len()
         );
         let spares = Self::build_spares(&disk, &options, &contents);
-        let restart = contents.restart;
+        let restart = contents.restart_batch;
         let segments = contents.segments.into_iter();
         let mut log = Self {
             pool: Pool::new(options.block_bytes(), options.pool_bytes),
@@ -51,12 +51,16 @@ impl<D: Disk> Log<D> {
             spares,
             ledger: SegmentLedger::default(),
             kept: KeptEntries::default(),
-            added_reserve: 0,
-            checkpoint_reserve: 0,
+            extra_spares: 0,
+            checkpoint_spares: 0,
             relocated_bytes: 0,
             frees_in_order: contents.has_unidentified_loss,
             damaged_segments: BTreeSet::new(),
-            lost_segments: contents.held.iter().map(|it| it.name.number).collect(),
+            lost_segments: contents
+                .lost_segments
+                .iter()
+                .map(|it| it.name.number)
+                .collect(),
             checkpoint_bytes: 0,
             recollection_bytes_max: 0,
             index_items: 0,
@@ -72,7 +76,7 @@ impl<D: Disk> Log<D> {
             open: None,
             full: VecDeque::new(),
             leftover_block: None,
-            heads_from: Some(GroupId::SYSTEM),
+            next_head_group: Some(GroupId::SYSTEM),
             failure: None,
             read_cache: super::span::ItemReadCache::default(),
             reported: Vec::new(),
@@ -80,9 +84,9 @@ impl<D: Disk> Log<D> {
             disk,
         };
         contents.groups.into_iter().for_each(|it| log.add_group(it));
-        log.adjust_reserve();
+        log.update_extra_spares();
         log.update_reservations();
-        log.note_full_segments();
+        log.record_segment_ends();
         log.spares.wake();
         log.note_if_heads_complete();
         log
@@ -91,11 +95,11 @@ impl<D: Disk> Log<D> {
     /// Creates the manager of the spares (empty segments that are ready for use). It also maintains the manifest, the
     /// on-disk list of all segments. So it is given every segment, and the range of batches of each full one.
     fn build_spares(disk: &D, options: &LogOptions, contents: &LogContents<D>) -> Spares<D> {
-        let in_use = contents
+        let full_segments = contents
             .segments
             .split_last()
             .map_or(&[][..], |(_, full)| full);
-        let mut entries: Vec<_> = in_use
+        let mut entries: Vec<_> = full_segments
             .iter()
             .map(|live| SegmentEntry {
                 name: live.name,
@@ -106,20 +110,30 @@ impl<D: Disk> Log<D> {
                 )),
             })
             .collect();
-        let blank = |name| SegmentEntry { name, full: None };
-        entries.extend(contents.segments.last().map(|live| blank(live.name)));
-        entries.extend(contents.held.iter().copied());
-        entries.extend(contents.spares.iter().map(|spare| blank(spare.name)));
+        let without_range = |name| SegmentEntry { name, full: None };
+        entries.extend(
+            contents
+                .segments
+                .last()
+                .map(|live| without_range(live.name)),
+        );
+        entries.extend(contents.lost_segments.iter().copied());
+        entries.extend(
+            contents
+                .spares
+                .iter()
+                .map(|spare| without_range(spare.name)),
+        );
         let wanted = options.spares + limits::RESERVE_SEGMENTS;
         let ready = contents.spares.clone();
         let state = SpareState::new(entries, ready, wanted, options.segments_max);
-        let numbers = (contents.log_id, contents.segment_bytes, options.fill_pause);
+        let settings = (contents.log_id, contents.segment_bytes, options.fill_pause);
         let directory = contents.directory.clone();
         Spares::new(
             disk.clone(),
             directory,
             contents.manifest.clone(),
-            numbers,
+            settings,
             state,
         )
     }
@@ -131,11 +145,12 @@ impl<D: Disk> Log<D> {
         let recollections = contents.recollections.len();
         self.recollection_bytes_max = self.recollection_bytes_max.max(recollections);
         let kept = std::mem::take(&mut contents.kept);
-        self.kept.adopt_group(id, kept, &mut self.ledger);
+        self.kept.add_recovered_group(id, kept, &mut self.ledger);
         let group = GroupLog::new(contents);
-        self.ledger.add(UseKind::Entries, group.entry_segments());
         self.ledger
-            .add(UseKind::Checkpoint, group.checkpoint_segments());
+            .add_uses(UseKind::Entries, group.entry_segments());
+        self.ledger
+            .add_uses(UseKind::Checkpoint, group.checkpoint_segments());
         self.index_items += group.tail.len();
         self.checkpoint_bytes += group.bytes_of_checkpoints();
         self.groups.insert(id, group);

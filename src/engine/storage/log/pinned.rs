@@ -30,7 +30,7 @@ impl<D: Disk> Log<D> {
         if self.groups.expect(group).checkpoint.address.sequence > self.commit.durable() {
             return None;
         }
-        self.pin_written_checkpoint(group)
+        self.pin_appended_checkpoint(group)
     }
 
     /// Pins the group's newest checkpoint, even if it is not durable yet. Returns `None` if the group has no
@@ -38,12 +38,12 @@ impl<D: Disk> Log<D> {
     ///
     /// Do not read the checkpoint before it is durable. [`Log::pointer_sequence`] returns the batch (disk write) to
     /// wait for.
-    pub fn pin_written_checkpoint(&mut self, group: GroupId) -> Option<PinnedCheckpoint> {
+    pub fn pin_appended_checkpoint(&mut self, group: GroupId) -> Option<PinnedCheckpoint> {
         let checkpoint = &self.groups.expect(group).checkpoint;
         let pointer = checkpoint.pointer?;
         let chunks = checkpoint.chunks.clone();
         let segments = chunks.iter().map(|chunk| chunk.segment);
-        self.ledger.add(UseKind::Checkpoint, segments);
+        self.ledger.add_uses(UseKind::Checkpoint, segments);
         Some(PinnedCheckpoint {
             group,
             pointer,
@@ -54,7 +54,7 @@ impl<D: Disk> Log<D> {
     /// Releases a pinned checkpoint, so that the pin no longer keeps its segments in use.
     pub fn unpin_checkpoint(&mut self, pinned: PinnedCheckpoint) {
         let segments = pinned.chunks.into_iter().map(|chunk| chunk.segment);
-        self.ledger.drop(UseKind::Checkpoint, segments);
+        self.ledger.remove_uses(UseKind::Checkpoint, segments);
     }
 
     /// Reads chunk `number` of a pinned checkpoint.
@@ -96,10 +96,10 @@ impl<D: Disk> Log<D> {
         if stretches.next().is_none_or(|oldest| oldest.last > covered) {
             return 0;
         }
-        let (mut count, mut before) = (0, None);
+        let (mut count, mut previous) = (0, None);
         for stretch in state.tail.stretches() {
-            count += usize::from(before != Some(stretch.segment));
-            before = Some(stretch.segment);
+            count += usize::from(previous != Some(stretch.segment));
+            previous = Some(stretch.segment);
         }
         count.max(self.segments_blocked_by(state.entry_segments()))
     }

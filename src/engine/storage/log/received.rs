@@ -54,7 +54,7 @@ impl<D: Disk> Log<D> {
             record.kind()
         );
         let appended = self.open_for(record.bytes().len())?.append_encoded(record);
-        Ok(self.on_entry(record.fields(), appended, write))
+        Ok(self.on_entry_appended(record.fields(), appended, write))
     }
 
     /// Appends as many of `entries` as fit into the open batch, and returns their number. The entries must continue the
@@ -72,19 +72,19 @@ impl<D: Disk> Log<D> {
             group.last = last.position();
             group
                 .tail
-                .grow(last.index(), open.offset + run.offset + run.bytes);
+                .extend_newest(last.index(), open.offset + run.offset + run.bytes);
         }
         taken.len()
     }
 }
 
-/// Returns whether `next` continues the run of `one`. Only plain commands qualify, because other entries may need extra
-/// bookkeeping.
-fn continues_run(one: &RecordView<'_>, next: &RecordView<'_>) -> bool {
+/// Returns whether `next` continues the run of `previous`. Only plain commands qualify, because other entries may need
+/// extra bookkeeping.
+fn continues_run(previous: &RecordView<'_>, next: &RecordView<'_>) -> bool {
     let is_plain =
         |it: &RecordView<'_>| matches!(it.kind(), RecordKind::Entry(EntryKind::CommandPlain));
-    is_plain(one)
+    is_plain(previous)
         && is_plain(next)
-        && (one.group(), one.term(), one.index().next())
+        && (previous.group(), previous.term(), previous.index().next())
             == (next.group(), next.term(), next.index())
 }

@@ -69,7 +69,7 @@ impl<D: Disk> Log<D> {
             state.floor
         );
         self.index_items -= removed.items;
-        self.ledger.drop(UseKind::Entries, removed.segments);
+        self.ledger.remove_uses(UseKind::Entries, removed.segments);
         to
     }
 
@@ -102,7 +102,7 @@ impl<D: Disk> Log<D> {
 
     /// Returns the groups that have entries or checkpoint records in the oldest segment, sorted by id.
     #[must_use]
-    pub fn oldest_holders(&self) -> Vec<GroupId> {
+    pub fn oldest_segment_holders(&self) -> Vec<GroupId> {
         let oldest = self.segments.front().map(|it| it.live.name.number);
         let groups = self.groups.from(GroupId::SYSTEM);
         let holders = groups.filter(|(_, group)| {
@@ -140,10 +140,10 @@ impl<D: Disk> Log<D> {
             .filter(|((_, segment), _)| *segment != last)
             .collect();
         let (_, oldest) = holders.iter().map(|(address, _)| *address).min()?;
-        let there = holders
+        let in_segment = holders
             .iter()
             .filter(|((_, segment), _)| *segment == oldest);
-        Some((oldest, there.map(|(_, id)| *id).collect()))
+        Some((oldest, in_segment.map(|(_, id)| *id).collect()))
     }
 
     /// Returns the *full* segments, which are all but the current one, oldest first. Each comes with the counts of the
@@ -151,7 +151,7 @@ impl<D: Disk> Log<D> {
     pub(super) fn full_segments(&self) -> impl Iterator<Item = (&LiveSegment<D::File>, UseCounts)> {
         let full = self.segments.len().saturating_sub(1);
         let full = self.segments.iter().take(full);
-        full.map(|own| (&own.live, self.ledger.uses(own.live.name.number)))
+        full.map(|stored| (&stored.live, self.ledger.uses(stored.live.name.number)))
     }
 
     /// Returns the number of full segments that contain needed checkpoint records, but no unreleased entries.
@@ -162,19 +162,19 @@ impl<D: Disk> Log<D> {
 
     fn checkpoint_only_segments(&self) -> impl Iterator<Item = u32> {
         let full = self.full_segments();
-        let held = full.filter(|(_, uses)| uses.entries == 0 && uses.checkpoints > 0);
-        held.map(|(live, _)| live.name.number)
+        let matching = full.filter(|(_, uses)| uses.entries == 0 && uses.checkpoints > 0);
+        matching.map(|(live, _)| live.name.number)
     }
 
     /// Returns groups that should rewrite their small checkpoints, in order to free segments that hold checkpoints but
-    /// no unreleased entries. The result is empty unless rewriting would free at least `enough` segments.
+    /// no unreleased entries. The result is empty unless rewriting would free at least `segments_min` segments.
     ///
     /// The selected checkpoints total at most half a segment. This limit prevents an idle log from rewriting them over
     /// and over.
     #[must_use]
-    pub fn scattered_checkpoints(&self, enough: usize) -> Vec<GroupId> {
-        let enough = enough.max(1);
-        if self.checkpoint_only_segments().count() < enough {
+    pub fn scattered_checkpoints(&self, segments_min: usize) -> Vec<GroupId> {
+        let segments_min = segments_min.max(1);
+        if self.checkpoint_only_segments().count() < segments_min {
             return Vec::new();
         }
         let bytes_max = self.segment_bytes / 2;
@@ -201,7 +201,7 @@ impl<D: Disk> Log<D> {
                 gathered.extend(new.into_keys());
             }
         }
-        match freed >= enough {
+        match freed >= segments_min {
             true => gathered.into_iter().collect(),
             false => Vec::new(),
         }
@@ -276,7 +276,7 @@ impl<D: Disk> Log<D> {
             .borrow()
             .trimmer
             .is_quiet_after_deletions();
-        let (enough, least_bytes) = match self.space_level() {
+        let (segments_min, bytes_min) = match self.space_level() {
             // Groups were deleted. Lower the thresholds, so that a few entries of other groups do not keep the deleted
             // groups' segments in use.
             SpaceLevel::Free if is_idle_after_deletions => (1, self.checkpoint_bytes),
@@ -290,35 +290,39 @@ impl<D: Disk> Log<D> {
             }
         };
         let (waiting, blockers) = self.blocked_segments();
-        let is_blocked = waiting >= enough;
+        let is_blocked = waiting >= segments_min;
         let has_entries = |uses: UseCounts| uses.entries > 0;
         let with_entries = self.full_segments().filter(|(_, uses)| has_entries(*uses));
         let with_entries = with_entries.count();
         // Returns whether entries take enough space to justify checkpoints, not counting `stuck` segments. A segment is
         // stuck if no checkpoint can free its entries, for example because a stopped state machine has not applied
         // them.
-        let is_much = |stuck: usize| {
+        let is_worthwhile = |stuck: usize| {
             let stuck_bytes = stuck as u64 * self.segment_bytes;
-            with_entries - stuck >= enough
-                && self.entry_bytes().saturating_sub(stuck_bytes) >= least_bytes
+            with_entries - stuck >= segments_min
+                && self.entry_bytes().saturating_sub(stuck_bytes) >= bytes_min
         };
         let mut holders = Vec::new();
-        if (is_much(0) || is_blocked)
-            && let Some((segment, there)) = self.oldest_reclaimable(&applied)
+        if (is_worthwhile(0) || is_blocked)
+            && let Some((segment, in_segment)) = self.oldest_reclaimable(&applied)
         {
             let older = self.full_segments();
             let older = older.take_while(|(live, _)| live.name.number != segment);
             let stuck = older.filter(|(_, uses)| has_entries(*uses)).count();
-            if is_much(stuck) || blockers.contains_key(&segment) {
-                holders = there;
+            if is_worthwhile(stuck) || blockers.contains_key(&segment) {
+                holders = in_segment;
             }
         }
-        let mut moved = self.scattered_checkpoints(enough);
+        let mut to_rewrite = self.scattered_checkpoints(segments_min);
         if is_blocked {
-            moved.extend(self.blocking_checkpoints(waiting, &blockers));
+            to_rewrite.extend(self.blocking_checkpoints(waiting, &blockers));
         }
-        moved.extend(self.damaged_segment_holders());
-        holders.extend(moved.into_iter().filter(|id| applied(*id) > Index::ZERO));
+        to_rewrite.extend(self.damaged_segment_holders());
+        holders.extend(
+            to_rewrite
+                .into_iter()
+                .filter(|id| applied(*id) > Index::ZERO),
+        );
         holders.sort_unstable();
         holders.dedup();
         holders
@@ -379,8 +383,14 @@ impl<D: Disk> Log<D> {
     pub fn free_bytes(&self) -> impl Future<Output = io::Result<u64>> + use<D> {
         let (disk, spares) = (self.disk.clone(), self.spares.clone());
         let listed = spares.state().borrow().listed_count();
-        let most = self.options.segments_max.saturating_sub(listed) as u64 * self.segment_bytes;
-        async move { Ok(disk.free_bytes(spares.directory()).await?.min(most)) }
+        let allowed_bytes =
+            self.options.segments_max.saturating_sub(listed) as u64 * self.segment_bytes;
+        async move {
+            Ok(disk
+                .free_bytes(spares.directory())
+                .await?
+                .min(allowed_bytes))
+        }
     }
 
     /// Allows the segments that were held for damaged groups to be freed, and forgets the lost segments. Call this once
@@ -400,14 +410,14 @@ impl<D: Disk> Log<D> {
     /// segments.
     pub fn on_time(&mut self, elapsed: Duration) {
         let trimmer = &mut self.spares.state().borrow_mut().trimmer;
-        trimmer.on_time(elapsed, self.written_bytes);
+        trimmer.advance_time(elapsed, self.written_bytes);
     }
 
     /// Informs the log that a group of about `bytes` bytes was deleted. The log can then remove the segments that the
     /// group filled, instead of keeping them as spares.
-    pub fn on_deleted(&mut self, bytes: u64) {
+    pub fn on_group_deleted(&mut self, bytes: u64) {
         let trimmer = &mut self.spares.state().borrow_mut().trimmer;
-        trimmer.on_deleted(bytes, self.segment_bytes);
+        trimmer.on_group_deleted(bytes, self.segment_bytes);
     }
 
     /// Frees the segments that are no longer needed, and wakes the background task that prepares spare segments. Called
@@ -427,7 +437,7 @@ impl<D: Disk> Log<D> {
             };
             let mut spares = self.spares.state().borrow_mut();
             if self.damaged_segments.remove(&freed.live.name.number) {
-                spares.unlisting.push(freed.live.name);
+                spares.pending_unlist.push(freed.live.name);
             }
             spares.free(FreedSegment {
                 name: freed.live.name,
@@ -435,8 +445,8 @@ impl<D: Disk> Log<D> {
                 pin: freed.pin,
             });
         }
-        self.adjust_reserve();
-        self.spares.state().borrow_mut().try_again();
+        self.update_extra_spares();
+        self.spares.state().borrow_mut().allow_retry();
         self.spares.wake();
     }
 
@@ -446,8 +456,9 @@ impl<D: Disk> Log<D> {
         let covered = self.commit.covered();
         let is_complete = |sequence: u64| sequence <= covered;
         let mut newest_first = self.segments.iter().rev();
-        let behind = newest_first.position(|own| own.heads_complete.is_some_and(is_complete));
-        behind.map_or(0, |behind| self.segments.len() - 1 - behind)
+        let newer_count =
+            newest_first.position(|stored| stored.heads_complete_at.is_some_and(is_complete));
+        newer_count.map_or(0, |newer_count| self.segments.len() - 1 - newer_count)
     }
 
     /// Returns whether the segment at position `at` of `segments` may be freed. The caller checks the head records.
@@ -463,9 +474,9 @@ impl<D: Disk> Log<D> {
         let before = at
             .checked_sub(1)
             .and_then(|before| self.segments.get(before));
-        let is_bounded =
+        let is_order_safe =
             before.is_none_or(|before| before.is_end_recorded && !segment.live.has_cancellations);
-        is_bounded
+        is_order_safe
             && !segment.live.is_held
             && segment.live.last_sequence <= self.commit.covered()
             && waiting.all(|batch| batch.segment != name)
@@ -482,7 +493,7 @@ impl<D: Disk> Log<D> {
         } else {
             covered
         };
-        while let Some((id, at)) = self.ledger.take_pointer(covered) {
+        while let Some((id, at)) = self.ledger.take_covered_checkpoint(covered) {
             if self.groups.find(id).is_some() {
                 let group = self.groups.expect_mut(id);
                 group.checkpoint_covered = group.checkpoint_covered.max(at);
@@ -491,6 +502,6 @@ impl<D: Disk> Log<D> {
         if self.kept.has_uncovered_relocations() {
             self.kept.on_covered(covered, &mut self.ledger);
         }
-        self.ledger.drop_retired(covered);
+        self.ledger.end_retired_uses(covered);
     }
 }

@@ -71,7 +71,7 @@ impl RelocationSource {
 #[derive(Clone, Copy, Debug)]
 pub enum RelocationReason {
     /// The entries are copied out of this segment in order to free it. They may use the reserve.
-    Cleaning(SegmentName),
+    Freeing(SegmentName),
     /// The entries belong to a checkpoint that this replica is receiving or restoring. They must not use the reserve.
     Stream,
     /// The entries replace damaged entries. Also used for an incoming checkpoint that a full log needs in order to free
@@ -94,11 +94,11 @@ impl<D: Disk> Log<D> {
     /// copying is urgent, among other cases, if the garbage exceeds its limit by one segment plus 1/16 of the kept
     /// bytes.
     #[must_use]
-    pub fn segment_to_clean(
+    pub fn segment_to_relocate(
         &self,
         is_ready: impl Fn(SegmentName) -> bool,
     ) -> Option<RelocationSource> {
-        self.keeping_groups().next()?;
+        self.groups_with_kept().next()?;
         let space = self.bytes_left_with_reserve();
         let space = space.saturating_sub(self.kept_checkpoint_bytes_max());
         let is_ready = |name: SegmentName| {
@@ -118,27 +118,27 @@ impl<D: Disk> Log<D> {
             }
         }
         let is_short = self.space_level() > SpaceLevel::Free;
-        let live_bytes: u64 = sources.iter().map(|(_, usage)| usage.bytes).sum();
-        let waiting = self.blocked_segments().0;
-        let held = (sources.len() + waiting).saturating_sub(KEPT_ALLOWANCE_SEGMENTS);
-        let excess = (held as u64 * self.segment_bytes).saturating_sub(2 * live_bytes);
+        let kept_bytes: u64 = sources.iter().map(|(_, usage)| usage.bytes).sum();
+        let blocked = self.blocked_segments().0;
+        let occupied = (sources.len() + blocked).saturating_sub(KEPT_ALLOWANCE_SEGMENTS);
+        let excess = (occupied as u64 * self.segment_bytes).saturating_sub(2 * kept_bytes);
         // The cost of unblocking is estimated as the kept entries of all sources, because in the worst case they are
         // all older than the blocked segment.
         let is_cheap =
-            live_bytes <= (waiting as u64 + 1) * self.segment_bytes * UNBLOCKING_COST_MAX;
-        let is_worth_all =
+            kept_bytes <= (blocked as u64 + 1) * self.segment_bytes * UNBLOCKING_COST_MAX;
+        let is_worth_unblocking =
             excess > 0 || (is_short && is_cheap) || self.space_level() >= SpaceLevel::Hard;
         let best =
             || (is_short || excess > 0).then(|| self.best_source(&sources, is_short, is_ready))?;
         let oldest = || {
-            self.blocking_source(&sources, is_worth_all)
+            self.blocking_source(&sources, is_worth_unblocking)
                 .filter(|it| is_ready(*it))
         };
         Some(RelocationSource {
             name: damaged.or_else(best).or_else(oldest)?,
             is_urgent: is_short
                 || damaged.is_some()
-                || excess > self.segment_bytes + live_bytes / 16,
+                || excess > self.segment_bytes + kept_bytes / 16,
             next: Some((GroupId::SYSTEM, EntryId::default())),
         })
     }
@@ -154,9 +154,9 @@ impl<D: Disk> Log<D> {
         is_ready: impl Fn(SegmentName) -> bool,
     ) -> Option<SegmentName> {
         let gaining = sources.iter().filter(|(live, usage)| {
-            let is_loss =
+            let is_wasteful =
                 is_short && self.waits_for_older(live) && usage.bytes > self.segment_bytes / 8;
-            self.would_free_space(live.name, *usage, is_short) && !is_loss
+            self.would_free_space(live.name, *usage, is_short) && !is_wasteful
         });
         let scored = gaining.map(|(live, usage)| {
             let garbage = u128::from(self.segment_bytes - usage.bytes);
@@ -182,8 +182,8 @@ impl<D: Disk> Log<D> {
             false => usage.bytes <= self.segment_bytes / 2,
         };
         let written_bytes = || {
-            let own = self.segments.iter().find(|it| it.live.name == name);
-            own.map_or(0, |it| it.written_bytes)
+            let found = self.segments.iter().find(|it| it.live.name == name);
+            found.map_or(0, |it| it.written_bytes)
         };
         is_sparse
             && (usage.relocated_bytes < self.segment_bytes / 3
@@ -202,17 +202,17 @@ impl<D: Disk> Log<D> {
     /// That later segment must hold no needed records other than kept entries. It must also meet one of these
     /// conditions:
     /// * It is damaged.
-    /// * `is_needed` is set, and copying its kept entries out would gain space.
+    /// * `should_unblock` is set, and copying its kept entries out would gain space.
     fn blocking_source(
         &self,
         sources: &[(&LiveSegment<D::File>, SegmentUsage)],
-        is_needed: bool,
+        should_unblock: bool,
     ) -> Option<SegmentName> {
         let oldest = self.segments.front()?.live.name;
         let is_blocked = self.full_segments().any(|(live, uses)| {
             let usage = self.kept.usage(live.name.number);
             let is_wanted = self.damaged_segments.contains(&live.name.number)
-                || (is_needed && self.would_free_space(live.name, usage, true));
+                || (should_unblock && self.would_free_space(live.name, usage, true));
             is_wanted && uses.entries == 0 && uses.checkpoints == 0 && self.waits_for_older(live)
         });
         (is_blocked && sources.first()?.0.name == oldest).then_some(oldest)
@@ -235,21 +235,21 @@ impl<D: Disk> Log<D> {
         sizes.max().unwrap_or(0)
     }
 
-    /// Recomputes `added_reserve`, the number of spares that the log wants in addition to its usual ones. A log that
+    /// Recomputes `extra_spares`, the number of spares that the log wants in addition to its usual ones. A log that
     /// lacks these extra spares and cannot grow refuses ordinary commands.
     ///
     /// There is one extra spare for copies, if the log has had kept entries. The others are for checkpoints. Their
     /// number is the greater of:
     /// * the number of whole segments that the largest checkpoint of a group with kept entries fills;
-    /// * `checkpoint_reserve`, the number that the next checkpoints of all groups need.
-    pub(super) fn adjust_reserve(&mut self) {
+    /// * `checkpoint_spares`, the number that the next checkpoints of all groups need.
+    pub(super) fn update_extra_spares(&mut self) {
         let for_checkpoint = self.kept_checkpoint_bytes_max() / self.segment_bytes;
-        let for_relocation = usize::from(self.keeping_groups().next().is_some());
+        let for_relocation = usize::from(self.groups_with_kept().next().is_some());
         let reserve = for_relocation
             + usize::try_from(for_checkpoint)
                 .unwrap_or(0)
-                .max(self.checkpoint_reserve);
-        let before = std::mem::replace(&mut self.added_reserve, reserve);
+                .max(self.checkpoint_spares);
+        let before = std::mem::replace(&mut self.extra_spares, reserve);
         self.spares
             .state()
             .borrow_mut()
@@ -261,7 +261,7 @@ impl<D: Disk> Log<D> {
         &self,
         segment: SegmentName,
     ) -> impl Iterator<Item = (GroupId, u64)> {
-        let shares = self.kept.shares_in(segment.number, GroupId::SYSTEM);
+        let shares = self.kept.group_usages_in(segment.number, GroupId::SYSTEM);
         shares.map(|(id, share)| (id, share.bytes))
     }
 
@@ -277,19 +277,19 @@ impl<D: Disk> Log<D> {
     /// Continues the search for the kept entries in `source`. The search scans the addresses of kept entries, including
     /// some in other segments, and pauses after `scanned_max` addresses.
     ///
-    /// Calls `take` with the group, the id and the size of each entry that it finds in `source`. The search also pauses
-    /// when `take` returns `false`.
+    /// Calls `on_found` with the group, the id and the size of each entry that it finds in `source`. The search also
+    /// pauses when `on_found` returns `false`.
     pub fn search_source(
         &self,
         source: &mut RelocationSource,
         scanned_max: usize,
-        mut take: impl FnMut(GroupId, EntryId, usize) -> bool,
+        mut on_found: impl FnMut(GroupId, EntryId, usize) -> bool,
     ) {
         let Some((first_group, first)) = source.next.take() else {
             return;
         };
         let (segment, mut left) = (source.name.number, scanned_max);
-        for (group, share) in self.kept.shares_in(segment, first_group) {
+        for (group, share) in self.kept.group_usages_in(segment, first_group) {
             let (index, checksum) = (share.lowest, 0);
             let lowest = EntryId { index, checksum };
             let from = if group == first_group {
@@ -306,7 +306,7 @@ impl<D: Disk> Log<D> {
                 }
                 left -= 1;
                 if address.segment() == segment
-                    && !take(group, address.id(), address.length() as usize)
+                    && !on_found(group, address.id(), address.length() as usize)
                 {
                     left = 0;
                 }
@@ -340,7 +340,7 @@ impl<D: Disk> Log<D> {
             let (together, rest) = left.split_at(1 + fitting.count());
             let needed = record::record_bytes(bytes);
             let has_space = match reason {
-                RelocationReason::Cleaning(_) => self.make_space_using_reserve(needed),
+                RelocationReason::Freeing(_) => self.make_space_using_reserve(needed),
                 RelocationReason::Stream => {
                     self.space_level() < SpaceLevel::Hard && self.make_space(needed)
                 }
@@ -364,19 +364,20 @@ impl<D: Disk> Log<D> {
         let pieces: Vec<&[u8]> = entries.iter().map(RecordView::bytes).collect();
         let meta = MetaRecord::new(RecordKind::Relocated, group);
         let at = self.append_meta(meta, &pieces, Waiter::Nobody)?;
-        let narrow = |bytes: usize| u32::try_from(bytes).expect("a record is small");
-        let mut offset = at.offset + narrow(RECORD_HEADER_BYTES);
+        let to_u32 = |bytes: usize| u32::try_from(bytes).expect("a record is small");
+        let mut offset = at.offset + to_u32(RECORD_HEADER_BYTES);
         let addresses = entries.iter().map(|entry| {
-            let length = narrow(entry.bytes().len());
+            let length = to_u32(entry.bytes().len());
             offset += length;
             KeptAddress::new(EntryId::of(entry), at.segment, offset - length, length)
         });
         let source = match reason {
-            RelocationReason::Cleaning(source) => Some(source.number),
+            RelocationReason::Freeing(source) => Some(source.number),
             RelocationReason::Stream | RelocationReason::Repair => None,
         };
         self.relocated_bytes += source.map_or(0, |_| u64::from(at.length));
-        self.ledger.hold(at.sequence, UseKind::Kept, at.segment);
+        self.ledger
+            .hold_until_covered(at.sequence, UseKind::Kept, at.segment);
         self.kept.queue_relocation(PendingRelocation {
             sequence: at.sequence,
             group,

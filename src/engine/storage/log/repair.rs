@@ -48,7 +48,7 @@ impl<D: Disk> Log<D> {
             sequence: open.batch.sequence(),
         };
         if record.kind() == RecordKind::Entry(EntryKind::Configuration) {
-            self.mark_supersedes_older();
+            self.mark_has_cancellations();
         }
         self.hold_last_segment();
         Ok(rewritten)
@@ -90,7 +90,7 @@ impl<D: Disk> Log<D> {
         for kind in [RecordKind::Truncation, RecordKind::Accepted] {
             let meta = MetaRecord::new(kind, group).at(Term::ZERO, from);
             self.append_meta(meta, &[], Waiter::Nobody)?;
-            self.mark_supersedes_older();
+            self.mark_has_cancellations();
         }
         Ok(())
     }
@@ -107,8 +107,8 @@ impl<D: Disk> Log<D> {
         // An old segment may be freed only after a newer one repeats every group's term and vote in *head records*. The
         // existing head records omit this group. So mark them as incomplete, and write them again.
         for segment in &mut self.segments {
-            segment.heads_complete = None;
+            segment.heads_complete_at = None;
         }
-        self.heads_from = Some(GroupId::SYSTEM);
+        self.next_head_group = Some(GroupId::SYSTEM);
     }
 }

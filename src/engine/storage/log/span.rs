@@ -76,14 +76,14 @@ pub(in crate::storage) struct ItemReadCache(Rc<RefCell<VecDeque<(IndexItem, Alig
 impl ItemReadCache {
     pub(super) fn take(&self, item: &IndexItem) -> Option<AlignedRead> {
         let key = |it: &IndexItem| (it.sequence, it.segment, it.offset, it.length);
-        let mut kept = self.0.borrow_mut();
-        let at = kept.iter().position(|it| key(&it.0) == key(item))?;
-        kept.remove(at).map(|it| it.1)
+        let mut reads = self.0.borrow_mut();
+        let at = reads.iter().position(|it| key(&it.0) == key(item))?;
+        reads.remove(at).map(|it| it.1)
     }
 
     pub(super) fn insert(&self, item: IndexItem, read: AlignedRead) {
-        let mut kept = self.0.borrow_mut();
-        kept.truncate(CACHED_READS_MAX - 1);
-        kept.push_front((item, read));
+        let mut reads = self.0.borrow_mut();
+        reads.truncate(CACHED_READS_MAX - 1);
+        reads.push_front((item, read));
     }
 }

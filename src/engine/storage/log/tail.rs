@@ -93,22 +93,22 @@ impl<D: Disk> Log<D> {
     /// Creates the next batch, with space for a record of `record_bytes` bytes. Switches to a spare if necessary.
     fn new_batch(&mut self, record_bytes: usize) -> Result<PendingBatch, StorageError> {
         let witness_bytes = self.witness_bytes_max();
-        let least = OpenBatch::bytes_min(record_bytes, witness_bytes);
+        let bytes_min = OpenBatch::bytes_for_one_record(record_bytes, witness_bytes);
         assert!(
-            least <= self.options.batch_bytes_max,
+            bytes_min <= self.options.batch_bytes_max,
             "a record of {record_bytes} bytes"
         );
-        let fits = self.tail_offset + least as u64 <= self.segment_bytes;
+        let fits = self.tail_offset + bytes_min as u64 <= self.segment_bytes;
         let prefix = match fits && !self.should_leave_segment() {
             true => BatchPrefix::Nothing,
             false => BatchPrefix::SegmentHeader,
         };
-        let block = self.take_block(least)?;
+        let block = self.take_block(bytes_min)?;
         if prefix == BatchPrefix::SegmentHeader {
             self.switch_segment()?;
         }
         if !fits {
-            self.spares.state().borrow_mut().on_used_up();
+            self.spares.state().borrow_mut().on_segment_used_up();
         }
         let left = self.segment_bytes - self.tail_offset;
         let bytes_max = usize::try_from(left)
@@ -126,7 +126,7 @@ impl<D: Disk> Log<D> {
                 .with_runs_capacity(runs),
             segment: segment.live.name,
             offset,
-            waiting: Vec::with_capacity(runs),
+            to_report: Vec::with_capacity(runs),
         })
     }
 
@@ -144,7 +144,7 @@ impl<D: Disk> Log<D> {
         }
         segment.live.name.is_unfilled()
             && self.tail_offset >= self.segment_bytes / limits::UNFILLED_DIVISOR
-            && self.spares.state().borrow().has_filled()
+            && self.spares.state().borrow().has_filled_spare()
     }
 
     /// Returns an upper bound on the size of the next batch's witness. In the worst case, that witness describes every
@@ -156,10 +156,10 @@ impl<D: Disk> Log<D> {
         bytes.min(self.options.witness_bytes_max())
     }
 
-    /// Returns memory for a batch of at least `least` bytes. Prefers the unused part of the previous batch's block, if
-    /// the batch fits there and that part is at least a quarter of a block.
-    fn take_block(&mut self, least: usize) -> Result<Block, StorageError> {
-        let wanted = (least + limits::SEGMENT_HEADER_BYTES).max(self.options.block_bytes() / 4);
+    /// Returns memory for a batch of at least `bytes_min` bytes. Prefers the unused part of the previous batch's block,
+    /// if the batch fits there and that part is at least a quarter of a block.
+    fn take_block(&mut self, bytes_min: usize) -> Result<Block, StorageError> {
+        let wanted = (bytes_min + limits::SEGMENT_HEADER_BYTES).max(self.options.block_bytes() / 4);
         if let Some(rest) = self
             .leftover_block
             .take()
@@ -180,9 +180,9 @@ impl<D: Disk> Log<D> {
     fn switch_segment(&mut self) -> Result<(), StorageError> {
         let spare = self.spares.state().borrow_mut().take_ready();
         let spare = spare.ok_or(StorageError::OutOfSpace)?;
-        let mut alive = self.segments.iter().map(|own| own.live.name);
+        let mut names = self.segments.iter().map(|candidate| candidate.live.name);
         assert!(
-            alive.all(|name| name.number != spare.name.number),
+            names.all(|name| name.number != spare.name.number),
             "the spare {:?} holds batches that are needed",
             spare.name
         );
@@ -199,7 +199,7 @@ impl<D: Disk> Log<D> {
             has_cancellations: false,
         }));
         self.tail_offset = limits::SEGMENT_HEADER_BYTES as u64;
-        self.heads_from = Some(GroupId::SYSTEM);
+        self.next_head_group = Some(GroupId::SYSTEM);
         self.note_if_heads_complete();
         self.spares.wake();
         Ok(())
@@ -216,7 +216,7 @@ impl<D: Disk> Log<D> {
             offset: pending.offset,
             segment_bytes: self.segment_bytes,
             durable_sequence: self.commit.durable(),
-            previous: self.last_hash,
+            previous_hash: self.last_hash,
             length: is_full.then(|| pending.batch.sealed_bytes_max()),
         };
         let (mut sealed, rest) = pending.batch.seal(&context, witness.as_ref());
@@ -236,7 +236,7 @@ impl<D: Disk> Log<D> {
         let at = self
             .segments
             .iter()
-            .rposition(|own| own.live.name == pending.segment);
+            .rposition(|candidate| candidate.live.name == pending.segment);
         let at = at.expect("a batch's segment is alive");
         let segment = self.segments.get_mut(at).expect("found above");
         assert!(
@@ -250,7 +250,8 @@ impl<D: Disk> Log<D> {
         let token = WriteToken(sequence);
         let file = segment.live.file.clone();
         self.batch_cache.push(&mut sealed);
-        self.commit.on_submitted(kind, sealed.item, pending.waiting);
+        self.commit
+            .on_submitted(kind, sealed.item, pending.to_report);
         self.disk
             .write_durable(&file, sealed.write_offset, sealed.write, token);
     }
@@ -260,7 +261,7 @@ impl<D: Disk> Log<D> {
     ///
     /// A segment is recorded only after its last batch is durable. Otherwise the manifest could name a batch that a
     /// crash then loses, and recovery would mistake that harmless loss for damage.
-    pub(super) fn note_full_segments(&mut self) {
+    pub(super) fn record_segment_ends(&mut self) {
         let durable = self.commit.durable();
         let (full, open) = (&self.full, &self.open);
         for segment in self.segments.iter_mut().rev().skip(1) {
@@ -275,8 +276,8 @@ impl<D: Disk> Log<D> {
             if is_waiting || live.last_sequence > durable {
                 continue;
             }
-            let holds = FullSegment::new(live.first_sequence, live.last_sequence, live.last_hash);
-            self.spares.state().borrow_mut().on_full(live.name, holds);
+            let range = FullSegment::new(live.first_sequence, live.last_sequence, live.last_hash);
+            self.spares.state().borrow_mut().on_full(live.name, range);
             segment.is_end_recorded = true;
         }
     }

@@ -113,7 +113,7 @@ pub(crate) struct BatchLender<'a> {
 
 impl<'a> BatchLender<'a> {
     /// Creates a lender for a batch that has not been submitted yet.
-    pub(crate) fn open(batch: &'a OpenBatch) -> Self {
+    pub(crate) fn for_open_batch(batch: &'a OpenBatch) -> Self {
         Self {
             runs: batch.runs(),
             next_runs: batch.next_runs(),
@@ -141,14 +141,14 @@ impl<'a> BatchLender<'a> {
                 break;
             }
             if run.last() >= first {
-                let whole = self.bytes.lend(run.offset, run.bytes);
+                let run_slice = self.bytes.lend(run.offset, run.bytes);
                 if first <= run.first && run.last() <= last && lent.has_space_for(run) {
-                    lent.add(whole);
+                    lent.add(run_slice);
                     lent.last = run.last();
                 } else {
                     let skipped = first.since(run.first);
                     let count = last.min(run.last()).since(run.first.plus(skipped)) + 1;
-                    if !lent.add_records(&whole, run.first, skipped, count) {
+                    if !lent.add_records(&run_slice, run.first, skipped, count) {
                         return false;
                     }
                 }
@@ -170,7 +170,7 @@ impl<'a> BatchLender<'a> {
 pub struct CachedEntries {
     /// The first piece. It is stored inline to avoid an allocation, because it is nearly always the only piece.
     first: Option<Slice>,
-    others: Vec<Slice>,
+    later_pieces: Vec<Slice>,
     /// The total size of the entries, in bytes.
     pub bytes: usize,
     /// The index of the last entry.
@@ -184,7 +184,7 @@ impl CachedEntries {
     pub(crate) fn new(before: Index, bytes_max: usize) -> Self {
         Self {
             first: None,
-            others: Vec::new(),
+            later_pieces: Vec::new(),
             bytes: 0,
             last: before,
             bytes_max,
@@ -193,7 +193,7 @@ impl CachedEntries {
 
     /// Returns the pieces, in order. Each piece consists of complete records.
     pub fn pieces(&self) -> impl Iterator<Item = &Slice> {
-        self.first.iter().chain(&self.others)
+        self.first.iter().chain(&self.later_pieces)
     }
 
     /// Parses the records, and returns them in order.
@@ -222,10 +222,10 @@ impl CachedEntries {
     /// The very first record is added regardless of its size. Otherwise an entry that exceeds the limit could never be
     /// returned.
     fn add_records(&mut self, run: &Slice, run_first: Index, skipped: u64, count: u64) -> bool {
-        let start = (0..skipped).fold(0, |at, _| at + size_at(run, at));
+        let start = (0..skipped).fold(0, |at, _| at + record_size_at(run, at));
         let mut end = start;
         for number in 0..count {
-            let size = size_at(run, end);
+            let size = record_size_at(run, end);
             let taken = self.bytes + (end - start);
             if taken > 0 && taken + size > self.bytes_max {
                 if end > start {
@@ -244,14 +244,14 @@ impl CachedEntries {
         self.bytes += piece.len();
         match &self.first {
             None => self.first = Some(piece),
-            Some(_) => self.others.push(piece),
+            Some(_) => self.later_pieces.push(piece),
         }
     }
 }
 
 /// Returns the total size of the record at offset `at` of `run`. Bytes 4 to 6 of a record hold the length of its
 /// payload, in little-endian order. The checksum is not verified, because the bytes were not read from disk.
-fn size_at(run: &Slice, at: usize) -> usize {
+fn record_size_at(run: &Slice, at: usize) -> usize {
     let length = run
         .get(at + 4..at + 7)
         .expect("a run consists of whole records");

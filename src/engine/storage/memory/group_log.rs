@@ -110,7 +110,7 @@ impl GroupLog {
 
     /// Sets the replica's recovery number. Called after a *forced recovery*, in which an operator makes a group
     /// continue without its quorum.
-    pub(crate) fn on_recovered(&mut self, number: u32) {
+    pub(crate) fn set_recovery_number(&mut self, number: u32) {
         self.identity.recovery_number = number;
     }
 
@@ -178,8 +178,9 @@ impl GroupLog {
             "entries are released up to {to}, which is not held"
         );
         // Keep the newest configuration at or before `to`, and all later ones.
-        let in_force = self.configurations.partition_point(|index| *index <= to);
-        self.configurations.drain(..in_force.saturating_sub(1));
+        let released_count = self.configurations.partition_point(|index| *index <= to);
+        self.configurations
+            .drain(..released_count.saturating_sub(1));
         let removed_to = if pointer_position.is_some() {
             to
         } else {
@@ -201,11 +202,11 @@ impl GroupLog {
     /// if the new checkpoint would not include all of these entries, or if the existing checkpoint already does.
     pub(crate) fn freeable_segment(&self, next: impl FnOnce() -> Index) -> Option<(u64, u32)> {
         let oldest = self.tail.stretches().next()?;
-        let there = self.tail.stretches();
-        let there = there.take_while(|stretch| stretch.segment == oldest.segment);
-        let last = there.last()?.last;
-        let is_free = self.checkpoint_index() < last && last <= next();
-        is_free.then_some((oldest.sequences().0, oldest.segment))
+        let in_segment = self.tail.stretches();
+        let in_segment = in_segment.take_while(|stretch| stretch.segment == oldest.segment);
+        let last = in_segment.last()?.last;
+        let would_free = self.checkpoint_index() < last && last <= next();
+        would_free.then_some((oldest.sequences().0, oldest.segment))
     }
 
     /// Returns the total size of the newest checkpoint and of the checkpoint that is being written.

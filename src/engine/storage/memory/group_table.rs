@@ -69,16 +69,16 @@ impl<T> GroupTable<T> {
         let page = self.pages.get_mut(page).expect("enlarged above");
         let page = page.get_or_insert_with(|| Box::new([const { None }; PAGE_IDS]));
         let slot = page.get_mut(at).expect("a page has a place for each id");
-        let before = slot.replace(value);
-        self.count += usize::from(before.is_none());
-        before
+        let previous = slot.replace(value);
+        self.count += usize::from(previous.is_none());
+        previous
     }
 
     pub(crate) fn remove(&mut self, group: &GroupId) -> Option<T> {
         let (page, at) = slot_of(*group);
-        let gone = self.pages.get_mut(page)?.as_mut()?.get_mut(at)?.take()?;
+        let removed = self.pages.get_mut(page)?.as_mut()?.get_mut(at)?.take()?;
         self.count -= 1;
-        Some(gone)
+        Some(removed)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -129,7 +129,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_does_what_an_ordered_map_does(
+        fn behaves_like_a_btree_map(
             steps in proptest::collection::vec((0..300_u32, any::<bool>()), 0..200),
             first in 0..300_u32,
         ) {

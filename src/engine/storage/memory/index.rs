@@ -33,7 +33,7 @@ use margay_types::{Index, Term};
 use std::collections::VecDeque;
 
 /// The number of newest items that a lookup checks one by one, before it does a binary search of the older items.
-const NEAR_ITEMS: usize = 4;
+const LINEAR_SEARCH_ITEMS: usize = 4;
 
 /// The location of the entries of one group and one term in one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,22 +68,25 @@ pub struct IndexItem {
 struct PackedSpan(u64);
 
 /// The record alignment, in bytes.
-const UNIT: u32 = 8;
-const LENGTH_AT: u32 = 28;
-const RUN_AT: u32 = 48;
-const _: () = assert!(UNIT as usize == RECORD_ALIGNMENT);
-const _: () = assert!(SEGMENT_BYTES_MAX / UNIT as u64 <= 1 << LENGTH_AT);
-const _: () = assert!(BATCH_BYTES_MAX / RECORD_ALIGNMENT < 1 << (RUN_AT - LENGTH_AT));
-const _: () = assert!(RUNS_MAX < 1 << (64 - RUN_AT));
+const UNIT_BYTES: u32 = 8;
+const LENGTH_SHIFT: u32 = 28;
+const RUN_SHIFT: u32 = 48;
+const _: () = assert!(UNIT_BYTES as usize == RECORD_ALIGNMENT);
+const _: () = assert!(SEGMENT_BYTES_MAX / UNIT_BYTES as u64 <= 1 << LENGTH_SHIFT);
+const _: () = assert!(BATCH_BYTES_MAX / RECORD_ALIGNMENT < 1 << (RUN_SHIFT - LENGTH_SHIFT));
+const _: () = assert!(RUNS_MAX < 1 << (64 - RUN_SHIFT));
 
 impl PackedSpan {
     fn new(offset: u32, length: u32, first_run: u32) -> Self {
         assert!(
-            offset.is_multiple_of(UNIT) && length.is_multiple_of(UNIT),
+            offset.is_multiple_of(UNIT_BYTES) && length.is_multiple_of(UNIT_BYTES),
             "records of {length} bytes at {offset} are not aligned"
         );
-        let (offset, length) = (u64::from(offset / UNIT), u64::from(length / UNIT));
-        Self(offset | length << LENGTH_AT | u64::from(first_run) << RUN_AT)
+        let (offset, length) = (
+            u64::from(offset / UNIT_BYTES),
+            u64::from(length / UNIT_BYTES),
+        );
+        Self(offset | length << LENGTH_SHIFT | u64::from(first_run) << RUN_SHIFT)
     }
 
     /// Returns the value of the bits `from..to`.
@@ -93,15 +96,15 @@ impl PackedSpan {
     }
 
     fn offset(self) -> u32 {
-        self.bits(0, LENGTH_AT) * UNIT
+        self.bits(0, LENGTH_SHIFT) * UNIT_BYTES
     }
 
     fn length(self) -> u32 {
-        self.bits(LENGTH_AT, RUN_AT) * UNIT
+        self.bits(LENGTH_SHIFT, RUN_SHIFT) * UNIT_BYTES
     }
 
     fn first_run(self) -> u32 {
-        self.bits(RUN_AT, 64)
+        self.bits(RUN_SHIFT, 64)
     }
 }
 
@@ -109,7 +112,7 @@ impl PackedSpan {
 /// next item's first entry, or else the last entry of the stretch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PackedItem {
-    /// Index of the first entry, minus `base` of the stretch.
+    /// Index of the first entry, minus `base_index` of the stretch.
     first: u32,
     /// Sequence of the batch, minus `base_sequence` of the stretch.
     sequence: u32,
@@ -122,7 +125,7 @@ const _: () = assert!(size_of::<PackedItem>() == 16);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Stretch {
     /// The entry index from which `PackedItem::first` counts.
-    base: Index,
+    base_index: Index,
     /// The batch sequence from which `PackedItem::sequence` counts.
     base_sequence: u64,
     /// Index of the last entry.
@@ -140,7 +143,7 @@ pub(crate) struct Stretch {
 impl Stretch {
     fn new(item: &IndexItem) -> Self {
         Self {
-            base: item.first,
+            base_index: item.first,
             base_sequence: item.sequence,
             last: item.last,
             term: item.term,
@@ -157,7 +160,7 @@ impl Stretch {
     /// Returns the index of the first entry.
     pub(crate) fn first(&self) -> Index {
         let first = self.older.first().unwrap_or(&self.newest);
-        self.base.plus(u64::from(first.first))
+        self.base_index.plus(u64::from(first.first))
     }
 
     /// Returns the inclusive range of batch sequences that the stretch spans. Releasing items does not raise the lower
@@ -174,7 +177,7 @@ impl Stretch {
     /// Returns the item at position `at`. The oldest item has position 0.
     fn packed(&self, at: usize) -> Option<&PackedItem> {
         #[cfg(test)]
-        ITEMS_SEEN.set(ITEMS_SEEN.get() + 1);
+        ITEM_ACCESSES.set(ITEM_ACCESSES.get() + 1);
         match at == self.older.len() {
             true => Some(&self.newest),
             false => self.older.get(at),
@@ -185,9 +188,9 @@ impl Stretch {
     fn get(&self, at: usize) -> Option<IndexItem> {
         let packed = self.packed(at)?;
         let next = self.packed(at + 1);
-        let last = next.map(|next| self.base.plus(u64::from(next.first)).previous());
+        let last = next.map(|next| self.base_index.plus(u64::from(next.first)).previous());
         Some(IndexItem {
-            first: self.base.plus(u64::from(packed.first)),
+            first: self.base_index.plus(u64::from(packed.first)),
             last: last.unwrap_or(self.last),
             term: self.term,
             sequence: self.base_sequence + u64::from(packed.sequence),
@@ -212,7 +215,7 @@ impl Stretch {
     }
 
     fn push(&mut self, item: &IndexItem) {
-        let first = item.first.since(self.base);
+        let first = item.first.since(self.base_index);
         let sequence = item.sequence - self.base_sequence;
         let packed = PackedItem {
             first: u32::try_from(first).expect("a segment has fewer entries"),
@@ -226,19 +229,22 @@ impl Stretch {
     /// Returns the position of the item that contains entry `wanted`, which must be in this stretch. The newest few
     /// items are checked first, because with a thousand groups the older items are rarely in the CPU cache.
     fn find(&self, wanted: Index) -> usize {
-        let wanted = wanted.since(self.base);
-        let is_before = |packed: &PackedItem| u64::from(packed.first) <= wanted;
-        let near = (0..self.len()).rev().take(NEAR_ITEMS);
-        let mut near = near.filter(|at| self.packed(*at).is_some_and(is_before));
-        near.next()
-            .unwrap_or_else(|| self.older.partition_point(is_before).saturating_sub(1))
+        let wanted = wanted.since(self.base_index);
+        let starts_at_or_before = |packed: &PackedItem| u64::from(packed.first) <= wanted;
+        let recent = (0..self.len()).rev().take(LINEAR_SEARCH_ITEMS);
+        let mut recent = recent.filter(|at| self.packed(*at).is_some_and(starts_at_or_before));
+        recent.next().unwrap_or_else(|| {
+            self.older
+                .partition_point(starts_at_or_before)
+                .saturating_sub(1)
+        })
     }
 
     /// Removes the entries from `from` on. At least one entry must remain. Returns how many items were removed.
     fn truncate(&mut self, from: Index) -> usize {
-        let (kept, len) = (self.find(from.previous()), self.len());
-        if kept < self.older.len() {
-            self.older.truncate(kept + 1);
+        let (last_kept, len) = (self.find(from.previous()), self.len());
+        if last_kept < self.older.len() {
+            self.older.truncate(last_kept + 1);
             self.newest = self.older.pop().expect("one is kept at least");
         }
         self.last = from.previous();
@@ -260,7 +266,7 @@ impl Stretch {
 #[cfg(test)]
 thread_local! {
     /// Counts the accesses to items, so that tests can check the cost of a lookup.
-    pub(crate) static ITEMS_SEEN: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+    pub(crate) static ITEM_ACCESSES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
 /// A summary of the items that a truncation or a release removed from a `TailIndex`.
@@ -298,7 +304,8 @@ impl TailIndex {
     /// Returns whether all entries are consecutive, and their terms never decrease.
     pub(crate) fn is_contiguous(&self) -> bool {
         let mut pairs = self.stretches().zip(self.stretches().skip(1));
-        pairs.all(|(one, next)| one.last.next() == next.first() && one.term <= next.term)
+        pairs
+            .all(|(earlier, next)| earlier.last.next() == next.first() && earlier.term <= next.term)
     }
 
     /// Returns the number of items.
@@ -326,7 +333,7 @@ impl TailIndex {
     }
 
     /// Extends the newest item up to the entry `last`, whose record ends at offset `end` of the segment.
-    pub(crate) fn grow(&mut self, last: Index, end: u32) {
+    pub(crate) fn extend_newest(&mut self, last: Index, end: u32) {
         let stretch = self.newest.as_mut().expect("an item grows");
         let span = stretch.newest.span;
         stretch.newest.span = PackedSpan::new(span.offset(), end - span.offset(), span.first_run());
@@ -372,7 +379,7 @@ impl TailIndex {
     }
 
     /// Returns all items, oldest first.
-    pub(crate) fn all(&self) -> impl Iterator<Item = IndexItem> {
+    pub(crate) fn all_items(&self) -> impl Iterator<Item = IndexItem> {
         self.stretches().flat_map(|it| it.items(0))
     }
 
@@ -386,11 +393,11 @@ impl TailIndex {
     /// check would read the stretch's oldest item, which is rarely in the CPU cache.
     fn stretch_of_unchecked(&self, wanted: Index) -> Option<(usize, &Stretch)> {
         let newest = self.newest.as_ref()?;
-        let (at, stretch) = match newest.base <= wanted {
+        let (at, stretch) = match newest.base_index <= wanted {
             true => (self.older.len(), newest),
             false => {
-                let behind = self.older.partition_point(|it| it.base <= wanted);
-                let at = behind.checked_sub(1)?;
+                let first_later = self.older.partition_point(|it| it.base_index <= wanted);
+                let at = first_later.checked_sub(1)?;
                 (at, self.older.get(at)?)
             }
         };
@@ -450,7 +457,7 @@ mod tests {
         }
     }
 
-    fn with(items: impl IntoIterator<Item = IndexItem>) -> TailIndex {
+    fn index_of(items: impl IntoIterator<Item = IndexItem>) -> TailIndex {
         let mut index = TailIndex::default();
         for item in items {
             index.push(&item);
@@ -459,11 +466,11 @@ mod tests {
     }
 
     fn index() -> TailIndex {
-        with([item(5, 7, 1), item(8, 9, 1), item(10, 13, 2)])
+        index_of([item(5, 7, 1), item(8, 9, 1), item(10, 13, 2)])
     }
 
     #[test]
-    fn what_is_held_is_found_and_nothing_else() {
+    fn lookups_find_only_stored_entries() {
         let firsts = |first| -> Vec<u64> {
             index()
                 .from(Index::new(first))
@@ -479,11 +486,11 @@ mod tests {
 
     /// Looks up every entry, in tables of 0 to 39 items that span up to three segments.
     #[test]
-    fn each_of_many_items_is_found_as_it_was_put_in() {
+    fn lookups_return_the_pushed_items_unchanged() {
         for count in 0..40 {
             let items = (0..count).map(|number| item(3 * number + 1, 3 * number + 3, 1));
             let items: Vec<IndexItem> = items.collect();
-            let index = with(items.iter().copied());
+            let index = index_of(items.iter().copied());
             for wanted in 1..=3 * count {
                 let found = index.from(Index::new(wanted)).next();
                 let at = usize::try_from((wanted - 1) / 3).unwrap();
@@ -497,24 +504,24 @@ mod tests {
     #[test]
     fn the_largest_numbers_fit_into_an_item() {
         let largest = IndexItem {
-            offset: u32::try_from(SEGMENT_BYTES_MAX).unwrap() - UNIT,
+            offset: u32::try_from(SEGMENT_BYTES_MAX).unwrap() - UNIT_BYTES,
             length: u32::try_from(BATCH_BYTES_MAX).unwrap(),
             first_run: u32::try_from(RUNS_MAX).unwrap(),
             ..item(1, 9, 1)
         };
-        assert_eq!(with([largest]).newest(), Some(largest));
+        assert_eq!(index_of([largest]).newest(), Some(largest));
     }
 
     #[test]
-    fn an_item_grows_with_what_follows_in_its_batch() {
+    fn the_newest_item_can_be_extended() {
         let mut index = index();
-        index.grow(Index::new(15), 4096 + 13 * 8);
+        index.extend_newest(Index::new(15), 4096 + 13 * 8);
         let newest = index.newest().unwrap();
         assert_eq!((newest.last, newest.length), (Index::new(15), 24));
     }
 
     #[test]
-    fn a_truncation_cuts_the_item_that_it_hits() {
+    fn a_truncation_inside_an_item_shortens_it() {
         let mut index = index();
         let removed = index.truncate(Index::new(9));
         let stretch = |segments: &[u32], items| RemovedItems {
@@ -535,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn a_release_takes_whole_items_only() {
+    fn a_release_removes_only_whole_items() {
         let mut index = index();
         assert_eq!(index.release(Index::new(4)), RemovedItems::default());
         let removed = index.release(Index::new(8));
@@ -552,15 +559,15 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_seen() {
+    fn gaps_and_decreasing_terms_are_detected() {
         assert!(index().is_contiguous());
-        assert!(!with([item(1, 2, 1), item(4, 4, 1)]).is_contiguous());
-        assert!(!with([item(1, 2, 2), item(3, 3, 1)]).is_contiguous());
+        assert!(!index_of([item(1, 2, 1), item(4, 4, 1)]).is_contiguous());
+        assert!(!index_of([item(1, 2, 2), item(3, 3, 1)]).is_contiguous());
     }
 
     #[test]
     #[should_panic(expected = "does not follow")]
-    fn an_entry_behind_a_later_one_is_our_own_mistake() {
+    fn pushing_an_item_out_of_order_panics() {
         index().push(&item(12, 12, 2));
     }
 }

@@ -37,7 +37,7 @@ pub(in crate::storage) struct SegmentUsage {
 struct GroupKeptEntries {
     addresses: KeptAddresses,
     /// The group's totals, by segment number.
-    shares: BTreeMap<u32, GroupUsage>,
+    group_usages: BTreeMap<u32, GroupUsage>,
 }
 
 /// Copies of kept entries that have been appended, but whose batch is not covered yet.
@@ -57,45 +57,48 @@ pub(in crate::storage) struct KeptEntries {
     groups: BTreeMap<GroupId, GroupKeptEntries>,
     /// The totals of all groups, by segment number. For each segment in this map, one use of kind `Kept` is counted in
     /// the `SegmentLedger`, which keeps the segment from being freed.
-    usages: BTreeMap<u32, SegmentUsage>,
+    segment_usages: BTreeMap<u32, SegmentUsage>,
     relocations: VecDeque<PendingRelocation>,
 }
 
 /// The counters to update when the address of one group's kept entry is added or removed.
 struct UsageCounters<'a> {
-    shares: &'a mut BTreeMap<u32, GroupUsage>,
-    usages: &'a mut BTreeMap<u32, SegmentUsage>,
+    group_usages: &'a mut BTreeMap<u32, GroupUsage>,
+    segment_usages: &'a mut BTreeMap<u32, SegmentUsage>,
     ledger: &'a mut SegmentLedger,
 }
 
 impl UsageCounters<'_> {
     fn add(&mut self, address: KeptAddress) {
         let (segment, index) = (address.segment(), address.id().index);
-        let share = self.shares.entry(segment).or_insert(GroupUsage {
+        let group_usage = self.group_usages.entry(segment).or_insert(GroupUsage {
             bytes: 0,
             lowest: index,
             highest: index,
         });
-        share.bytes += u64::from(address.length());
-        (share.lowest, share.highest) = (share.lowest.min(index), share.highest.max(index));
-        let usage = self.usages.entry(segment).or_default();
+        group_usage.bytes += u64::from(address.length());
+        (group_usage.lowest, group_usage.highest) = (
+            group_usage.lowest.min(index),
+            group_usage.highest.max(index),
+        );
+        let usage = self.segment_usages.entry(segment).or_default();
         if usage.bytes == 0 {
-            self.ledger.add(UseKind::Kept, [segment]);
+            self.ledger.add_uses(UseKind::Kept, [segment]);
         }
         usage.bytes += u64::from(address.length());
     }
 
     fn subtract(&mut self, segment: u32, bytes: u64) {
-        let share = self.shares.get_mut(&segment).expect("it was added");
-        share.bytes -= bytes;
-        if share.bytes == 0 {
-            self.shares.remove(&segment);
+        let group_usage = self.group_usages.get_mut(&segment).expect("it was added");
+        group_usage.bytes -= bytes;
+        if group_usage.bytes == 0 {
+            self.group_usages.remove(&segment);
         }
-        let usage = self.usages.get_mut(&segment).expect("it was added");
+        let usage = self.segment_usages.get_mut(&segment).expect("it was added");
         (usage.bytes, usage.relocated_bytes) = (usage.bytes - bytes, 0);
         if usage.bytes == 0 {
-            self.usages.remove(&segment);
-            self.ledger.drop(UseKind::Kept, [segment]);
+            self.segment_usages.remove(&segment);
+            self.ledger.remove_uses(UseKind::Kept, [segment]);
         }
     }
 }
@@ -104,27 +107,30 @@ impl KeptEntries {
     /// Returns a group's addresses, and the counters to update along with them. Adds the group if it is missing.
     fn group_mut<'a>(
         &'a mut self,
-        id: GroupId,
+        group_id: GroupId,
         ledger: &'a mut SegmentLedger,
     ) -> (&'a mut KeptAddresses, UsageCounters<'a>) {
-        let GroupKeptEntries { addresses, shares } = self.groups.entry(id).or_default();
+        let GroupKeptEntries {
+            addresses,
+            group_usages,
+        } = self.groups.entry(group_id).or_default();
         let counters = UsageCounters {
-            shares,
-            usages: &mut self.usages,
+            group_usages,
+            segment_usages: &mut self.segment_usages,
             ledger,
         };
         (addresses, counters)
     }
 
     /// Registers the kept entries that recovery found for a group.
-    pub(in crate::storage) fn adopt_group(
+    pub(in crate::storage) fn add_recovered_group(
         &mut self,
-        id: GroupId,
+        group_id: GroupId,
         found: KeptAddresses,
         ledger: &mut SegmentLedger,
     ) {
         if found.len() > 0 {
-            let (addresses, mut counters) = self.group_mut(id, ledger);
+            let (addresses, mut counters) = self.group_mut(group_id, ledger);
             found
                 .from(EntryId::default())
                 .for_each(|it| counters.add(it));
@@ -135,31 +141,34 @@ impl KeptEntries {
     /// Sets the address of one of a group's kept entries, and replaces any previous address.
     pub(in crate::storage) fn put(
         &mut self,
-        id: GroupId,
+        group_id: GroupId,
         address: KeptAddress,
         ledger: &mut SegmentLedger,
     ) {
-        let (addresses, mut counters) = self.group_mut(id, ledger);
+        let (addresses, mut counters) = self.group_mut(group_id, ledger);
         counters.add(address);
-        if let Some(before) = addresses.put(address) {
-            counters.subtract(before.segment(), u64::from(before.length()));
+        if let Some(previous) = addresses.put(address) {
+            counters.subtract(previous.segment(), u64::from(previous.length()));
         }
     }
 
     /// Forgets the kept entries of a group. Their segments stay in use until batch `sequence` is covered.
-    pub(in crate::storage) fn remove(
+    pub(in crate::storage) fn remove_group(
         &mut self,
-        id: GroupId,
+        group_id: GroupId,
         sequence: u64,
         ledger: &mut SegmentLedger,
     ) {
-        self.relocations.retain(|relocation| relocation.group != id);
-        let (_, mut counters) = self.group_mut(id, ledger);
-        for (segment, share) in counters.shares.clone() {
-            counters.ledger.hold(sequence, UseKind::Kept, segment);
-            counters.subtract(segment, share.bytes);
+        self.relocations
+            .retain(|relocation| relocation.group != group_id);
+        let (_, mut counters) = self.group_mut(group_id, ledger);
+        for (segment, group_usage) in counters.group_usages.clone() {
+            counters
+                .ledger
+                .hold_until_covered(sequence, UseKind::Kept, segment);
+            counters.subtract(segment, group_usage.bytes);
         }
-        self.groups.remove(&id);
+        self.groups.remove(&group_id);
     }
 
     /// Sweeps one page of a group's sorted addresses, from `first` to the end of the page. Removes each entry for which
@@ -167,12 +176,12 @@ impl KeptEntries {
     /// [`KeptAddresses::sweep_page`].
     pub(in crate::storage) fn sweep_page(
         &mut self,
-        (id, first): (GroupId, EntryId),
+        (group_id, first): (GroupId, EntryId),
         ledger: &mut SegmentLedger,
         mut is_needed: impl FnMut(EntryId) -> bool,
     ) -> Option<EntryId> {
-        self.groups.get(&id)?;
-        let (addresses, mut counters) = self.group_mut(id, ledger);
+        self.groups.get(&group_id)?;
+        let (addresses, mut counters) = self.group_mut(group_id, ledger);
         addresses.sweep_page(first, |address| {
             let stays = is_needed(address.id());
             if !stays {
@@ -192,7 +201,7 @@ impl KeptEntries {
     }
 
     /// Returns the sequence of the newest batch with copies that are not covered yet.
-    pub(in crate::storage) fn newest_relocation(&self) -> Option<u64> {
+    pub(in crate::storage) fn last_relocation_sequence(&self) -> Option<u64> {
         self.relocations
             .back()
             .map(|relocation| relocation.sequence)
@@ -205,13 +214,17 @@ impl KeptEntries {
     pub(in crate::storage) fn on_covered(&mut self, covered: u64, ledger: &mut SegmentLedger) {
         while let Some(relocation) = self.relocations.pop_front_if(|it| it.sequence <= covered) {
             for address in relocation.addresses {
-                let now = self
+                let current = self
                     .addresses(relocation.group)
                     .and_then(|it| it.get(address.id()));
-                if relocation.source.is_none() || relocation.source == now.map(KeptAddress::segment)
+                if relocation.source.is_none()
+                    || relocation.source == current.map(KeptAddress::segment)
                 {
                     self.put(relocation.group, address, ledger);
-                    let usage = self.usages.get_mut(&address.segment()).expect("it was put");
+                    let usage = self
+                        .segment_usages
+                        .get_mut(&address.segment())
+                        .expect("it was put");
                     usage.relocated_bytes += u64::from(address.length());
                 }
             }
@@ -222,24 +235,29 @@ impl KeptEntries {
     pub(in crate::storage) fn groups(&self) -> impl Iterator<Item = (GroupId, &KeptAddresses)> {
         self.groups
             .iter()
-            .map(|(id, group)| (*id, &group.addresses))
+            .map(|(group_id, group)| (*group_id, &group.addresses))
     }
 
-    pub(in crate::storage) fn addresses(&self, id: GroupId) -> Option<&KeptAddresses> {
-        self.groups.get(&id).map(|group| &group.addresses)
+    pub(in crate::storage) fn addresses(&self, group_id: GroupId) -> Option<&KeptAddresses> {
+        self.groups.get(&group_id).map(|group| &group.addresses)
     }
 
     /// Returns the totals in `segment` of each group that has kept entries there, starting at group id `first`.
-    pub(in crate::storage) fn shares_in(
+    pub(in crate::storage) fn group_usages_in(
         &self,
         segment: u32,
         first: GroupId,
     ) -> impl Iterator<Item = (GroupId, GroupUsage)> {
         let groups = self.groups.range(first..);
-        groups.filter_map(move |(id, group)| Some((*id, *group.shares.get(&segment)?)))
+        groups.filter_map(move |(group_id, group)| {
+            Some((*group_id, *group.group_usages.get(&segment)?))
+        })
     }
 
     pub(in crate::storage) fn usage(&self, segment: u32) -> SegmentUsage {
-        self.usages.get(&segment).copied().unwrap_or_default()
+        self.segment_usages
+            .get(&segment)
+            .copied()
+            .unwrap_or_default()
     }
 }

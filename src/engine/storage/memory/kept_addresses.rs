@@ -55,18 +55,21 @@ pub struct KeptAddress {
     span: u64,
 }
 
-const UNIT: u32 = 8;
-const LENGTH_AT: u32 = 28;
-const SEGMENT_AT: u32 = 46;
+const UNIT_BYTES: u32 = 8;
+const LENGTH_SHIFT: u32 = 28;
+const SEGMENT_SHIFT: u32 = 46;
 const _: () = assert!(size_of::<KeptAddress>() == 18);
-const _: () = assert!(SEGMENT_BYTES_MAX / UNIT as u64 <= 1 << LENGTH_AT);
-const _: () = assert!(2 * SEGMENTS_MAX < 1 << (64 - SEGMENT_AT));
+const _: () = assert!(SEGMENT_BYTES_MAX / UNIT_BYTES as u64 <= 1 << LENGTH_SHIFT);
+const _: () = assert!(2 * SEGMENTS_MAX < 1 << (64 - SEGMENT_SHIFT));
 
 impl KeptAddress {
     pub(crate) fn new(id: EntryId, segment: u32, offset: u32, length: u32) -> Self {
-        let (offset, length) = (u64::from(offset / UNIT), u64::from(length / UNIT));
+        let (offset, length) = (
+            u64::from(offset / UNIT_BYTES),
+            u64::from(length / UNIT_BYTES),
+        );
         assert!(
-            length < 1 << (SEGMENT_AT - LENGTH_AT) && segment < 1 << (64 - SEGMENT_AT),
+            length < 1 << (SEGMENT_SHIFT - LENGTH_SHIFT) && segment < 1 << (64 - SEGMENT_SHIFT),
             "an entry of {length} units in segment {segment}"
         );
         // Only the low 48 bits of the index are stored. Entries with a greater index are never kept.
@@ -75,7 +78,7 @@ impl KeptAddress {
             index_low: u32::from_le_bytes([a, b, c, d]),
             index_high: u16::from_le_bytes([e, f]),
             checksum: id.checksum,
-            span: offset | length << LENGTH_AT | u64::from(segment) << SEGMENT_AT,
+            span: offset | length << LENGTH_SHIFT | u64::from(segment) << SEGMENT_SHIFT,
         }
     }
 
@@ -93,15 +96,15 @@ impl KeptAddress {
     }
 
     pub fn offset(self) -> u32 {
-        self.bits(0, LENGTH_AT) * UNIT
+        self.bits(0, LENGTH_SHIFT) * UNIT_BYTES
     }
 
     pub fn length(self) -> u32 {
-        self.bits(LENGTH_AT, SEGMENT_AT) * UNIT
+        self.bits(LENGTH_SHIFT, SEGMENT_SHIFT) * UNIT_BYTES
     }
 
     pub fn segment(self) -> u32 {
-        self.bits(SEGMENT_AT, 64)
+        self.bits(SEGMENT_SHIFT, 64)
     }
 }
 
@@ -156,46 +159,47 @@ impl KeptAddresses {
             self.count += 1;
             return None;
         }
-        let (number, at) = self.seek(address.id());
-        let page = &mut self.pages[number];
+        let (page_number, at) = self.seek(address.id());
+        let page = &mut self.pages[page_number];
         if page[at].id() == address.id() {
             return Some(std::mem::replace(&mut page[at], address));
         }
         page.insert(at, address);
         self.count += 1;
         if page.len() > PAGE_ADDRESSES_MAX {
-            let behind = page.split_off(PAGE_ADDRESSES_MAX / 2);
+            let upper_half = page.split_off(PAGE_ADDRESSES_MAX / 2);
             page.shrink_to_fit();
-            self.pages.insert(number + 1, behind);
+            self.pages.insert(page_number + 1, upper_half);
         }
         None
     }
 
     /// Visits the addresses from `first` to the end of its page, in ascending order, and removes those for which
-    /// `stays` returns `false`. Then merges the page into the previous page if both fit into one.
+    /// `is_needed` returns `false`. Then merges the page into the previous page if both fit into one.
     ///
     /// Returns the first id of the next page, or `None` after the last page.
     pub(crate) fn sweep_page(
         &mut self,
         first: EntryId,
-        mut stays: impl FnMut(KeptAddress) -> bool,
+        mut is_needed: impl FnMut(KeptAddress) -> bool,
     ) -> Option<EntryId> {
-        let (number, _) = self.seek(first);
-        let next = self.pages.get(number + 1).map(|page| page[0].id());
-        let page = self.pages.get_mut(number)?;
-        let before = page.len();
-        page.retain(|address| address.id() < first || stays(*address));
-        let left = page.len();
-        self.count -= before - left;
-        if left < before {
+        let (page_number, _) = self.seek(first);
+        let next = self.pages.get(page_number + 1).map(|page| page[0].id());
+        let page = self.pages.get_mut(page_number)?;
+        let old_len = page.len();
+        page.retain(|address| address.id() < first || is_needed(*address));
+        let remaining = page.len();
+        self.count -= old_len - remaining;
+        if remaining < old_len {
             page.shrink_to_fit();
         }
-        let joins = |earlier: &usize| self.pages[*earlier].len() + left <= PAGE_ADDRESSES_MAX;
-        let earlier = number.checked_sub(1).filter(joins);
-        if earlier.is_some() || left == 0 {
-            let page = self.pages.remove(number).unwrap_or_default();
+        let can_merge_into =
+            |earlier: &usize| self.pages[*earlier].len() + remaining <= PAGE_ADDRESSES_MAX;
+        let earlier = page_number.checked_sub(1).filter(can_merge_into);
+        if earlier.is_some() || remaining == 0 {
+            let page = self.pages.remove(page_number).unwrap_or_default();
             if let Some(earlier) = earlier {
-                self.pages[earlier].reserve_exact(left);
+                self.pages[earlier].reserve_exact(remaining);
                 self.pages[earlier].extend(page);
             }
         }
@@ -210,7 +214,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn it_does_what_a_plain_map_does() {
+    fn behaves_like_a_btree_map() {
         let mut random = Random::new(1);
         let (mut addresses, mut model) = (KeptAddresses::default(), BTreeMap::new());
         for round in 1..12_u32 {
@@ -222,12 +226,12 @@ mod tests {
                 assert_eq!(addresses.put(address), model.insert(id, address));
                 assert_eq!(addresses.get(id).map(KeptAddress::segment), Some(round));
             }
-            let stays = |id: EntryId| id.index.number() % u64::from(round) < 2;
+            let is_needed = |id: EntryId| id.index.number() % u64::from(round) < 2;
             let mut next = Some(EntryId::default());
             while let Some(first) = next {
-                next = addresses.sweep_page(first, |address| stays(address.id()));
+                next = addresses.sweep_page(first, |address| is_needed(address.id()));
             }
-            model.retain(|id, _| stays(*id));
+            model.retain(|id, _| is_needed(*id));
             assert!(
                 addresses
                     .from(EntryId::default())

@@ -37,8 +37,8 @@ pub(in crate::storage) struct UseCounts {
 }
 
 impl UseCounts {
-    fn count_mut(&mut self, what: UseKind) -> &mut u64 {
-        match what {
+    fn count_mut(&mut self, kind: UseKind) -> &mut u64 {
+        match kind {
             UseKind::Entries => &mut self.entries,
             UseKind::Checkpoint => &mut self.checkpoints,
             UseKind::Kept => &mut self.kept,
@@ -55,31 +55,31 @@ pub(in crate::storage) struct SegmentLedger {
     retired: VecDeque<(u64, UseKind, Vec<u32>)>,
     /// The checkpoints that are not covered yet. Each element holds the sequence of the batch with the checkpoint's
     /// final record, the group, and the checkpoint's index.
-    pointers: VecDeque<(u64, GroupId, Index)>,
+    queued_checkpoints: VecDeque<(u64, GroupId, Index)>,
 }
 
 impl SegmentLedger {
     /// Adds one use to each of the segments.
-    pub(in crate::storage) fn add(
+    pub(in crate::storage) fn add_uses(
         &mut self,
-        what: UseKind,
+        kind: UseKind,
         segments: impl IntoIterator<Item = u32>,
     ) {
         for segment in segments {
-            *self.uses.entry(segment).or_default().count_mut(what) += 1;
+            *self.uses.entry(segment).or_default().count_mut(kind) += 1;
         }
     }
 
     /// Removes one use from each of the segments.
-    pub(in crate::storage) fn drop(
+    pub(in crate::storage) fn remove_uses(
         &mut self,
-        what: UseKind,
+        kind: UseKind,
         segments: impl IntoIterator<Item = u32>,
     ) {
         for segment in segments {
-            let uses = self.uses.get_mut(&segment).map(|uses| uses.count_mut(what));
+            let uses = self.uses.get_mut(&segment).map(|uses| uses.count_mut(kind));
             let uses = uses.filter(|uses| **uses > 0);
-            *uses.unwrap_or_else(|| panic!("{what:?} in segment {segment} are used by nobody")) -=
+            *uses.unwrap_or_else(|| panic!("{kind:?} in segment {segment} are used by nobody")) -=
                 1;
             if self.uses(segment) == UseCounts::default() {
                 self.uses.remove(&segment);
@@ -91,7 +91,7 @@ impl SegmentLedger {
     pub(in crate::storage) fn retire(
         &mut self,
         sequence: u64,
-        what: UseKind,
+        kind: UseKind,
         segments: impl IntoIterator<Item = u32>,
     ) {
         let segments: Vec<u32> = segments.into_iter().collect();
@@ -101,43 +101,61 @@ impl SegmentLedger {
             "batch {sequence} retires {segments:?} behind batch {latest}"
         );
         if !segments.is_empty() {
-            self.retired.push_back((sequence, what, segments));
+            self.retired.push_back((sequence, kind, segments));
         }
     }
 
     /// Keeps a segment in use until batch `sequence` is covered.
-    pub(in crate::storage) fn hold(&mut self, sequence: u64, what: UseKind, segment: u32) {
-        self.add(what, [segment]);
-        self.retire(sequence, what, [segment]);
+    pub(in crate::storage) fn hold_until_covered(
+        &mut self,
+        sequence: u64,
+        kind: UseKind,
+        segment: u32,
+    ) {
+        self.add_uses(kind, [segment]);
+        self.retire(sequence, kind, [segment]);
     }
 
-    /// Queues the group's checkpoint at index `at`. `take_pointer` returns it once batch `sequence` is covered.
-    pub(in crate::storage) fn queue_pointer(&mut self, sequence: u64, group: GroupId, at: Index) {
-        let latest = self.pointers.back().map_or(0, |(latest, ..)| *latest);
+    /// Queues the group's checkpoint at index `at`. `take_covered_checkpoint` returns it once batch `sequence` is
+    /// covered.
+    pub(in crate::storage) fn queue_checkpoint(
+        &mut self,
+        sequence: u64,
+        group: GroupId,
+        at: Index,
+    ) {
+        let latest = self
+            .queued_checkpoints
+            .back()
+            .map_or(0, |(latest, ..)| *latest);
         assert!(
             latest <= sequence,
             "the checkpoint of group {group} in batch {sequence} behind one in batch {latest}"
         );
-        self.pointers.push_back((sequence, group, at));
+        self.queued_checkpoints.push_back((sequence, group, at));
     }
 
     /// Forgets the queued checkpoints of a removed group. A new group with the same id must not inherit them.
-    pub(in crate::storage) fn forget_pointers(&mut self, group: GroupId) {
-        self.pointers.retain(|(_, of, _)| *of != group);
+    pub(in crate::storage) fn forget_checkpoints(&mut self, group: GroupId) {
+        self.queued_checkpoints
+            .retain(|(_, owner, _)| *owner != group);
     }
 
     /// Removes and returns the oldest queued checkpoint, if the sequence of its batch is at most `covered`.
-    pub(in crate::storage) fn take_pointer(&mut self, covered: u64) -> Option<(GroupId, Index)> {
+    pub(in crate::storage) fn take_covered_checkpoint(
+        &mut self,
+        covered: u64,
+    ) -> Option<(GroupId, Index)> {
         let is_covered = |(sequence, ..): &mut (u64, GroupId, Index)| *sequence <= covered;
-        let (_, group, at) = self.pointers.pop_front_if(is_covered)?;
+        let (_, group, at) = self.queued_checkpoints.pop_front_if(is_covered)?;
         Some((group, at))
     }
 
     /// Ends the uses that `retire` queued for the batches up to `covered`.
-    pub(in crate::storage) fn drop_retired(&mut self, covered: u64) {
+    pub(in crate::storage) fn end_retired_uses(&mut self, covered: u64) {
         let is_covered = |(sequence, ..): &mut (u64, UseKind, Vec<u32>)| *sequence <= covered;
-        while let Some((_, what, segments)) = self.retired.pop_front_if(is_covered) {
-            self.drop(what, segments);
+        while let Some((_, kind, segments)) = self.retired.pop_front_if(is_covered) {
+            self.remove_uses(kind, segments);
         }
     }
 
@@ -152,11 +170,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_retired_is_needed_until_it_is_covered() {
+    fn a_retired_use_counts_until_its_batch_is_covered() {
         let mut ledger = SegmentLedger::default();
-        ledger.add(UseKind::Entries, [1, 1, 2]);
-        ledger.add(UseKind::Checkpoint, [1]);
-        ledger.drop(UseKind::Entries, [1]);
+        ledger.add_uses(UseKind::Entries, [1, 1, 2]);
+        ledger.add_uses(UseKind::Checkpoint, [1]);
+        ledger.remove_uses(UseKind::Entries, [1]);
         ledger.retire(5, UseKind::Entries, [1, 2]);
         ledger.retire(7, UseKind::Checkpoint, [1]);
         let uses = |entries, checkpoints| UseCounts {
@@ -164,19 +182,19 @@ mod tests {
             checkpoints,
             kept: 0,
         };
-        ledger.drop_retired(4);
+        ledger.end_retired_uses(4);
         assert_eq!((ledger.uses(1), ledger.uses(2)), (uses(1, 1), uses(1, 0)));
-        ledger.drop_retired(6);
+        ledger.end_retired_uses(6);
         assert_eq!((ledger.uses(1), ledger.uses(2)), (uses(0, 1), uses(0, 0)));
-        ledger.drop_retired(7);
+        ledger.end_retired_uses(7);
         assert_eq!(ledger.uses(1), uses(0, 0));
     }
 
     #[test]
     #[should_panic(expected = "used by nobody")]
-    fn to_let_go_of_what_nobody_needs_is_our_own_mistake() {
+    fn removing_a_use_that_was_never_added_panics() {
         let mut ledger = SegmentLedger::default();
-        ledger.add(UseKind::Entries, [1]);
-        ledger.drop(UseKind::Checkpoint, [1]);
+        ledger.add_uses(UseKind::Entries, [1]);
+        ledger.remove_uses(UseKind::Checkpoint, [1]);
     }
 }

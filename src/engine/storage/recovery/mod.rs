@@ -97,37 +97,38 @@ pub async fn recover<D: Disk>(
 ) -> Result<RecoveredLog<D>, RecoveryError> {
     // With buffered I/O, the manifest might exist only in the page cache. Writing it again makes it durable.
     rewrite_manifest(&disk, directory, ManifestKind::Log).await?;
-    let (files, body) = ManifestFiles::open(disk.clone(), directory, ManifestKind::Log).await?;
+    let (manifest_files, body) =
+        ManifestFiles::open(disk.clone(), directory, ManifestKind::Log).await?;
     let manifest = LogManifest::parse(&body).map_err(|cause| StorageError::Manifest {
         directory: directory.to_owned(),
         cause,
     })?;
     let Findings {
-        live,
+        segments: listed_segments,
         chain,
         unidentified,
         damaged_count,
-        cancelling_segments,
+        segments_with_cancellations,
         mut groups,
     } = analyze(&disk, directory, &manifest).await?;
     refuse_damage_without_peers(directory, &groups, options.peers)?;
     let mut files = LogFiles {
         disk,
         directory: directory.to_owned(),
-        files,
+        manifest_files,
         manifest,
     };
-    let outcome = files.restart(&chain, &live, options).await?;
+    let outcome = files.restart(&chain, &listed_segments, options).await?;
     let report = RecoveryReport {
         batch_count: chain.links.len(),
-        cut_count: chain.cut.len(),
+        cut_count: chain.cut_off.len(),
         damaged_count,
         unidentified_count: unidentified.len(),
         restart_sequence: outcome.batch.item.sequence,
         recovery_epoch: outcome.recovery_epoch,
     };
     let disk = files.disk.clone();
-    let contents = contents(files, outcome, &cancelling_segments, &mut groups).await?;
+    let contents = contents(files, outcome, &segments_with_cancellations, &mut groups).await?;
     Ok(RecoveredLog {
         log: Log::with_contents(disk, options.log, contents),
         groups,
@@ -155,17 +156,17 @@ fn refuse_damage_without_peers(
     }
 }
 
-/// Opens the segments and builds the contents of the recovered log. `cancelling_segments` has the numbers of the
-/// segments with records that may invalidate older records, such as truncations.
+/// Opens the segments and builds the contents of the recovered log. `segments_with_cancellations` has the numbers of
+/// the segments with records that may invalidate older records, such as truncations.
 async fn contents<D: Disk>(
     files: LogFiles<D>,
     outcome: RestartOutcome,
-    cancelling_segments: &BTreeSet<u32>,
+    segments_with_cancellations: &BTreeSet<u32>,
     groups: &mut [RecoveredGroup],
 ) -> Result<LogContents<D>, StorageError> {
     // It is unknown which records a damaged replica needs, so no segment that is in use may be freed until it is
     // repaired.
-    let is_held = groups
+    let must_keep_segments = groups
         .iter()
         .any(|group| group.status != GroupStatus::Serves);
     // This is set if a segment is lost, and it is unknown which batches it held. The log must then free segments oldest
@@ -174,7 +175,7 @@ async fn contents<D: Disk>(
     let has_unidentified_loss = outcome.roles.has_unidentified_loss;
     let segments = outcome
         .roles
-        .open_used(&files, is_held, cancelling_segments)
+        .open_used(&files, must_keep_segments, segments_with_cancellations)
         .await?;
     let spares = outcome.roles.open_spares(&files).await?;
     let groups: Vec<GroupContents> = groups.iter_mut().filter_map(take_contents).collect();
@@ -182,12 +183,12 @@ async fn contents<D: Disk>(
         log_id: files.manifest.log_id,
         directory: files.directory,
         segment_bytes: files.manifest.segment_bytes,
-        manifest: files.files,
+        manifest: files.manifest_files,
         recovery_epoch: outcome.recovery_epoch,
         covered_sequence: outcome.batch.item.sequence - 1,
-        restart: outcome.batch.item,
+        restart_batch: outcome.batch.item,
         segments,
-        held: outcome.roles.held,
+        lost_segments: outcome.roles.held,
         spares,
         has_unidentified_loss,
         groups,

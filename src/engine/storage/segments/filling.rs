@@ -94,19 +94,19 @@ pub(crate) async fn write_zeros<D: Disk>(
     size_bytes: u64,
     pace: impl Fn() -> FillPace,
 ) -> io::Result<()> {
-    let mut zeros = Block::with_capacity(limits::FILL_BYTES);
-    zeros.append_zeros(limits::FILL_BYTES);
+    let mut zeros = Block::with_capacity(limits::FILL_STEP_BYTES);
+    zeros.append_zeros(limits::FILL_STEP_BYTES);
     let zeros = zeros.as_slice();
-    let mut at = 0;
-    while at < size_bytes {
-        let left = usize::try_from(size_bytes - at).unwrap_or(usize::MAX);
+    let mut offset = 0;
+    while offset < size_bytes {
+        let left = usize::try_from(size_bytes - offset).unwrap_or(usize::MAX);
         let piece = zeros.part(0..left.min(zeros.len()));
         let length = piece.len();
-        let written = disk.write(file, at, piece).await;
+        let written = disk.write(file, offset, piece).await;
         if written.map_err(quota_as_full)? != length {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        at += length as u64;
+        offset += length as u64;
         match pace() {
             FillPace::AtOnce => {}
             FillPace::After(pause) => {
@@ -145,7 +145,7 @@ pub async fn format_log<D: Disk>(
     log_id: u32,
     options: &LogOptions,
 ) -> Result<(), StorageError> {
-    options.check();
+    options.assert_valid();
     let failed = |action, error| StorageError::io(action, directory, error);
     disk.create_directory(directory)
         .await
@@ -154,8 +154,8 @@ pub async fn format_log<D: Disk>(
     for number in (1..).take(1 + limits::RESERVE_SEGMENTS) {
         let path = segment_path(directory, number);
         let failed = |action, error| StorageError::io(action, &path, error);
-        let reserved = allocate(disk, &path, options.segment_bytes).await;
-        let (file, is_allocated) = reserved.map_err(|error| failed("reserve", error))?;
+        let allocated = allocate(disk, &path, options.segment_bytes).await;
+        let (file, is_allocated) = allocated.map_err(|error| failed("reserve", error))?;
         let synced = match is_allocated {
             true => disk.sync(&file).await,
             false => write_zeros(disk, &file, options.segment_bytes, || FillPace::AtOnce).await,
@@ -177,9 +177,9 @@ pub async fn format_log<D: Disk>(
     }
     .encode();
     ManifestFiles::create(disk.clone(), directory, ManifestKind::Log, body).await?;
-    if let Some(data) = directory.parent() {
-        let synced = disk.sync_directory(data).await;
-        synced.map_err(|error| StorageError::io("sync", data, error))?;
+    if let Some(parent) = directory.parent() {
+        let synced = disk.sync_directory(parent).await;
+        synced.map_err(|error| StorageError::io("sync", parent, error))?;
     }
     Ok(())
 }

@@ -47,10 +47,10 @@ pub(crate) struct SpareState<F> {
     deleted: BTreeSet<u32>,
     /// The damaged or deleted segments that the log has stopped using. A name stays here until a manifest without that
     /// name has been written.
-    pub(crate) unlisting: Vec<SegmentName>,
+    pub(crate) pending_unlist: Vec<SegmentName>,
     /// Whether any segment file was ever found to be deleted. If so, the task checks that a file still exists before
     /// making it a spare.
-    pub(super) has_lost_files: bool,
+    pub(super) has_deleted_files: bool,
     /// The number of spares that the task tries to keep ready.
     wanted: usize,
     /// No segment is created while this many are listed.
@@ -63,16 +63,16 @@ pub(crate) struct SpareState<F> {
     /// The lowest number of ready spares since the last review.
     fewest_ready: usize,
     /// The number of spares that the last review found to be surplus, and that are still to be removed.
-    pub(super) excess_count: usize,
+    pub(super) review_surplus: usize,
     pub(crate) trimmer: SpareTrimmer,
     /// The surplus segment that is being removed. Its space is returned to the file system piece by piece, and it is
     /// stored here between two pieces.
-    pub(super) surplus: Option<SurplusSegment<F>>,
+    pub(super) shrinking: Option<SurplusSegment<F>>,
     /// Whether the disk has so little free space that the removal of surplus spares is sped up.
     pub(super) is_space_needed: bool,
     /// Nonzero if the log has recently used segments faster than they could be filled. Filling then stops early. Counts
     /// down as the log uses up segments.
-    pub(super) outrun_switches: usize,
+    pub(super) short_fills_left: usize,
     /// Whether the directory may contain an unlisted file that an earlier run of the process was filling or removing.
     pub(super) may_have_orphans: bool,
     /// Whether the background task is running.
@@ -80,7 +80,7 @@ pub(crate) struct SpareState<F> {
     /// Whether the last attempt to create a segment failed because the disk was full.
     pub(super) is_disk_full: bool,
     /// Whether one more attempt to create a segment is allowed despite `is_disk_full`.
-    may_try_again: bool,
+    may_retry: bool,
     /// The error that ended the background task.
     pub(super) failure: Option<StorageError>,
     /// Whether the manifest must be rewritten, because it lists segments that have been given up.
@@ -91,7 +91,7 @@ pub(crate) struct SpareState<F> {
 #[derive(Debug)]
 pub(super) enum SpareStep<F> {
     /// Write the manifest.
-    List,
+    WriteManifest,
     /// Turn a freed segment, or a spare that was never filled, into a ready spare.
     Recycle(FreedSegment<F>),
     /// Remove a surplus spare from the manifest, and begin to shrink its file.
@@ -99,7 +99,7 @@ pub(super) enum SpareStep<F> {
     /// Return the next piece of a surplus spare's file to the file system.
     Shrink(SurplusSegment<F>),
     /// Create and fill a new segment with this number.
-    Fill(u32),
+    Create(u32),
     /// Look for an unlisted file that an earlier run of the process left behind, and begin to remove it.
     RemoveOrphan,
 }
@@ -118,23 +118,23 @@ impl<F: Clone> SpareState<F> {
                 .collect(),
             taken: 0,
             fewest_ready: ready.len(),
-            excess_count: 0,
+            review_surplus: 0,
             trimmer: SpareTrimmer::default(),
-            surplus: None,
+            shrinking: None,
             is_space_needed: false,
-            outrun_switches: 0,
+            short_fills_left: 0,
             ready: ready.into(),
             freed: VecDeque::new(),
             deleted: BTreeSet::new(),
-            unlisting: Vec::new(),
-            has_lost_files: false,
+            pending_unlist: Vec::new(),
+            has_deleted_files: false,
             wanted,
             segments_max,
             segments_possible: usize::MAX,
             may_have_orphans: true,
             is_running: false,
             is_disk_full: false,
-            may_try_again: false,
+            may_retry: false,
             failure: None,
             is_manifest_stale: false,
         }
@@ -146,26 +146,28 @@ impl<F: Clone> SpareState<F> {
         let taken = self.ready.remove(filled.unwrap_or(0));
         self.taken += usize::from(taken.is_some());
         self.fewest_ready = self.fewest_ready.min(self.ready.len());
-        self.excess_count = (self.excess_count).min(self.ready.len().saturating_sub(self.wanted));
+        self.review_surplus =
+            (self.review_surplus).min(self.ready.len().saturating_sub(self.wanted));
         if self.taken >= limits::SPARES_REVIEW_SEGMENTS {
-            self.excess_count = self.fewest_ready.saturating_sub(self.wanted);
+            self.review_surplus = self.fewest_ready.saturating_sub(self.wanted);
             (self.taken, self.fewest_ready) = (0, self.ready.len());
         }
         taken
     }
 
     /// Called when the log has used up a segment and has taken the next spare. If no spare besides the reserve is left,
-    /// filling is not keeping up with the log. Filling then stops early for the next `OUTRUN_SEGMENTS` segments.
-    pub(crate) fn on_used_up(&mut self) {
-        self.outrun_switches = match self.ready.len() > limits::RESERVE_SEGMENTS {
-            true => self.outrun_switches.saturating_sub(1),
-            false => limits::OUTRUN_SEGMENTS,
+    /// filling is not keeping up with the log. Filling then stops early for the next `FILL_SUSPEND_SEGMENTS` segments.
+    pub(crate) fn on_segment_used_up(&mut self) {
+        self.short_fills_left = match self.ready.len() > limits::RESERVE_SEGMENTS {
+            true => self.short_fills_left.saturating_sub(1),
+            false => limits::FILL_SUSPEND_SEGMENTS,
         };
     }
 
-    /// Changes the number of extra spares from `before` to `now`. The log wants these on top of the configured number.
-    pub(crate) fn set_extra_wanted(&mut self, before: usize, now: usize) {
-        self.wanted = self.wanted - before + now;
+    /// Changes the number of extra spares from `old_extra` to `new_extra`. The log wants these on top of the configured
+    /// number.
+    pub(crate) fn set_extra_wanted(&mut self, old_extra: usize, new_extra: usize) {
+        self.wanted = self.wanted - old_extra + new_extra;
     }
 
     /// Returns the number of spares that can be taken now.
@@ -174,7 +176,7 @@ impl<F: Clone> SpareState<F> {
     }
 
     /// Records that the disk has free space for `segments` more segments.
-    pub(crate) fn on_space_for(&mut self, segments: usize) {
+    pub(crate) fn on_free_space(&mut self, segments: usize) {
         self.segments_possible = self.entries.len().saturating_add(segments);
     }
 
@@ -185,7 +187,7 @@ impl<F: Clone> SpareState<F> {
     }
 
     /// Returns whether there are more spares than the reserve, and at least one spare is filled.
-    pub(crate) fn has_filled(&self) -> bool {
+    pub(crate) fn has_filled_spare(&self) -> bool {
         self.ready.len() > limits::RESERVE_SEGMENTS && self.ready.iter().any(is_filled)
     }
 
@@ -196,8 +198,8 @@ impl<F: Clone> SpareState<F> {
 
     /// Returns whether another spare can probably be created or recycled.
     pub(crate) fn can_make_spare(&self) -> bool {
-        let may_fill = self.entries.len() < self.segments_max && !self.is_disk_full;
-        may_fill || !self.freed.is_empty()
+        let may_create = self.entries.len() < self.segments_max && !self.is_disk_full;
+        may_create || !self.freed.is_empty()
     }
 
     /// Records the range of batches (writes) that a full segment contains. The next write of the manifest stores that
@@ -216,8 +218,8 @@ impl<F: Clone> SpareState<F> {
     /// Removes damaged or deleted segments from `entries`, and schedules a write of the manifest. The log must not need
     /// any data in these segments.
     pub(crate) fn forget(&mut self, numbers: &[u32]) {
-        let lost = numbers.iter().filter_map(|it| self.entries.remove(it));
-        self.unlisting.extend(lost.map(|it| it.name));
+        let removed = numbers.iter().filter_map(|it| self.entries.remove(it));
+        self.pending_unlist.extend(removed.map(|it| it.name));
         self.deleted.retain(|number| !numbers.contains(number));
         self.is_manifest_stale = true;
     }
@@ -229,7 +231,7 @@ impl<F: Clone> SpareState<F> {
     /// Records that the file of a segment was deleted from outside. A spare is dropped from the manifest at once. Any
     /// other segment is dropped after the log has freed it.
     pub(crate) fn on_file_deleted(&mut self, name: SegmentName) {
-        self.has_lost_files = true;
+        self.has_deleted_files = true;
         if let Some(at) = self
             .ready
             .iter()
@@ -248,8 +250,8 @@ impl<F: Clone> SpareState<F> {
     }
 
     /// Allows another attempt to create a segment, because the disk may have free space again.
-    pub(crate) fn try_again(&mut self) {
-        self.may_try_again = true;
+    pub(crate) fn allow_retry(&mut self) {
+        self.may_retry = true;
     }
 
     /// Returns the error that ended the background task, if there was one.
@@ -259,7 +261,7 @@ impl<F: Clone> SpareState<F> {
 
     /// Returns whether there is work that must not wait for the slow removal of a surplus spare.
     pub(super) fn has_urgent_work(&self) -> bool {
-        self.is_manifest_stale || self.can_reuse() || self.must_create()
+        self.is_manifest_stale || self.can_recycle() || self.must_create()
     }
 
     pub(super) fn has_work(&self) -> bool {
@@ -279,17 +281,17 @@ impl<F: Clone> SpareState<F> {
 
     /// Returns the number of spares that should be removed.
     pub(super) fn surplus_count(&self) -> usize {
-        let by_time = self.trimmer.surplus_count(self.entries.len(), self.wanted);
+        let trimmer_surplus = self.trimmer.surplus_count(self.entries.len(), self.wanted);
         let unwanted = self.ready.len().saturating_sub(self.wanted);
-        self.excess_count.max(by_time).min(unwanted)
+        self.review_surplus.max(trimmer_surplus).min(unwanted)
     }
 
     /// Returns whether the next freed segment can be recycled, because no read of it is in progress.
     ///
     /// Segments must be recycled in the order in which they were freed. A later segment may contain records, such as
     /// truncations, that cancel records in an earlier segment.
-    fn can_reuse(&self) -> bool {
-        self.freed.front().is_some_and(is_unpinned)
+    fn can_recycle(&self) -> bool {
+        self.freed.front().is_some_and(has_no_readers)
     }
 
     /// Returns whether to create a new segment: there are too few spares, and neither `segments_max` nor a full disk
@@ -298,43 +300,46 @@ impl<F: Clone> SpareState<F> {
     /// Freed segments normally count as spares, because they will be recycled. The exception is when no spare is ready
     /// and a read still blocks the recycling. A new segment then saves the log from waiting for that read.
     pub(super) fn must_create(&self) -> bool {
-        let is_stuck = self.ready.is_empty() && !self.can_reuse();
-        let coming = if is_stuck { 0 } else { self.freed.len() };
-        self.ready.len() + coming < self.wanted
+        let is_stuck = self.ready.is_empty() && !self.can_recycle();
+        let recyclable = if is_stuck { 0 } else { self.freed.len() };
+        self.ready.len() + recyclable < self.wanted
             && self.entries.len() < self.segments_max
-            && (!self.is_disk_full || self.may_try_again)
+            && (!self.is_disk_full || self.may_retry)
     }
 
     /// Chooses the task's next step, and updates the state as if that step had begun. Returns `None` if there is no
     /// work.
     pub(super) fn next_step(&mut self) -> Option<SpareStep<F>> {
         if std::mem::take(&mut self.is_manifest_stale) {
-            return Some(SpareStep::List);
+            return Some(SpareStep::WriteManifest);
         }
-        if let Some(freed) = self.freed.pop_front_if(|freed| is_unpinned(freed)) {
+        if let Some(freed) = self.freed.pop_front_if(|freed| has_no_readers(freed)) {
             if self.deleted.remove(&freed.name.number) {
                 self.entries.remove(&freed.name.number);
-                return Some(SpareStep::List);
+                return Some(SpareStep::WriteManifest);
             }
             return Some(SpareStep::Recycle(freed));
         }
         // Creating a segment goes before shrinking a surplus file, unless the disk is short of space.
-        let must_fill = self.must_create();
-        if let Some(surplus) = self.surplus.take_if(|_| self.is_space_needed || !must_fill) {
-            return Some(SpareStep::Shrink(surplus));
+        let needs_segment = self.must_create();
+        if let Some(shrinking) = self
+            .shrinking
+            .take_if(|_| self.is_space_needed || !needs_segment)
+        {
+            return Some(SpareStep::Shrink(shrinking));
         }
         if self.surplus_count() > 0 {
-            self.excess_count = self.excess_count.saturating_sub(1);
-            self.trimmer.on_removed();
+            self.review_surplus = self.review_surplus.saturating_sub(1);
+            self.trimmer.on_spare_removed();
             self.fewest_ready = self.fewest_ready.saturating_sub(1);
             let SpareSegment { name, file } = self.ready.pop_back()?;
             return Some(SpareStep::Unlist(SurplusSegment::new(name.number, file)));
         }
-        self.may_try_again = false;
-        if must_fill {
+        self.may_retry = false;
+        if needs_segment {
             let mut taken: BTreeSet<u32> = self.entries.keys().copied().collect();
-            taken.extend(self.surplus.as_ref().map(SurplusSegment::number));
-            return Some(SpareStep::Fill(first_unused_number(taken.into_iter())));
+            taken.extend(self.shrinking.as_ref().map(SurplusSegment::number));
+            return Some(SpareStep::Create(first_unused_number(taken.into_iter())));
         }
         let Some(unfilled) = self.unfilled() else {
             return std::mem::take(&mut self.may_have_orphans).then_some(SpareStep::RemoveOrphan);
@@ -359,6 +364,6 @@ fn is_filled<F>(spare: &SpareSegment<F>) -> bool {
 }
 
 /// Returns whether all reads of the segment have ended.
-fn is_unpinned<F>(freed: &FreedSegment<F>) -> bool {
+fn has_no_readers<F>(freed: &FreedSegment<F>) -> bool {
     Rc::strong_count(&freed.pin) == 1
 }

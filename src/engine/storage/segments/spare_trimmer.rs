@@ -35,12 +35,12 @@ const AFTER_DELETION_MS: u64 = 60_000;
 #[derive(Debug, Default)]
 pub(crate) struct SpareTrimmer {
     /// The time since the last burst of writes.
-    quiet: Duration,
-    /// The total of written bytes at the last call of `on_time`. The size of checkpoint data is added in advance, so
-    /// that the next call does not count that data as new writes.
+    quiet_time: Duration,
+    /// The total of written bytes at the last call of `advance_time`. The size of checkpoint data is added in advance,
+    /// so that the next call does not count that data as new writes.
     counted_bytes: u64,
     /// The number of bytes by which recent writes exceed what `QUIET_BYTES_PER_SECOND` allows.
-    ahead_bytes: u64,
+    excess_bytes: u64,
     deletions: Option<RecentDeletions>,
 }
 
@@ -50,23 +50,23 @@ struct RecentDeletions {
     since_last: Duration,
     deleted_bytes: u64,
     /// The number of whole segments in `deleted_bytes`.
-    deleted_count: usize,
+    deleted_segments: usize,
     /// The number of spares removed since the first of these deletions.
-    removed_count: usize,
+    removed_spares: usize,
 }
 
 impl SpareTrimmer {
     /// Advances the time by `elapsed`, and checks whether the log is still quiet. `written_bytes` is the total that the
     /// log has written so far.
-    pub(crate) fn on_time(&mut self, elapsed: Duration, written_bytes: u64) {
-        self.quiet = self.quiet.saturating_add(elapsed);
+    pub(crate) fn advance_time(&mut self, elapsed: Duration, written_bytes: u64) {
+        self.quiet_time = self.quiet_time.saturating_add(elapsed);
         let new_bytes = written_bytes.saturating_sub(self.counted_bytes);
         self.counted_bytes += new_bytes;
         let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
         let allowed_bytes = elapsed_ms.saturating_mul(QUIET_BYTES_PER_SECOND) / 1_000;
-        self.ahead_bytes = (self.ahead_bytes + new_bytes).saturating_sub(allowed_bytes);
-        if self.ahead_bytes > QUIET_BYTES_PER_SECOND {
-            (self.quiet, self.ahead_bytes) = (Duration::ZERO, 0);
+        self.excess_bytes = (self.excess_bytes + new_bytes).saturating_sub(allowed_bytes);
+        if self.excess_bytes > QUIET_BYTES_PER_SECOND {
+            (self.quiet_time, self.excess_bytes) = (Duration::ZERO, 0);
         }
         self.deletions.take_if(|deletions| {
             deletions.since_last += elapsed;
@@ -82,25 +82,25 @@ impl SpareTrimmer {
 
     /// Records the deletion of a group of `bytes` bytes. The sizes of recent deletions add up, so that several small
     /// groups count like one large group.
-    pub(crate) fn on_deleted(&mut self, bytes: u64, segment_bytes: u64) {
+    pub(crate) fn on_group_deleted(&mut self, bytes: u64, segment_bytes: u64) {
         let deletions = self.deletions.get_or_insert_default();
         deletions.since_last = Duration::ZERO;
         deletions.deleted_bytes += bytes;
         let count = usize::try_from(deletions.deleted_bytes / segment_bytes);
-        deletions.deleted_count = count.unwrap_or(usize::MAX);
+        deletions.deleted_segments = count.unwrap_or(usize::MAX);
     }
 
     /// Records that the removal of a spare has begun.
-    pub(super) fn on_removed(&mut self) {
+    pub(super) fn on_spare_removed(&mut self) {
         if let Some(deletions) = &mut self.deletions {
-            deletions.removed_count += 1;
+            deletions.removed_spares += 1;
         }
     }
 
     /// Returns whether the log is quiet, and the recently deleted groups together filled at least one segment.
     pub(crate) fn is_quiet_after_deletions(&self) -> bool {
         let deletions = self.deletions.as_ref();
-        self.is_quiet() && deletions.is_some_and(|it| it.deleted_count > 0)
+        self.is_quiet() && deletions.is_some_and(|it| it.deleted_segments > 0)
     }
 
     /// Returns how many segments may be removed from a log with `listed` segments in total. The caller limits the
@@ -114,11 +114,13 @@ impl SpareTrimmer {
             listed.saturating_sub(wanted + SEGMENTS_BEFORE_CHECKPOINT + 2)
         } else {
             let deletions = self.deletions.as_ref();
-            deletions.map_or(0, |it| it.deleted_count.saturating_sub(it.removed_count))
+            deletions.map_or(0, |it| {
+                it.deleted_segments.saturating_sub(it.removed_spares)
+            })
         }
     }
 
     fn is_quiet(&self) -> bool {
-        self.quiet >= Duration::from_millis(QUIET_MS)
+        self.quiet_time >= Duration::from_millis(QUIET_MS)
     }
 }

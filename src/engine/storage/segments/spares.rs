@@ -152,15 +152,15 @@ impl<D: Disk> Spares<D> {
         manifest: &mut ManifestFiles<D>,
     ) -> Result<(), StorageError> {
         match step {
-            SpareStep::List => self.write_manifest(manifest).await,
+            SpareStep::WriteManifest => self.write_manifest(manifest).await,
             SpareStep::Recycle(freed) => self.recycle(freed, manifest).await,
             SpareStep::Unlist(surplus) => self.unlist(surplus, manifest).await,
-            SpareStep::RemoveOrphan => self.sweep(manifest).await,
+            SpareStep::RemoveOrphan => self.remove_orphan(manifest).await,
             SpareStep::Shrink(surplus) => {
                 self.shrink(surplus).await;
                 Ok(())
             }
-            SpareStep::Fill(number) => self.add(number, manifest).await,
+            SpareStep::Create(number) => self.create_spare(number, manifest).await,
         }
     }
 
@@ -177,7 +177,8 @@ impl<D: Disk> Spares<D> {
         self.state.borrow_mut().entries.insert(name.number, entry);
         self.write_manifest(manifest).await?;
         if was_unfilled {
-            let filled = write_zeros(&self.disk, &file, self.segment_bytes, || self.pace()).await;
+            let filled =
+                write_zeros(&self.disk, &file, self.segment_bytes, || self.fill_pace()).await;
             match filled {
                 // A full disk is not an error here. The segment's space is already allocated, so it can be used
                 // unfilled, although writes to it are slower.
@@ -200,7 +201,7 @@ impl<D: Disk> Spares<D> {
     /// Returns whether the segment's file was deleted from outside while the task was preparing it. The file is checked
     /// only if some other deletion has been noticed before. Otherwise this returns `false`.
     async fn is_file_deleted(&self, number: u32) -> bool {
-        if !self.state.borrow().has_lost_files {
+        if !self.state.borrow().has_deleted_files {
             return false;
         }
         let opened = self
@@ -224,9 +225,10 @@ impl<D: Disk> Spares<D> {
 
     /// Starts to remove one *orphan*, if there is any. An orphan is an unlisted file that an earlier run of the process
     /// left behind.
-    async fn sweep(&self, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
+    async fn remove_orphan(&self, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
         let is_listed = |number| self.state.borrow().entries.contains_key(&number);
-        let Some(orphan) = SurplusSegment::find(&self.disk, &self.directory, is_listed).await
+        let Some(orphan) =
+            SurplusSegment::find_orphan(&self.disk, &self.directory, is_listed).await
         else {
             return Ok(());
         };
@@ -252,7 +254,7 @@ impl<D: Disk> Spares<D> {
             .wait_for_booked_pause(BackgroundIo::Removal, pause, is_urgent)
             .await;
         if surplus.shrink(&self.disk, self.segment_bytes, pause).await {
-            self.state.borrow_mut().surplus = Some(surplus);
+            self.state.borrow_mut().shrinking = Some(surplus);
         } else if surplus.remove(&self.disk, &self.directory).await.is_err() {
             // The log does not need the file, so ignore the error. But stop looking for orphans, or each search would
             // find this file again.
@@ -262,9 +264,13 @@ impl<D: Disk> Spares<D> {
 
     /// Creates, fills and lists a new spare. If the disk becomes full during the filling, this sets `is_disk_full` and
     /// returns `Ok`.
-    async fn add(&self, number: u32, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
+    async fn create_spare(
+        &self,
+        number: u32,
+        manifest: &mut ManifestFiles<D>,
+    ) -> Result<(), StorageError> {
         let path = segment_path(&self.directory, number);
-        let filled = fill(&self.disk, &path, self.segment_bytes, || self.pace()).await;
+        let filled = fill(&self.disk, &path, self.segment_bytes, || self.fill_pace()).await;
         let file = match filled {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
@@ -296,26 +302,26 @@ impl<D: Disk> Spares<D> {
 
     /// Decides how filling continues after a piece:
     ///
-    /// * Filling stops if the log has recently used segments faster than they were filled (`outrun_switches` is
+    /// * Filling stops if the log has recently used segments faster than they were filled (`short_fills_left` is
     ///   nonzero).
     /// * Otherwise it pauses if the log has a spare besides the one that is reserved for emergencies.
     /// * Otherwise it continues at once. That slows the log's writes down, but running out of spares would stop them.
-    fn pace(&self) -> FillPace {
+    fn fill_pace(&self) -> FillPace {
         let state = self.state.borrow();
-        if state.outrun_switches > 0 {
+        if state.short_fills_left > 0 {
             FillPace::Stop
         } else if state.ready_count() > limits::RESERVE_SEGMENTS {
             FillPace::After(
                 self.disk
-                    .background_io_pause(limits::FILL_BYTES, self.pause),
+                    .background_io_pause(limits::FILL_STEP_BYTES, self.pause),
             )
         } else {
             FillPace::AtOnce
         }
     }
 
-    /// Writes the current list of segments to the manifest. Then drops from `unlisting` the segments that the manifest
-    /// no longer names.
+    /// Writes the current list of segments to the manifest. Then drops from `pending_unlist` the segments that the
+    /// manifest no longer names.
     async fn write_manifest(&self, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
         let listed = LogManifest {
             log_id: self.log_id,
@@ -324,7 +330,7 @@ impl<D: Disk> Spares<D> {
         };
         manifest.replace(listed.encode()).await?;
         let is_listed = |name: &SegmentName| listed.segments.iter().any(|it| it.name == *name);
-        self.state.borrow_mut().unlisting.retain(is_listed);
+        self.state.borrow_mut().pending_unlist.retain(is_listed);
         Ok(())
     }
 }

@@ -126,23 +126,23 @@ fn a_new_log_has_its_spares_filled_while_it_serves() {
     disk.run_tasks();
     let generations = listed().into_iter().map(|entry| entry.name.generation);
     assert_eq!(generations.collect::<Vec<_>>(), [0, 1, 1, 1]);
-    assert!(spares.state().borrow().has_filled());
+    assert!(spares.state().borrow().has_filled_spare());
 }
 
 #[test]
 fn filling_stops_while_the_log_outruns_it() {
     let disk = TestDisk::new();
     let spares = spares(&disk, 1, 3);
-    assert_eq!(spares.pace(), FillPace::AtOnce);
-    spares.state().borrow_mut().on_used_up();
+    assert_eq!(spares.fill_pace(), FillPace::AtOnce);
+    spares.state().borrow_mut().on_segment_used_up();
     spares.wake();
     disk.run_tasks();
     assert_eq!(spares.state().borrow().ready_count(), 3);
-    for _ in 0..limits::OUTRUN_SEGMENTS {
-        assert_eq!(spares.pace(), FillPace::Stop);
-        spares.state().borrow_mut().on_used_up();
+    for _ in 0..limits::FILL_SUSPEND_SEGMENTS {
+        assert_eq!(spares.fill_pace(), FillPace::Stop);
+        spares.state().borrow_mut().on_segment_used_up();
     }
-    assert_eq!(spares.pace(), FillPace::After(Duration::ZERO));
+    assert_eq!(spares.fill_pace(), FillPace::After(Duration::ZERO));
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn segments_that_come_and_go_are_neither_removed_nor_filled() {
     assert_eq!(numbers, [1, 2, 3, 4]);
     let was_used_anew = |entry: &SegmentEntry| entry.name.generation > 1;
     assert!(entries.iter().all(was_used_anew), "{entries:?}");
-    assert_eq!(disk.punched.get(), 0);
+    assert_eq!(disk.punched_bytes.get(), 0);
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn spares_that_nobody_needed_for_long_are_removed_piece_by_piece() {
     assert_eq!(listed(&disk).len(), 2, "one was in use, one is to be ready");
     assert_eq!(spares.state().borrow().ready_count(), 2);
     assert_eq!(disk.segment_paths().len(), 2);
-    assert_eq!(disk.punched.get(), 2 * (128 << 10));
+    assert_eq!(disk.punched_bytes.get(), 2 * (128 << 10));
 }
 
 /// A log that wants one spare, and has twelve after a burst.
@@ -197,7 +197,7 @@ fn after_a_burst(disk: &TestDisk) -> Spares<TestDisk> {
     let state = SpareState::new(listed(disk), ready, 1, 16);
     spares.state().replace(state);
     spares.pause = Duration::from_millis(8);
-    disk.free.set(u64::MAX);
+    disk.free_space.set(u64::MAX);
     spares
 }
 
@@ -206,7 +206,9 @@ fn live(spares: &Spares<TestDisk>, disk: &TestDisk, seconds: Range<u64>, pace_by
     for second in seconds {
         let mut state = spares.state().borrow_mut();
         let written_bytes = (second + 1) * pace_bytes;
-        state.trimmer.on_time(Duration::from_secs(1), written_bytes);
+        state
+            .trimmer
+            .advance_time(Duration::from_secs(1), written_bytes);
         drop(state);
         spares.wake();
         disk.run_tasks();
@@ -216,7 +218,7 @@ fn live(spares: &Spares<TestDisk>, disk: &TestDisk, seconds: Range<u64>, pace_by
 
 fn delete(spares: &Spares<TestDisk>, bytes: u64) {
     let trimmer = &mut spares.state().borrow_mut().trimmer;
-    trimmer.on_deleted(bytes, SEGMENT_BYTES);
+    trimmer.on_group_deleted(bytes, SEGMENT_BYTES);
 }
 
 #[test]
@@ -226,7 +228,7 @@ fn a_quiet_log_gives_back_what_a_burst_took() {
     assert_eq!(live(&spares, &disk, 0..9, pace), 12);
     let round = 1 + limits::SEGMENTS_BEFORE_CHECKPOINT + 2;
     assert_eq!(live(&spares, &disk, 9..10, pace), round);
-    assert_eq!(disk.paused.get().as_millis(), 6 * 32, "slowly");
+    assert_eq!(disk.total_paused.get().as_millis(), 6 * 32, "slowly");
     assert_eq!(live(&spares, &disk, 10..100, pace), round);
 }
 
@@ -235,10 +237,10 @@ fn a_quiet_log_hurries_to_give_back_all_after_a_deletion() {
     let disk = TestDisk::new();
     let spares = after_a_burst(&disk);
     live(&spares, &disk, 0..10, 0);
-    let before = disk.paused.get();
+    let before = disk.total_paused.get();
     delete(&spares, SEGMENT_BYTES);
     assert_eq!(live(&spares, &disk, 10..11, 0), 1);
-    assert_eq!((disk.paused.get() - before).as_millis(), 5 * 2);
+    assert_eq!((disk.total_paused.get() - before).as_millis(), 5 * 2);
 }
 
 #[test]
@@ -291,8 +293,8 @@ fn with_surplus(disk: &TestDisk) -> Spares<TestDisk> {
     let mut spares = spares(disk, 4, 2);
     spares.pause = Duration::from_millis(8);
     // Four pieces each. The files are shorter, which does not matter to a removal.
-    spares.segment_bytes = 4 * limits::REMOVE_BYTES;
-    spares.state().borrow_mut().excess_count = 2;
+    spares.segment_bytes = 4 * limits::REMOVE_STEP_BYTES;
+    spares.state().borrow_mut().review_surplus = 2;
     spares
 }
 
@@ -311,11 +313,11 @@ fn spares_are_removed_slowly_unless_their_room_is_missed() {
     let paused_ms = |free_segments: u64| {
         let disk = TestDisk::new();
         let spares = with_surplus(&disk);
-        disk.free.set(free_segments * spares.segment_bytes);
+        disk.free_space.set(free_segments * spares.segment_bytes);
         spares.wake();
         disk.run_tasks();
         assert_eq!(disk.segment_paths().len(), 2);
-        disk.paused.get().as_millis()
+        disk.total_paused.get().as_millis()
     };
     // Both slowly, only the second one slowly, and both in a hurry.
     assert_eq!([32, 31, 8].map(paused_ms), [8 * 32, 4 * 2 + 4 * 32, 8 * 2]);
@@ -326,10 +328,10 @@ fn a_removal_shares_the_budget_of_the_node_unless_it_is_hurried() {
     let disk = TestDisk::new();
     let spares = with_surplus(&disk);
     disk.contended_kind.set(Some(BackgroundIo::Removal));
-    disk.free.set(31 * spares.segment_bytes);
+    disk.free_space.set(31 * spares.segment_bytes);
     spares.wake();
     disk.run_tasks();
-    assert_eq!(disk.paused.get().as_millis(), 4 * 2 + 4 * 32 * 32);
+    assert_eq!(disk.total_paused.get().as_millis(), 4 * 2 + 4 * 32 * 32);
 }
 
 #[test]
@@ -342,7 +344,7 @@ fn filling_shares_the_budget_of_the_node() {
             fill(&own, "spare".as_ref(), 1 << 20, pace).await.unwrap();
         }));
         disk.run_tasks();
-        disk.paused.get()
+        disk.total_paused.get()
     });
     assert!(!alone.is_zero() && shared == 32 * alone);
 }
@@ -353,14 +355,14 @@ fn filling_that_becomes_urgent_waits_for_no_other_shard() {
     disk.contended_kind.set(Some(BackgroundIo::Filling));
     let own = disk.clone();
     disk.spawn(Box::pin(async move {
-        let pace = || match own.paused.get() < 3 * pause {
+        let pace = || match own.total_paused.get() < 3 * pause {
             true => FillPace::After(pause),
             false => FillPace::AtOnce,
         };
         fill(&own, "spare".as_ref(), 1 << 20, pace).await.unwrap();
     }));
     disk.run_tasks();
-    assert_eq!(disk.paused.get(), 4 * pause);
+    assert_eq!(disk.total_paused.get(), 4 * pause);
 }
 
 #[test]
@@ -374,7 +376,7 @@ fn a_freed_segment_does_not_wait_for_a_removal() {
     spares.state().borrow_mut().free(freed);
     take_steps(&spares, 1);
     assert_eq!(spares.state().borrow().ready_count(), 3);
-    assert_eq!(disk.punched.get(), limits::REMOVE_BYTES);
+    assert_eq!(disk.punched_bytes.get(), limits::REMOVE_STEP_BYTES);
     take_steps(&spares, 3);
     spares.wake();
     disk.run_tasks();
@@ -390,7 +392,7 @@ fn a_new_segment_waits_for_a_removal_only_if_room_is_short() {
     for (free_segments, numbers) in [(100, [2, 3, 4, 5]), (2, [1, 2, 3, 4])] {
         let disk = TestDisk::new();
         let spares = with_surplus(&disk);
-        disk.free.set(free_segments * spares.segment_bytes);
+        disk.free_space.set(free_segments * spares.segment_bytes);
         take_steps(&spares, 1);
         for _ in 0..2 {
             spares.state().borrow_mut().take_ready().unwrap();
@@ -485,16 +487,16 @@ fn a_spare_is_made_while_reads_hold_all_that_could_be_used_anew() {
 fn a_full_disk_is_no_failure_and_is_tried_again_only_when_told() {
     let disk = TestDisk::new();
     let spares = spares(&disk, 1, 2);
-    disk.free.set(1000);
+    disk.free_space.set(1000);
     spares.wake();
     disk.run_tasks();
     assert!(!spares.state().borrow().can_make_spare());
     assert!(spares.state().borrow().failure().is_none());
-    disk.free.set(u64::MAX);
+    disk.free_space.set(u64::MAX);
     spares.wake();
     disk.run_tasks();
     assert_eq!(spares.state().borrow().ready_count(), 1);
-    spares.state().borrow_mut().try_again();
+    spares.state().borrow_mut().allow_retry();
     assert!(
         !spares.state().borrow().can_make_spare(),
         "nothing is known yet"

@@ -10,8 +10,10 @@
 //! files alone. If a crash undoes the first hole, the file still has its header and is not removed. It stays until a
 //! new segment with the same number replaces it.
 
-use crate::limits::{REMOVE_BYTES, REMOVE_PAUSE_FACTOR, SEGMENT_HEADER_BYTES, SURPLUS_DIVISOR};
-use crate::storage::device::block::{Block, is_blank};
+use crate::limits::{
+    REMOVE_PAUSE_FACTOR, REMOVE_STEP_BYTES, SEGMENT_HEADER_BYTES, SURPLUS_DIVISOR,
+};
+use crate::storage::device::block::{Block, is_all_zeros};
 use crate::storage::device::disk::{Disk, OpenMode};
 use crate::storage::format::segment::{segment_number, segment_path};
 use std::io;
@@ -56,7 +58,7 @@ impl<F> SurplusSegment<F> {
     }
 
     /// Finds a segment file that is not listed and starts with zeros. Files that cannot be read are skipped.
-    pub(crate) async fn find<D: Disk<File = F>>(
+    pub(crate) async fn find_orphan<D: Disk<File = F>>(
         disk: &D,
         directory: &Path,
         is_listed: impl Fn(u32) -> bool,
@@ -70,7 +72,7 @@ impl<F> SurplusSegment<F> {
             };
             let header = Block::for_reading(SEGMENT_HEADER_BYTES);
             let (read, header) = disk.read(&file, 0, header).await;
-            if read.is_ok_and(|length| is_blank(&header.bytes()[..length])) {
+            if read.is_ok_and(|length| is_all_zeros(&header.bytes()[..length])) {
                 return Some(Self::new(number, file));
             }
         }
@@ -85,7 +87,7 @@ impl<F> SurplusSegment<F> {
         size_bytes: u64,
         pause: Duration,
     ) -> bool {
-        let piece_bytes = (size_bytes - self.freed_bytes).min(REMOVE_BYTES);
+        let piece_bytes = (size_bytes - self.freed_bytes).min(REMOVE_STEP_BYTES);
         let punched = disk
             .punch_hole(&self.file, self.freed_bytes, piece_bytes)
             .await;

@@ -17,8 +17,8 @@ use crate::runtime::kernel::ring::OperationOutput;
 use margay_engine::limits::MemoryUse;
 use margay_engine::shard::Clock;
 use margay_engine::storage::{
-    BackgroundIo, BackgroundIoBudgets, Block, BlockingJob, ColdTask, Disk, DiskBudget, FileAccess,
-    OpenMode, Slice, WriteToken,
+    BackgroundIo, BackgroundIoTimelines, Block, BlockingJob, ColdTask, Disk, DiskBudget,
+    FileAccess, OpenMode, Slice, WriteToken,
 };
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -44,7 +44,7 @@ pub struct RingDisk {
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
     /// The schedule on which the node's shards take turns at background I/O (see `book_pause`). `None` if the node has
     /// only one shard.
-    background_budgets: Option<Arc<BackgroundIoBudgets>>,
+    background_budgets: Option<Arc<BackgroundIoTimelines>>,
     /// The configured IOPS and bandwidth limits of the disk, if any.
     budget: Option<Arc<DiskBudget>>,
     /// Whether the log has queued its first durable write. Before that, reads and writes ignore `budget`, so that
@@ -57,7 +57,7 @@ impl RingDisk {
     /// Creates a disk whose cold operations are submitted through `io`.
     pub(crate) fn new(
         io: Rc<ColdIo>,
-        background_budgets: Option<Arc<BackgroundIoBudgets>>,
+        background_budgets: Option<Arc<BackgroundIoTimelines>>,
         budget: Option<Arc<DiskBudget>>,
         access: FileAccess,
     ) -> Self {
@@ -298,7 +298,7 @@ impl Disk for RingDisk {
             );
         }
         let book =
-            |it: &BackgroundIoBudgets| it.book(io_kind, nanoseconds(pause), BootClock.now_ns());
+            |it: &BackgroundIoTimelines| it.book(io_kind, nanoseconds(pause), BootClock.now_ns());
         Duration::from_nanos(self.background_budgets.as_deref().map_or(0, book))
     }
 

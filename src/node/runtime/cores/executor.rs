@@ -36,7 +36,7 @@ use crate::runtime::sockets::outbox::{BacklogLimits, RingOutbox, SendQueues};
 use crate::runtime::sockets::tls::TlsContext;
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
-use margay_engine::storage::{BackgroundIoBudgets, DiskBudget, FileAccess};
+use margay_engine::storage::{BackgroundIoTimelines, DiskBudget, FileAccess};
 use margay_types::ShardId;
 use std::any::Any;
 use std::cell::RefCell;
@@ -160,7 +160,7 @@ struct ShardLaunch<C> {
     address: SocketAddr,
     listener: OwnedFd,
     /// The schedule that limits the combined background I/O of all shards. `None` if there is only one shard.
-    budgets: Option<Arc<BackgroundIoBudgets>>,
+    budgets: Option<Arc<BackgroundIoTimelines>>,
     mailbox: Mailbox<MailboxMessage<C>>,
     blocking_threads: BlockingThreads<MailboxMessage<C>>,
 }

@@ -144,7 +144,7 @@ impl Core for ShardCore {
     fn identity(&self) -> Identity {
         let (cluster, node) = self
             .shard
-            .membership()
+            .cluster_and_node()
             .unwrap_or((ClusterId::ZERO, NodeId::new(0)));
         Identity {
             cluster,

@@ -75,12 +75,12 @@ impl Access {
     ) -> Result<Callers, Refusal> {
         let table = self.table.as_deref().ok_or(NOT_READY)?;
 
-        let door = context
+        let proxy = context
             .origins
             .get(to.connection)
             .and_then(|it| it.principal_to_check());
         let is_visible = |grant: &&Grant| {
-            door.is_none_or(|door| table.of(&door.name).any(|own| own.overlaps(grant)))
+            proxy.is_none_or(|proxy| table.of(&proxy.name).any(|own| own.overlaps(grant)))
         };
         let mut callers = Callers::default();
         if request.known != Some(table.revision) {
@@ -117,15 +117,16 @@ impl Access {
             return;
         };
         let known = self.table.as_ref().map(|it| it.revision);
-        let is_ahead = known.is_some_and(|(index, _)| index < system.machine.host.applied_index());
+        let is_past_known =
+            known.is_some_and(|(index, _)| index < system.machine.host.applied_index());
         let has_caught_up = system.has_caught_up();
-        if !has_caught_up && !is_ahead {
+        if !has_caught_up && !is_past_known {
             return;
         }
         // Query the replica directly. `SystemGroup::enter` would advance its timers, and reading the grants must not
         // make it send messages.
-        let read = system.query_system_group(&AccessRead::new(known));
-        if let Ok(Some(table)) = read
+        let query_result = system.query_system_group(&AccessRead::new(known));
+        if let Ok(Some(table)) = query_result
             && (has_caught_up || known < Some(table.revision))
         {
             let table = Arc::new(table);
@@ -144,17 +145,17 @@ impl Access {
         context: &mut ShardContext<S>,
         table: Arc<AccessTable>,
     ) {
-        let has_lost = |name: &str| {
-            let mut former = self.table.iter().flat_map(|it| it.of(name));
-            former.any(|old| {
+        let has_lost_grant = |name: &str| {
+            let mut old_grants = self.table.iter().flat_map(|it| it.of(name));
+            old_grants.any(|old| {
                 table.of(name).all(|new| {
                     new.keyspaces != old.keyspaces
                         || (new.role < Role::Read && old.role >= Role::Read)
                 })
             })
         };
-        let limited = context.origins.limited();
-        let revoked = limited.filter(|(_, principal)| has_lost(&principal.name));
+        let subject_to_roles = context.origins.limited();
+        let revoked = subject_to_roles.filter(|(_, principal)| has_lost_grant(&principal.name));
         for connection in revoked.map(|it| it.0).collect::<Vec<ConnectionId>>() {
             // Detach the sessions at once. Otherwise a client that stops reading could keep its sessions alive.
             context.attachments.on_closed(connection);
@@ -190,7 +191,7 @@ impl Access {
             // Operator commands are written to the node's text log and to the audit log only up to a rate limit. A
             // keyspace's administrator could hide a command by exceeding that limit with other commands. So such
             // administrators must wait once half of the limit is used.
-            let must_wait = matches!(need, RequiredRole::In(_, Role::Admin))
+            let must_wait = matches!(need, RequiredRole::InKeyspace(_, Role::Admin))
                 && journal::has_many_commands(context)
                 && !RequiredRole::ClusterAdmin.is_met(table, &principal.name);
             return if must_wait { Err(NOT_READY) } else { Ok(()) };

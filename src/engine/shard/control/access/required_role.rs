@@ -19,9 +19,9 @@ pub(super) enum RequiredRole<'a> {
     /// requests that will be refused anyway.
     Certificate,
     /// Any role in any keyspace.
-    SomeRole,
+    AnyRole,
     /// At least the given role in the named keyspace.
-    In(&'a str, Role),
+    InKeyspace(&'a str, Role),
     /// The role `backup` or `admin` in all keyspaces.
     Backup,
     /// The role `admin` in all keyspaces.
@@ -33,8 +33,8 @@ impl RequiredRole<'_> {
         let mut grants = table.of(principal);
         match self {
             Self::Certificate => true,
-            Self::SomeRole => grants.next().is_some(),
-            Self::In(keyspace, role) => table.role_in(principal, keyspace) >= Some(role),
+            Self::AnyRole => grants.next().is_some(),
+            Self::InKeyspace(keyspace, role) => table.role_in(principal, keyspace) >= Some(role),
             Self::Backup => grants.any(|it| {
                 matches!(it.role, Role::Backup | Role::Admin) && it.keyspaces == ALL_KEYSPACES
             }),
@@ -49,8 +49,8 @@ impl fmt::Display for RequiredRole<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Certificate => formatter.write_str("a certificate"),
-            Self::SomeRole => formatter.write_str("some role, and has none"),
-            Self::In(keyspace, role) => write!(formatter, "the role {role} on {keyspace}"),
+            Self::AnyRole => formatter.write_str("some role, and has none"),
+            Self::InKeyspace(keyspace, role) => write!(formatter, "the role {role} on {keyspace}"),
             Self::Backup => write!(formatter, "the role backup on {ALL_KEYSPACES}"),
             Self::ClusterAdmin => write!(formatter, "the role admin on {ALL_KEYSPACES}"),
         }
@@ -81,7 +81,9 @@ pub(super) fn required_role<'a, S: Environment>(
 /// metadata group), or for a group that is not on this shard, needs no role, because its handler refuses it.
 fn role_in_group(groups: &Groups, group: GroupId, role: Role) -> RequiredRole<'_> {
     let keyspace = keyspace_of(groups, group);
-    keyspace.map_or(RequiredRole::Certificate, |it| RequiredRole::In(it, role))
+    keyspace.map_or(RequiredRole::Certificate, |it| {
+        RequiredRole::InKeyspace(it, role)
+    })
 }
 
 fn keyspace_of(groups: &Groups, group: GroupId) -> Option<&str> {
@@ -89,9 +91,9 @@ fn keyspace_of(groups: &Groups, group: GroupId) -> Option<&str> {
     Some(group?.identity.description().keyspace())
 }
 
-/// Returns the permission that a client's request requires. Queries need the role `read`. Commands need `write`, except
-/// for the commands of a session that the state machine allows to readers. A `LooseCommand` is a command without a
-/// session.
+/// Returns the permission that a client's request requires. Queries need the role `command_and_host`. Commands need
+/// `write`, except for the commands of a session that the state machine allows to readers. A `LooseCommand` is a
+/// command without a session.
 ///
 /// A keep-alive names no group, so it needs no role. That is safe because a connection only has sessions in keyspaces
 /// that its principal may read.
@@ -108,8 +110,8 @@ fn role_for_client<'a, S: Environment>(
     };
     let role = if let ClientRequest::Command(command) = request {
         let host = groups.get(&group).map(|it| &it.machine.host);
-        let read = CommandView::decode(command.payload).ok().zip(host);
-        match read.is_some_and(|(it, host)| host.is_for_readers(it.operation)) {
+        let command_and_host = CommandView::decode(command.payload).ok().zip(host);
+        match command_and_host.is_some_and(|(it, host)| host.is_for_readers(it.operation)) {
             true => Role::Read,
             false => Role::Write,
         }
@@ -129,7 +131,9 @@ fn role_for_operator<'a, S: Environment>(
     request: &'a OperatorRequest,
 ) -> Result<RequiredRole<'a>, Refusal> {
     use OperatorRequest as Operation;
-    let (group, admin) = (request.group(), |name| RequiredRole::In(name, Role::Admin));
+    let (group, admin) = (request.group(), |name| {
+        RequiredRole::InKeyspace(name, Role::Admin)
+    });
     #[expect(clippy::wildcard_enum_match_arm, reason = "all others need the most")]
     Ok(match request {
         Operation::Map(_) | Operation::NodeInfo(_) => RequiredRole::Certificate,
@@ -149,15 +153,15 @@ fn role_for_operator<'a, S: Environment>(
         | Operation::ChangeList(_)
         | Operation::Callers(_)
         | Operation::BackupTimes(_)
-        | Operation::KeyspaceList(_) => RequiredRole::SomeRole,
+        | Operation::KeyspaceList(_) => RequiredRole::AnyRole,
         Operation::BackupStep(_)
         | Operation::HoldStep(_)
         | Operation::BackupFinished(_)
         | Operation::AccessList(_) => RequiredRole::Backup,
-        Operation::ServiceState(it) if it.member_of().is_none() => RequiredRole::SomeRole,
-        Operation::Upgrade(it) if it.raise.is_none() => RequiredRole::SomeRole,
-        Operation::Settings(it) if it.put.is_none() => RequiredRole::SomeRole,
-        Operation::KeyspaceDetails(it) => RequiredRole::In(&it.name, Role::Read),
+        Operation::ServiceState(it) if it.member_of().is_none() => RequiredRole::AnyRole,
+        Operation::Upgrade(it) if it.raise.is_none() => RequiredRole::AnyRole,
+        Operation::Settings(it) if it.put.is_none() => RequiredRole::AnyRole,
+        Operation::KeyspaceDetails(it) => RequiredRole::InKeyspace(&it.name, Role::Read),
         Operation::KeyspaceCreate(it) => admin(&it.name),
         Operation::KeyspaceCreateSpread(it) => admin(&it.asked.name),
         Operation::KeyspaceDelete(it) => admin(&it.name),
@@ -165,8 +169,11 @@ fn role_for_operator<'a, S: Environment>(
             admin(keyspace)
         }
         Operation::Options(it) if it.change.is_none() && group != GroupId::SYSTEM => {
-            let absent = || context.inventory.refusal_of(group);
-            RequiredRole::In(keyspace_of(groups, group).ok_or_else(absent)?, Role::Read)
+            let no_replica = || context.inventory.refusal_of(group);
+            RequiredRole::InKeyspace(
+                keyspace_of(groups, group).ok_or_else(no_replica)?,
+                Role::Read,
+            )
         }
         Operation::Options(_)
         | Operation::SessionList(_)
@@ -175,8 +182,8 @@ fn role_for_operator<'a, S: Environment>(
         | Operation::GroupSkip(_)
             if group != GroupId::SYSTEM =>
         {
-            let absent = || context.inventory.refusal_of(group);
-            admin(keyspace_of(groups, group).ok_or_else(absent)?)
+            let no_replica = || context.inventory.refusal_of(group);
+            admin(keyspace_of(groups, group).ok_or_else(no_replica)?)
         }
         _ => RequiredRole::ClusterAdmin,
     })

@@ -37,7 +37,7 @@ pub(super) fn system_voters_max(founder_count: u16) -> u16 {
 /// lowered, so the group can only gain replicas as a result.
 ///
 /// `ballot` identifies the last forced recovery of group 0.
-pub(super) fn adopted(
+pub(super) fn adopt_actual(
     known: &Wanted,
     actual: &Actual,
     ballot: Ballot,
@@ -74,17 +74,17 @@ pub(super) fn wanted_with(placement: &Placement, members: Members, cause: Option
     }
     // `renew` lists the nodes whose replica was lost with their data directory. An actual member stays listed even if
     // it is no longer wanted, because it may become wanted again.
-    let is_counted = |node: NodeId| placement.actual.nodes().any(|it| it == node);
+    let is_actual = |node: NodeId| placement.actual.nodes().any(|it| it == node);
     wanted
         .renew
-        .retain(|node| members.has(*node) || is_counted(*node));
+        .retain(|node| members.has(*node) || is_actual(*node));
     (wanted.members, wanted.is_open) = (members, true);
     wanted
 }
 
 /// Returns a `Wanted` record that restores the members and counts from before the current change. Returns `None` if no
 /// change can be undone.
-pub(super) fn undone(placement: &Placement) -> Option<Wanted> {
+pub(super) fn undo_change(placement: &Placement) -> Option<Wanted> {
     let (_, members, counts) = placement.wanted.undo.as_ref()?;
     let mut wanted = wanted_with(placement, members.clone(), None);
     (wanted.counts, wanted.undo) = (*counts, None);
@@ -92,7 +92,7 @@ pub(super) fn undone(placement: &Placement) -> Option<Wanted> {
 }
 
 /// Returns whether the members that the group last reported differ from the wanted members.
-pub(super) fn differs(placement: &Placement) -> bool {
+pub(super) fn actual_differs(placement: &Placement) -> bool {
     let (wanted, actual) = (&placement.wanted.members, &placement.actual);
     actual.members() != *wanted || actual.learners.iter().any(|it| !wanted.has(*it))
 }
@@ -104,7 +104,7 @@ pub(super) fn plan_all(
     layout: &mut Layout,
     steps: &StepQueue,
 ) -> Vec<(GroupId, Wanted)> {
-    let mut needs = Vec::new();
+    let mut changes = Vec::new();
     for placement in mirror.all().filter(|it| mirror.is_confirmed(it)) {
         let (group, before) = (placement.group, &placement.wanted.members);
         // If the operator has cancelled a node's leave, undo the move that it caused in this group.
@@ -113,10 +113,10 @@ pub(super) fn plan_all(
                 layout.state(node),
                 Some(NodeState::Active | NodeState::Draining)
             )
-            && let Some(wanted) = undone(placement)
+            && let Some(wanted) = undo_change(placement)
         {
             layout.shift_members(group, before, &wanted.members);
-            needs.push((group, wanted));
+            changes.push((group, wanted));
             continue;
         }
         let (after, leaving) = if group == GroupId::SYSTEM {
@@ -128,15 +128,15 @@ pub(super) fn plan_all(
             let leaving = before.nodes().filter(is_leaving).find(|it| !after.has(*it));
             (after, leaving)
         };
-        if after != *before || (!placement.wanted.is_open && differs(placement)) {
+        if after != *before || (!placement.wanted.is_open && actual_differs(placement)) {
             layout.shift_members(group, before, &after);
-            needs.push((
+            changes.push((
                 group,
                 wanted_with(placement, after, leaving.map(Cause::Leave)),
             ));
         }
     }
-    needs
+    changes
 }
 
 /// Returns the nodes that may have a replica of any group other than group 0. Returns all nodes while an unconfirmed
@@ -161,13 +161,13 @@ pub(super) fn busy_nodes(mirror: &PlacementMirror, steps: &StepQueue) -> BTreeSe
 /// ordered the move.
 pub(super) fn must_move(placement: &Placement, layout: &Layout, node: NodeId) -> bool {
     let undo = placement.wanted.undo.as_ref();
-    let is_named = undo.is_some_and(|(cause, ..)| matches!(cause, Cause::Move(_)));
-    let is_only_chosen = || !is_named && !placement.actual.members().has(node);
+    let is_ordered_move = undo.is_some_and(|(cause, ..)| matches!(cause, Cause::Move(_)));
+    let is_tentative = || !is_ordered_move && !placement.actual.members().has(node);
     layout.state(node) == Some(NodeState::Leaving)
-        || (layout.constraint(placement.group, node).is_some() && is_only_chosen())
+        || (layout.constraint(placement.group, node).is_some() && is_tentative())
         || match layout.liveness(node) {
             Liveness::Dead => true,
-            Liveness::Away => is_only_chosen(),
+            Liveness::Away => is_tentative(),
             Liveness::Live | Liveness::Full | Liveness::Down => false,
         }
 }
@@ -201,9 +201,9 @@ pub(super) fn group_members(placement: &Placement, layout: &Layout) -> Members {
     if !layout.has_quorum(&actual.voters) {
         return members;
     }
-    let going = wanted.members.nodes();
-    let going = going.filter(|node| must_move(placement, layout, *node));
-    let (lost, working): (Vec<_>, Vec<_>) = going.partition(|node| {
+    let to_move = wanted.members.nodes();
+    let to_move = to_move.filter(|node| must_move(placement, layout, *node));
+    let (lost, working): (Vec<_>, Vec<_>) = to_move.partition(|node| {
         let works = actual.has(*node) && layout.liveness(*node) != Liveness::Dead;
         wanted.members.voters.contains(node) && !works
     });
@@ -220,7 +220,7 @@ pub(super) fn group_members(placement: &Placement, layout: &Layout) -> Members {
     for node in working {
         members = with_substitute(placement, layout, members, node);
     }
-    filled(placement, layout, members, wanted.counts)
+    fill_vacancies(placement, layout, members, wanted.counts)
 }
 
 /// Returns `members` with another node in place of `node`. If no substitute is found, `node` usually stays.
@@ -237,10 +237,10 @@ fn with_substitute(
         .or_else(|| substitute_voter(placement, layout, &members).filter(|_| is_dead_voter));
     // Drop the node even without a substitute if it has no replica yet and will never accept one. Otherwise the group
     // would wait for the replica, and a leaving node would wait for the group.
-    let takes_none = layout.is_gone(node) || layout.state(node) == Some(NodeState::Leaving);
-    let is_void = takes_none && !placement.actual.members().has(node);
-    match new.is_some() || (is_void && !others.is_empty()) {
-        true => exchanged(&members, node, new),
+    let accepts_no_replica = layout.is_gone(node) || layout.state(node) == Some(NodeState::Leaving);
+    let is_unfillable = accepts_no_replica && !placement.actual.members().has(node);
+    match new.is_some() || (is_unfillable && !others.is_empty()) {
+        true => with_replaced(&members, node, new),
         false => members,
     }
 }
@@ -252,22 +252,22 @@ fn substitute_voter(placement: &Placement, layout: &Layout, members: &Members) -
     actual.nodes().find(|node| {
         !members.voters.contains(node)
             && !placement.wanted.renew.contains(node)
-            && layout.answers(*node)
+            && layout.is_reachable(*node)
             && layout.constraint(placement.group, *node).is_none()
     })
 }
 
 /// Returns `members` with `new` in the role of `old`. If `new` is `None`, `old` is only removed.
-pub(super) fn exchanged(members: &Members, old: NodeId, new: Option<NodeId>) -> Members {
-    let exchange = |nodes: &[NodeId]| {
-        let exchange = |node: &NodeId| if *node == old { new } else { Some(*node) };
-        nodes.iter().filter_map(exchange).collect()
+pub(super) fn with_replaced(members: &Members, old: NodeId, new: Option<NodeId>) -> Members {
+    let replace = |nodes: &[NodeId]| {
+        let replace = |node: &NodeId| if *node == old { new } else { Some(*node) };
+        nodes.iter().filter_map(replace).collect()
     };
-    Members::new(exchange(&members.voters), exchange(&members.passive))
+    Members::new(replace(&members.voters), replace(&members.passive))
 }
 
 /// Adds voters and passive members until `counts` is reached, or until no node can take another replica.
-pub(super) fn filled(
+pub(super) fn fill_vacancies(
     placement: &Placement,
     layout: &Layout,
     mut members: Members,
@@ -300,23 +300,23 @@ pub(super) fn system_members(
     let (wanted, actual) = (&system.wanted.members, system.actual.members());
     let mut all: Vec<NodeId> = wanted.nodes().collect();
     let new = layout.nodes().filter(|(node, state)| {
-        *state != NodeState::Leaving && layout.answers(*node) && !wanted.has(*node)
+        *state != NodeState::Leaving && layout.is_reachable(*node) && !wanted.has(*node)
     });
     all.extend(new.map(|(node, _)| node));
     all.retain(|node| !layout.is_gone(*node));
     let mut voters = wanted.voters.clone();
     voters.retain(|node| {
-        let is_done = layout.state(*node) == Some(NodeState::Leaving) && !busy.contains(node);
+        let has_drained = layout.state(*node) == Some(NodeState::Leaving) && !busy.contains(node);
         let is_missing = !actual.voters.contains(node) && layout.liveness(*node) >= Liveness::Away;
-        !layout.is_gone(*node) && !is_done && !is_missing
+        !layout.is_gone(*node) && !has_drained && !is_missing
     });
     let candidate = |voters: &[NodeId], others: &[NodeId]| {
         let can_vote = |node: &NodeId| {
             let is_active = layout.state(*node) == Some(NodeState::Active);
-            is_active && layout.answers(*node) && actual.has(*node) && !voters.contains(node)
+            is_active && layout.is_reachable(*node) && actual.has(*node) && !voters.contains(node)
         };
-        let able = all.iter().copied().filter(can_vote);
-        able.min_by_key(|node| (layout.neighbour_count(*node, others), *node))
+        let eligible = all.iter().copied().filter(can_vote);
+        eligible.min_by_key(|node| (layout.same_zone_count(*node, others), *node))
     };
     while voters.len() < usize::from(system.wanted.counts.0)
         && let Some(node) = candidate(&voters, &voters)
@@ -328,7 +328,7 @@ pub(super) fn system_members(
         let old = others.remove(at);
         let is_better = |new: &NodeId| {
             layout.liveness(old) == Liveness::Dead
-                || layout.neighbour_count(*new, &others) < layout.neighbour_count(old, &others)
+                || layout.same_zone_count(*new, &others) < layout.same_zone_count(old, &others)
         };
         voters[at] = candidate(&voters, &others).filter(is_better).unwrap_or(old);
     }
@@ -336,7 +336,7 @@ pub(super) fn system_members(
         return wanted.clone();
     }
     Members::new(
-        surviving_any_zone(layout, &voters, wanted, &actual).unwrap_or(voters),
+        zone_tolerant_subset(layout, &voters, wanted, &actual).unwrap_or(voters),
         all,
     )
 }
@@ -347,7 +347,7 @@ pub(super) fn system_members(
 /// Removes one voter at a time from the most crowded zone, unreachable voters first. Among the rest, being a wanted
 /// voter counts for more than being an actual voter. The actual voters lag behind, so preferring them would undo a
 /// change that is in progress.
-fn surviving_any_zone(
+fn zone_tolerant_subset(
     layout: &Layout,
     voters: &[NodeId],
     wanted: &Members,
@@ -355,11 +355,11 @@ fn surviving_any_zone(
 ) -> Option<Vec<NodeId>> {
     let mut voters = voters.to_vec();
     loop {
-        let in_zone = |node: NodeId| layout.neighbour_count(node, &voters) + 1;
-        let dispensable = |node: &NodeId| {
+        let in_zone = |node: NodeId| layout.same_zone_count(node, &voters) + 1;
+        let removal_rank = |node: &NodeId| {
             (
                 in_zone(*node),
-                !layout.answers(*node),
+                !layout.is_reachable(*node),
                 // A node that is out of space cannot become a voter, so remove it early unless it already votes.
                 layout.liveness(*node) == Liveness::Full && !actual.voters.contains(node),
                 !wanted.voters.contains(node),
@@ -367,11 +367,11 @@ fn surviving_any_zone(
                 *node,
             )
         };
-        let crowded = voters.iter().copied().max_by_key(dispensable)?;
-        if 2 * in_zone(crowded) < voters.len() {
+        let to_remove = voters.iter().copied().max_by_key(removal_rank)?;
+        if 2 * in_zone(to_remove) < voters.len() {
             return Some(voters);
         }
-        voters.retain(|it| *it != crowded);
+        voters.retain(|it| *it != to_remove);
     }
 }
 

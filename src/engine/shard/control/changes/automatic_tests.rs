@@ -15,7 +15,7 @@ fn listed(sample: &Sample) -> Vec<(String, Option<Obstacle>)> {
 #[test]
 fn a_cluster_in_order_needs_nothing_whoever_is_down() {
     let mut sample = Sample::new(7, 2);
-    sample.create(20, 3).unwrap();
+    sample.create_groups(20, 3).unwrap();
     sample.set_liveness(1, Liveness::Away);
     sample.set_state(2, NodeState::Draining);
     assert_eq!((sample.plan(), listed(&sample)), (0, Vec::new()));
@@ -24,12 +24,12 @@ fn a_cluster_in_order_needs_nothing_whoever_is_down() {
 #[test]
 fn a_leaving_node_gives_up_its_vote_in_group_0_last() {
     let mut sample = Sample::new(6, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     sample.set_state(3, NodeState::Leaving);
     assert_eq!(listed(&sample), [("leave-3".to_owned(), None)]);
     assert_eq!((sample.plan(), sample.plan()), (1, 0));
     assert!(!sample.wanted(1).has(NodeId::new(3)));
-    sample.settle();
+    sample.finish_changes();
     assert_eq!(sample.plan(), 1);
     assert_eq!(*sample.wanted(0), members(&[1, 2, 4, 5, 6], &[3]));
 }
@@ -37,7 +37,7 @@ fn a_leaving_node_gives_up_its_vote_in_group_0_last() {
 #[test]
 fn the_replica_of_a_gone_node_stays_wanted_until_a_node_can_take_it() {
     let mut sample = Sample::new(4, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     sample.set_state(3, NodeState::Gone);
     sample.set_state(4, NodeState::Joining);
     sample.plan();
@@ -51,7 +51,7 @@ fn the_replica_of_a_gone_node_stays_wanted_until_a_node_can_take_it() {
 #[test]
 fn a_leaving_node_stays_until_its_group_is_whole_without_it() {
     let mut sample = Sample::new(4, 1);
-    sample.add(&nodes(&[1]));
+    sample.add_group(&nodes(&[1]));
     sample.placements[1].wanted.counts = (3, 0);
     sample.set_state(1, NodeState::Leaving);
     (2..=4).for_each(|node| sample.set_state(node, NodeState::Joining));
@@ -59,7 +59,7 @@ fn a_leaving_node_stays_until_its_group_is_whole_without_it() {
         sample.set_state(node, NodeState::Active);
         sample.plan();
         assert_eq!(*sample.wanted(1), members(voters, &[]));
-        sample.settle();
+        sample.finish_changes();
     }
 }
 
@@ -67,7 +67,7 @@ fn a_leaving_node_stays_until_its_group_is_whole_without_it() {
 #[test]
 fn a_leaving_node_is_not_awaited_for_a_replica_that_it_never_got() {
     let mut sample = Sample::new(3, 1);
-    sample.add(&nodes(&[1, 2]));
+    sample.add_group(&nodes(&[1, 2]));
     sample.placements[1].wanted.counts = (3, 0);
     for (state, voters) in [
         (NodeState::Active, &[1, 2, 3][..]),
@@ -84,12 +84,12 @@ fn a_leaving_node_is_not_awaited_for_a_replica_that_it_never_got() {
 fn a_leaving_node_is_wanted_again_if_another_voter_or_its_heir_is_removed() {
     for (gone, voters) in [(2, [1, 3, 4]), (4, [1, 2, 3])] {
         let mut sample = Sample::new(4, 1);
-        sample.add(&nodes(&[1, 2, 3]));
+        sample.add_group(&nodes(&[1, 2, 3]));
         sample.set_state(1, NodeState::Leaving);
         sample.plan();
         sample.set_state(gone, NodeState::Gone);
         sample.plan();
-        sample.settle();
+        sample.finish_changes();
         assert_eq!(*sample.wanted(1), members(&voters, &[]));
         assert!(listed(&sample).contains(&("leave-1".to_owned(), Some(Obstacle::NoNode))));
     }
@@ -98,8 +98,8 @@ fn a_leaving_node_is_wanted_again_if_another_voter_or_its_heir_is_removed() {
 #[test]
 fn a_dead_node_loses_only_the_replicas_of_groups_with_a_quorum() {
     let mut sample = Sample::new(6, 1);
-    sample.add(&nodes(&[1, 2, 3]));
-    sample.add(&nodes(&[1, 4, 5]));
+    sample.add_group(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 4, 5]));
     sample.set_liveness(1, Liveness::Dead);
     sample.set_liveness(2, Liveness::Down);
     assert_eq!(sample.plan(), 2);
@@ -111,7 +111,7 @@ fn a_dead_node_loses_only_the_replicas_of_groups_with_a_quorum() {
 #[test]
 fn a_target_that_stays_away_is_given_up() {
     let mut sample = Sample::new(5, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     sample.set_state(3, NodeState::Leaving);
     sample.plan();
     assert_eq!(*sample.wanted(1), members(&[1, 2, 4], &[]));
@@ -127,7 +127,7 @@ fn a_target_that_stays_away_is_given_up() {
 #[test]
 fn a_leave_names_a_target_without_room_and_is_undone_with_an_undrain() {
     let mut sample = Sample::new(4, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     sample.set_state(3, NodeState::Leaving);
     sample.plan();
     sample.set_liveness(4, Liveness::Full);
@@ -142,7 +142,7 @@ fn a_leave_names_a_target_without_room_and_is_undone_with_an_undrain() {
 #[test]
 fn a_lost_replica_that_is_wanted_again_is_renewed() {
     let mut sample = Sample::new(4, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     let placement = &mut sample.placements[1];
     placement.wanted.renew = nodes(&[3]);
     for (third, renewed) in [(4, nodes(&[])), (3, nodes(&[3]))] {
@@ -155,10 +155,10 @@ fn a_lost_replica_that_is_wanted_again_is_renewed() {
 fn a_new_node_is_passive_in_group_0_before_it_votes() {
     let mut sample = Sample::new(4, 1);
     sample.placements[0].wanted.members = members(&[1, 2, 3], &[]);
-    sample.settle();
+    sample.finish_changes();
     sample.set_state(4, NodeState::Joining);
     sample.plan();
-    sample.settle();
+    sample.finish_changes();
     assert_eq!(
         (sample.plan(), sample.wanted(0)),
         (0, &members(&[1, 2, 3], &[4]))
@@ -223,7 +223,7 @@ fn group_0_does_not_wait_for_a_full_node_to_relieve_a_voter_of_its_zone() {
     let mut sample = Sample::new(4, 1);
     sample.assign_zones(3);
     sample.plan();
-    sample.settle();
+    sample.finish_changes();
     for (node, liveness, voters) in [
         (1, Liveness::Down, [2, 3, 4]),
         (1, Liveness::Live, [2, 3, 4]),
@@ -238,7 +238,7 @@ fn group_0_does_not_wait_for_a_full_node_to_relieve_a_voter_of_its_zone() {
 #[test]
 fn nothing_moves_for_a_group_0_that_went_back() {
     let mut sample = Sample::new(5, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     sample.set_state(3, NodeState::Leaving);
     sample.history = sample.history.and(Ballot::new(7), Index::new(5)).unwrap();
     assert_eq!(sample.plan(), 0);
@@ -248,11 +248,11 @@ fn nothing_moves_for_a_group_0_that_went_back() {
 #[test]
 fn reported_members_are_adopted_and_only_filled_up() {
     let mut sample = Sample::new(6, 1);
-    sample.add(&nodes(&[1, 2, 3]));
-    sample.add(&nodes(&[4]));
-    sample.add(&nodes(&[2, 3, 4, 5, 6]));
+    sample.add_group(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[4]));
+    sample.add_group(&nodes(&[2, 3, 4, 5, 6]));
     let known = sample.placements[1].wanted.clone();
-    let adopt = |actual| adopted(&known, actual, Ballot::default(), |it| it != NodeId::new(5));
+    let adopt = |actual| adopt_actual(&known, actual, Ballot::default(), |it| it != NodeId::new(5));
     let mut fewer = sample.placements[2].actual.clone();
     fewer.learners = nodes(&[5, 6]);
     let (fewer, more) = (adopt(&fewer), adopt(&sample.placements[3].actual));
@@ -269,7 +269,7 @@ fn group_0_gets_no_voter_with_which_one_zone_could_stop_it() {
         let mut sample = Sample::new(count, 1);
         sample.assign_zones(3);
         sample.plan();
-        sample.settle();
+        sample.finish_changes();
         assert_eq!((sample.wanted(0).voters.len(), sample.plan()), (voters, 0));
     }
 }
@@ -277,7 +277,7 @@ fn group_0_gets_no_voter_with_which_one_zone_could_stop_it() {
 #[test]
 fn a_leave_is_stuck_as_a_whole_when_only_group_0_could_go_on() {
     let mut sample = Sample::new(3, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     sample.set_state(3, NodeState::Leaving);
     let (mirror, layout) = sample.mirror_and_layout();
     let leave = &changes(&mirror, &layout, &StepQueue::default())[0];
@@ -287,7 +287,7 @@ fn a_leave_is_stuck_as_a_whole_when_only_group_0_could_go_on() {
 #[test]
 fn a_replacement_is_stuck_as_a_whole_while_its_successor_cannot_get_group_0() {
     let mut sample = Sample::new(3, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     let mut lost = sample.rows[2].clone();
     lost.end_as(NodeEnd::Replaced);
     sample.rows.insert(2, lost);
@@ -297,7 +297,7 @@ fn a_replacement_is_stuck_as_a_whole_while_its_successor_cannot_get_group_0() {
         .iter_mut()
         .for_each(|it| it.wanted.renew = nodes(&[3]));
     let (mirror, layout) = sample.mirror_and_layout();
-    let steps = StepQueue::stuck_at(GroupId::SYSTEM, Obstacle::NoQuorum);
+    let steps = StepQueue::with_stuck_group(GroupId::SYSTEM, Obstacle::NoQuorum);
     let replace = &changes(&mirror, &layout, &steps)[0];
     assert_eq!((replace.left_count, replace.stuck_count), (2, 2));
 }
@@ -305,7 +305,7 @@ fn a_replacement_is_stuck_as_a_whole_while_its_successor_cannot_get_group_0() {
 #[test]
 fn a_removed_successor_is_waited_for_by_no_change() {
     let mut sample = Sample::new(3, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     sample.rows[2].end_as(NodeEnd::Removed);
     sample.placements.last_mut().unwrap().wanted.renew = nodes(&[3]);
     let (mirror, layout) = sample.mirror_and_layout();

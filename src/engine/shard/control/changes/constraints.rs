@@ -38,7 +38,10 @@ impl Changes {
     ) {
         let until_tick = context.alarms.tick() + NO_SLOT_TICKS;
         if let Some(driver) = &mut self.driver
-            && driver.slotless.insert((group, node), until_tick).is_none()
+            && driver
+                .no_slot_until
+                .insert((group, node), until_tick)
+                .is_none()
         {
             driver.planned_tick = None;
         }
@@ -57,14 +60,14 @@ pub(super) fn exclude_without_machine<S: Environment>(
     version: u32,
     groups: &[GroupId],
 ) {
-    let version = version.max(context.versions.of(name).unwrap_or(0));
-    let is_it = |it: &MachineOffer| {
+    let version = version.max(context.versions.version_of(name).unwrap_or(0));
+    let is_suitable = |it: &MachineOffer| {
         it.name == name && (version == 0 || (it.oldest..=it.newest).contains(&version))
     };
-    let own = context.machine_offers();
+    let own_offers = context.machine_offers();
     let all = offers.iter();
-    let all = all.chain([(&context.node, &own)]);
-    for (node, _) in all.filter(|(_, offers)| !offers.iter().any(is_it)) {
+    let all = all.chain([(&context.node, &own_offers)]);
+    for (node, _) in all.filter(|(_, offers)| !offers.iter().any(is_suitable)) {
         for group in groups {
             layout.exclude(*group, *node, Constraint::Machine(name.to_owned(), version));
         }
@@ -73,10 +76,11 @@ pub(super) fn exclude_without_machine<S: Environment>(
 
 impl PlacementDriver {
     /// Drops the expired reports of missing slots, because those shards may have a free slot again.
-    pub(super) fn expire_slotless(&mut self, tick: u64) {
-        let count = self.slotless.len();
-        self.slotless.retain(|_, until_tick| tick < *until_tick);
-        if self.slotless.len() < count {
+    pub(super) fn expire_no_slot_reports(&mut self, tick: u64) {
+        let count = self.no_slot_until.len();
+        self.no_slot_until
+            .retain(|_, until_tick| tick < *until_tick);
+        if self.no_slot_until.len() < count {
             self.planned_tick = None;
         }
     }
@@ -88,7 +92,7 @@ impl PlacementDriver {
         offers: &Offers,
     ) -> Layout {
         let mut layout = self.layout(context.log.groups_max(), context.rules());
-        for (group, node) in self.slotless.keys() {
+        for (group, node) in self.no_slot_until.keys() {
             layout.exclude(*group, *node, Constraint::Slot);
         }
         let mut by_machine: BTreeMap<_, Vec<GroupId>> = BTreeMap::new();

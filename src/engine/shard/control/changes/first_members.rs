@@ -33,7 +33,7 @@ pub(super) fn first_members(
     let node_count = layout.first_member_candidates().count();
     let live_count = layout
         .first_member_candidates()
-        .filter(|it| layout.answers(*it))
+        .filter(|it| layout.is_reachable(*it))
         .count();
     let max = node_count.min(VOTERS_MAX);
     let max = max.min((2 * live_count).saturating_sub(1).max(live_count));
@@ -42,12 +42,12 @@ pub(super) fn first_members(
         // groups. So the size counts as at least the largest number of voters that an existing group should have. The
         // new groups may then start with too few replicas, and get the others later.
         0 => {
-            let lacking = mirror
+            let voter_counts = mirror
                 .user_groups()
                 .map(|it| usize::from(it.wanted.counts.0));
             let stays = |state| !matches!(state, NodeState::Gone | NodeState::Leaving);
             let staying_count = layout.nodes().filter(|(_, state)| stays(*state)).count();
-            let size = lacking
+            let size = voter_counts
                 .max()
                 .unwrap_or(0)
                 .max(node_count)
@@ -55,23 +55,23 @@ pub(super) fn first_members(
             let wanted = size.min(usize::from(REPLICAS_DEFAULT));
             (wanted, wanted.min(node_count))
         }
-        named => (named, named),
+        requested => (requested, requested),
     };
-    let short = |count: usize| u16::try_from(count).unwrap_or(u16::MAX);
+    let to_u16 = |count: usize| u16::try_from(count).unwrap_or(u16::MAX);
     if count == 0 || count > max {
-        return Err(KeyspaceRefusal::BadReplicaCount { max: short(max) });
+        return Err(KeyspaceRefusal::BadReplicaCount { max: to_u16(max) });
     }
-    let place = |done: u32| {
-        let nodes = layout.place(GroupId::new(first + done), count);
+    let place = |placed_count: u32| {
+        let nodes = layout.place(GroupId::new(first + placed_count), count);
         let nodes = nodes.filter(|nodes| layout.has_quorum(nodes));
-        nodes.ok_or(KeyspaceRefusal::BadGroupCount { max: done })
+        nodes.ok_or(KeyspaceRefusal::BadGroupCount { max: placed_count })
     };
     let members = (0..groups).map(place).collect::<Result<_, _>>()?;
-    Ok((short(wanted), members))
+    Ok((to_u16(wanted), members))
 }
 
 impl Changes {
-    /// Builds the command that creates a new keyspace, by adding the members of its groups to `found`, the user's
+    /// Builds the command that creates a new keyspace, by adding the members of its groups to `creation`, the user's
     /// request with its settings. The caller must propose the command at once, because this function assumes that the
     /// command gets the next log index.
     ///
@@ -80,9 +80,9 @@ impl Changes {
     pub(crate) fn place_keyspace<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
-        found: KeyspaceFound,
+        creation: KeyspaceFound,
     ) -> Result<Result<KeyspacePlace, KeyspaceRefusal>, Refusal> {
-        let (groups, replicas) = (found.asked.groups, found.asked.replicas);
+        let (groups, replicas) = (creation.asked.groups, creation.asked.replicas);
         if groups == 0 || groups > GROUPS_PER_KEYSPACE_MAX {
             let max = GROUPS_PER_KEYSPACE_MAX;
             return Ok(Err(KeyspaceRefusal::BadGroupCount { max }));
@@ -90,19 +90,22 @@ impl Changes {
         let driver = PlacementDriver::current(&mut self.driver, system)?;
         driver.require_up_to_date(system)?;
         let mut layout = driver.constrained_layout(system.context, &self.offers);
-        let (mut first, applied) = (driver.mirror.next_group(), driver.mirror.applied());
-        driver.placed.retain(|(index, _)| *index > applied);
-        for nodes in driver.placed.iter().flat_map(|(_, members)| members) {
+        let (mut first, applied) = (driver.mirror.next_group(), driver.mirror.applied_index());
+        driver.new_keyspaces.retain(|(index, _)| *index > applied);
+        for nodes in driver.new_keyspaces.iter().flat_map(|(_, members)| members) {
             layout.add_group(GroupId::new(first), nodes);
             first += 1;
         }
-        let mut fit = layout.clone();
+        let mut with_machine = layout.clone();
         let ids: Vec<GroupId> = (first..first + groups).map(GroupId::new).collect();
-        let (machine, version) = (found.asked.machine.as_str(), found.asked.machine_version);
+        let (machine, version) = (
+            creation.asked.machine.as_str(),
+            creation.asked.machine_version,
+        );
         exclude_without_machine(
             system.context,
             &self.offers,
-            &mut fit,
+            &mut with_machine,
             machine,
             version,
             &ids,
@@ -110,25 +113,25 @@ impl Changes {
         // If too few nodes have the keyspace's state machine, use other nodes too. Their replicas stay stopped until
         // the node gets a binary that has the machine.
         let place = |it| first_members(&driver.mirror, it, first, groups, replicas);
-        let placed = place(&mut fit).or_else(|_| place(&mut layout));
+        let placed = place(&mut with_machine).or_else(|_| place(&mut layout));
         // A new leader of group 0 may not have heard from all nodes yet, and would wrongly avoid the silent ones. So
         // let the requester retry. That is unnecessary if the groups get a replica on every candidate node anyway.
-        let is_new = system.context.alarms.tick() < driver.since_tick + DOWN_TICKS;
-        let has_all = |(_, members): &FirstMembers| {
+        let is_new_leader = system.context.alarms.tick() < driver.created_tick + DOWN_TICKS;
+        let uses_all_nodes = |(_, members): &FirstMembers| {
             members[0].len() == layout.first_member_candidates().count()
         };
-        if is_new
+        if is_new_leader
             && !layout
                 .first_member_candidates()
-                .all(|it| layout.answers(it))
-            && !placed.as_ref().is_ok_and(has_all)
+                .all(|it| layout.is_reachable(it))
+            && !placed.as_ref().is_ok_and(uses_all_nodes)
         {
             return Err(NOT_READY);
         }
         Ok(placed.map(|(replicas, members)| {
             let index = system.last_index().next();
-            driver.placed.push((index, members.clone()));
-            let mut place = KeyspacePlace::new(found, driver.mirror.ballot());
+            driver.new_keyspaces.push((index, members.clone()));
+            let mut place = KeyspacePlace::new(creation, driver.mirror.ballot());
             (place.replicas, place.members) = (replicas, members);
             place
         }))
@@ -173,7 +176,7 @@ pub(crate) fn check_consecutive_placement<S: Environment>(
     };
     let count = match request.replicas {
         0 => live.len().min(usize::from(REPLICAS_DEFAULT)),
-        named => usize::from(named),
+        requested => usize::from(requested),
     };
     if count > live.len() || have_quorums(count) {
         return Ok(Ok(()));
@@ -196,7 +199,7 @@ mod tests {
     #[test]
     fn replicas_and_leaders_are_even_over_shards() {
         let mut sample = Sample::new(7, 14);
-        sample.create(980, 3).unwrap();
+        sample.create_groups(980, 3).unwrap();
         assert_eq!(sample.load_range(), (30, 31));
         let leads = sample
             .mirror_and_layout()
@@ -211,7 +214,7 @@ mod tests {
     fn a_node_with_more_shards_gets_more_replicas() {
         let mut sample = Sample::new(4, 2);
         sample.rows[0].shards = 4;
-        sample.create(200, 1).unwrap();
+        sample.create_groups(200, 1).unwrap();
         let (least, most) = sample.load_range();
         assert!(least >= 19 && most <= 22, "{least} to {most}");
     }
@@ -220,7 +223,7 @@ mod tests {
     fn replicas_are_in_different_zones_before_they_are_even() {
         let mut sample = Sample::new(7, 2);
         sample.assign_zones(3);
-        sample.create(100, 3).unwrap();
+        sample.create_groups(100, 3).unwrap();
         assert!(!sample.shares_zone());
     }
 
@@ -229,26 +232,26 @@ mod tests {
         let mut sample = Sample::new(5, 1);
         sample.set_liveness(2, Liveness::Down);
         sample.set_state(4, NodeState::Draining);
-        sample.create(3, 3).unwrap();
+        sample.create_groups(3, 3).unwrap();
         assert!((1..=3).all(|group| *sample.wanted(group) == members(&[1, 3, 5], &[])));
-        sample.create(1, 5).unwrap();
+        sample.create_groups(1, 5).unwrap();
         sample.set_liveness(1, Liveness::Down);
         sample.set_liveness(3, Liveness::Down);
         let refused = KeyspaceRefusal::BadReplicaCount { max: 3 };
-        assert_eq!(sample.create(1, 4), Err(refused));
+        assert_eq!(sample.create_groups(1, 4), Err(refused));
     }
 
     #[test]
     fn a_cluster_that_has_lost_nodes_fills_its_new_groups_up_later() {
         let mut sample = Sample::new(3, 1);
-        sample.create(1, 0).unwrap();
+        sample.create_groups(1, 0).unwrap();
         sample.set_state(2, NodeState::Gone);
         sample.set_state(3, NodeState::Gone);
-        sample.create(1, 0).unwrap();
+        sample.create_groups(1, 0).unwrap();
         assert_eq!(*sample.wanted(2), members(&[1], &[]));
         assert_eq!(sample.placements[2].wanted.counts, (3, 0));
         let refused = KeyspaceRefusal::BadReplicaCount { max: 1 };
-        assert_eq!(sample.create(1, 3), Err(refused));
+        assert_eq!(sample.create_groups(1, 3), Err(refused));
     }
 
     #[test]
@@ -256,7 +259,7 @@ mod tests {
         let mut sample = Sample::new(3, 1);
         sample.set_state(2, NodeState::Joining);
         sample.set_state(3, NodeState::Joining);
-        sample.create(1, 0).unwrap();
+        sample.create_groups(1, 0).unwrap();
         assert_eq!(sample.placements[1].wanted.counts, (3, 0));
     }
 
@@ -264,9 +267,9 @@ mod tests {
     fn no_group_has_more_than_seven_voters_and_no_shard_more_groups_than_fit() {
         let mut sample = Sample::new(9, 1);
         let refused = KeyspaceRefusal::BadReplicaCount { max: 7 };
-        assert_eq!(sample.create(1, 8), Err(refused));
+        assert_eq!(sample.create_groups(1, 8), Err(refused));
         sample.shard_groups_max = 11;
         let refused = KeyspaceRefusal::BadGroupCount { max: 30 };
-        assert_eq!(sample.create(31, 3), Err(refused));
+        assert_eq!(sample.create_groups(31, 3), Err(refused));
     }
 }

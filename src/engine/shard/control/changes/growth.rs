@@ -14,7 +14,7 @@
 //! voters. From that record, `margay health` knows that the new replicas are catching up, and does not report them as
 //! missing.
 
-use super::automatic::{filled, wanted_with};
+use super::automatic::{fill_vacancies, wanted_with};
 use super::layout::Layout;
 use super::mirror::PlacementMirror;
 use margay_raft::configuration::VOTERS_MAX;
@@ -27,7 +27,7 @@ use margay_wire::admin::{Cause, ChangeRefusal, Members};
 pub(super) fn plan(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
     let mut plan = Vec::new();
     for placement in mirror.user_groups() {
-        if let Some((count, members)) = next_voters(mirror, layout, placement) {
+        if let Some((count, members)) = next_growth(mirror, layout, placement) {
             layout.shift_members(placement.group, &placement.wanted.members, &members);
             let mut wanted = wanted_with(placement, members, Some(Cause::Refill));
             wanted.counts.0 = count;
@@ -39,7 +39,7 @@ pub(super) fn plan(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(GroupI
 
 /// Returns the largest number of voters that a group can currently grow to, and the members that it would then have.
 /// Returns `None` if the group cannot grow.
-pub(super) fn next_voters(
+pub(super) fn next_growth(
     mirror: &PlacementMirror,
     layout: &Layout,
     placement: &Placement,
@@ -54,7 +54,7 @@ pub(super) fn next_voters(
     let counts = (wanted.counts.0 + 1..=target).rev();
     let mut counts = counts.filter(|count| *count == target || count % 2 == 1);
     counts.find_map(|count| {
-        let members = filled(placement, layout, wanted.members.clone(), (count, 0));
+        let members = fill_vacancies(placement, layout, wanted.members.clone(), (count, 0));
         (members.voters.len() == usize::from(count)).then_some((count, members))
     })
 }
@@ -115,9 +115,9 @@ mod tests {
     const GROUP: GroupId = GroupId::new(1);
 
     /// Returns a cluster of `node_count` nodes, with one group that has one replica and the replica target `target`.
-    fn with_target(node_count: u16, target: u16) -> Sample {
+    fn cluster_with_target(node_count: u16, target: u16) -> Sample {
         let mut sample = Sample::new(node_count, 1);
-        sample.add(&nodes(&[1]));
+        sample.add_group(&nodes(&[1]));
         sample.policies.replica_targets.insert(GROUP, target);
         sample
     }
@@ -135,7 +135,8 @@ mod tests {
             (4, [1, 1, 3, 4, 4, 4]),
             (5, [1, 1, 3, 3, 5, 5]),
         ] {
-            let counts = [1, 2, 3, 4, 5, 6].map(|count| grow(&mut with_target(count, target)));
+            let counts =
+                [1, 2, 3, 4, 5, 6].map(|count| grow(&mut cluster_with_target(count, target)));
             assert_eq!(counts, expected, "target {target}");
         }
     }
@@ -144,11 +145,11 @@ mod tests {
     #[test]
     fn a_node_that_cannot_take_a_replica_does_not_count() {
         for state in [NodeState::Joining, NodeState::Draining, NodeState::Leaving] {
-            let mut sample = with_target(3, 3);
+            let mut sample = cluster_with_target(3, 3);
             sample.set_state(3, state);
             assert_eq!(grow(&mut sample), 1, "{state:?}");
         }
-        let mut sample = with_target(3, 3);
+        let mut sample = cluster_with_target(3, 3);
         sample.set_liveness(3, Liveness::Down);
         assert_eq!(grow(&mut sample), 1);
         sample.set_liveness(3, Liveness::Live);
@@ -156,8 +157,8 @@ mod tests {
     }
 
     #[test]
-    fn growth_is_listed_before_it_is_planned_and_is_no_lost_replica() {
-        let mut sample = with_target(3, 3);
+    fn growth_is_listed_before_it_is_planned_and_not_reported_as_a_loss() {
+        let mut sample = cluster_with_target(3, 3);
         for _ in 0..2 {
             let (mirror, layout) = sample.mirror_and_layout();
             let listed = changes(&mirror, &layout, &StepQueue::default());
@@ -170,9 +171,9 @@ mod tests {
     /// An operator's change of the replica count replaces a growth in progress. The operator's command waits for its
     /// own change, and it must be able to end a growth that is stuck.
     #[test]
-    fn an_alteration_takes_over_a_growth_that_is_under_way() {
+    fn an_operator_change_replaces_a_growth_in_progress() {
         for (replicas, voters) in [(3, &[1, 2, 3][..]), (1, &[1])] {
-            let mut sample = with_target(3, 3);
+            let mut sample = cluster_with_target(3, 3);
             grow(&mut sample);
             let (mirror, mut layout) = sample.mirror_and_layout();
             sample.apply_plan(
@@ -185,9 +186,9 @@ mod tests {
     }
 
     #[test]
-    fn a_target_is_only_raised_and_never_given_to_a_chosen_number() {
-        let mut sample = with_target(3, 5);
-        sample.add(&nodes(&[1]));
+    fn a_target_is_only_raised_and_never_added_to_a_group_without_one() {
+        let mut sample = cluster_with_target(3, 5);
+        sample.add_group(&nodes(&[1]));
         let (mirror, groups) = (sample.mirror_and_layout().0, [GROUP, GroupId::new(2)]);
         assert_eq!(raise_targets(&mirror, &groups, 4), Ok(Vec::new()));
         let raised = vec![(GROUP, Edit::ReplicaTarget(Some(7)))];

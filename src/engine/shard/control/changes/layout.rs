@@ -31,7 +31,7 @@ pub(super) enum Liveness {
 }
 
 impl Liveness {
-    pub(super) fn answers(self) -> bool {
+    pub(super) fn is_reachable(self) -> bool {
         self <= Self::Full
     }
 }
@@ -64,7 +64,7 @@ impl NodeLoad {
     }
 
     /// Returns the number of replicas on the shard where `group` lives or would live.
-    fn load(&self, group: GroupId) -> usize {
+    fn shard_load(&self, group: GroupId) -> usize {
         self.shards[self.shard_of(group)].0
     }
 
@@ -72,7 +72,7 @@ impl NodeLoad {
     ///
     /// `halves` is the node's number of replicas or leaders, in units of one half. For the node's `n`th replica or
     /// leader, callers pass `2 * n - 1`. That stands for `n - 0.5`, midway between the load before and after adding it.
-    fn weight(&self, halves: usize) -> usize {
+    fn per_shard(&self, halves: usize) -> usize {
         (halves << 16) / self.shards.len()
     }
 }
@@ -108,10 +108,10 @@ impl Layout {
         rows.sort_by_key(|row| (row.node, row.is_gone()));
         rows.dedup_by_key(|row| row.node);
         let host = |(at, row): (usize, &&NodeRow)| {
-            let is_same = |other: &&NodeRow| !row.zone.is_empty() && other.zone == row.zone;
+            let is_same_zone = |other: &&NodeRow| !row.zone.is_empty() && other.zone == row.zone;
             NodeLoad {
                 node: row.node,
-                zone: rows.iter().position(is_same).unwrap_or(at),
+                zone: rows.iter().position(is_same_zone).unwrap_or(at),
                 state: row.state,
                 liveness: if row.is_gone() {
                     Liveness::Dead
@@ -134,7 +134,7 @@ impl Layout {
                 &Members::default(),
                 &placement.wanted.members,
             );
-            if let Some(leader) = layout.leader_of(mirror, placement) {
+            if let Some(leader) = layout.preferred_leader_of(mirror, placement) {
                 layout.count_leader(placement.group, leader, 1);
             }
         }
@@ -147,7 +147,7 @@ impl Layout {
             .ok()
     }
 
-    fn host(&self, node: NodeId) -> Option<&NodeLoad> {
+    fn node_load(&self, node: NodeId) -> Option<&NodeLoad> {
         self.node_loads.get(self.position(node)?)
     }
 
@@ -159,15 +159,16 @@ impl Layout {
     /// Returns the state of a node, or `None` if group 0 does not list it. Groups can have members on unlisted nodes
     /// after group 0 has lost data in a forced recovery.
     pub(super) fn state(&self, node: NodeId) -> Option<NodeState> {
-        self.host(node).map(|host| host.state)
+        self.node_load(node).map(|host| host.state)
     }
 
     pub(super) fn liveness(&self, node: NodeId) -> Liveness {
-        self.host(node).map_or(Liveness::Down, |host| host.liveness)
+        self.node_load(node)
+            .map_or(Liveness::Down, |host| host.liveness)
     }
 
-    pub(super) fn answers(&self, node: NodeId) -> bool {
-        self.liveness(node).answers()
+    pub(super) fn is_reachable(&self, node: NodeId) -> bool {
+        self.liveness(node).is_reachable()
     }
 
     pub(super) fn is_gone(&self, node: NodeId) -> bool {
@@ -183,7 +184,11 @@ impl Layout {
 
     /// Returns whether a majority of `voters` is reachable.
     pub(super) fn has_quorum(&self, voters: &[NodeId]) -> bool {
-        voters.iter().filter(|node| self.answers(**node)).count() > voters.len() / 2
+        voters
+            .iter()
+            .filter(|node| self.is_reachable(**node))
+            .count()
+            > voters.len() / 2
     }
 
     /// Records that `node` cannot take a replica of `group`.
@@ -197,20 +202,20 @@ impl Layout {
 
     /// Returns whether the node and its shard have capacity for a replica of `group`, and no constraint excludes it.
     fn has_slot(&self, host: &NodeLoad, group: GroupId) -> bool {
-        host.load(group) < self.shard_groups_max
+        host.shard_load(group) < self.shard_groups_max
             && host.replica_count < GROUPS_PER_NODE_MAX
             && self.constraint(group, host.node).is_none()
     }
 
     /// Returns whether `node` can currently take a replica of `group`.
     pub(super) fn can_take(&self, node: NodeId, group: GroupId) -> bool {
-        let host = self.host(node);
+        let host = self.node_load(node);
         host.is_some_and(|host| is_ready(host) && self.has_slot(host, group))
     }
 
     /// Returns how many of `others` are in the same zone as `node`, not counting `node` itself.
-    pub(super) fn neighbour_count(&self, node: NodeId, others: &[NodeId]) -> usize {
-        let zone = |node: NodeId| self.host(node).map(|host| host.zone);
+    pub(super) fn same_zone_count(&self, node: NodeId, others: &[NodeId]) -> usize {
+        let zone = |node: NodeId| self.node_load(node).map(|host| host.zone);
         let others = others.iter().filter(|other| **other != node);
         others.filter(|other| zone(**other) == zone(node)).count()
     }
@@ -218,9 +223,13 @@ impl Layout {
     /// Returns the cost of the group's existing replica on `node`. `others` are the members whose zones it should
     /// avoid.
     pub(super) fn cost(&self, node: NodeId, group: GroupId, others: &[NodeId]) -> PlacementCost {
-        self.host(node).map_or((0, 0, 0), |host| {
-            let weight = host.weight((2 * host.replica_count).saturating_sub(1));
-            (self.neighbour_count(node, others), host.load(group), weight)
+        self.node_load(node).map_or((0, 0, 0), |host| {
+            let weight = host.per_shard((2 * host.replica_count).saturating_sub(1));
+            (
+                self.same_zone_count(node, others),
+                host.shard_load(group),
+                weight,
+            )
         })
     }
 
@@ -228,16 +237,16 @@ impl Layout {
     ///
     /// If this is lower than the `cost` on the replica's current node, moving the replica makes the cluster more even.
     /// A series of such moves therefore terminates.
-    pub(super) fn next_cost(
+    pub(super) fn cost_if_added(
         &self,
         node: NodeId,
         group: GroupId,
         others: &[NodeId],
     ) -> PlacementCost {
-        self.host(node).map_or((0, 0, 0), |host| {
-            let weight = host.weight(2 * host.replica_count + 1);
-            let load = host.load(group) + 1;
-            (self.neighbour_count(node, others), load, weight)
+        self.node_load(node).map_or((0, 0, 0), |host| {
+            let weight = host.per_shard(2 * host.replica_count + 1);
+            let load = host.shard_load(group) + 1;
+            (self.same_zone_count(node, others), load, weight)
         })
     }
 
@@ -254,27 +263,27 @@ impl Layout {
         })
     }
 
-    /// Returns the best node for a new replica of `group`, among the nodes that pass `may` and have capacity. Better
-    /// liveness counts first, then being active, and then the criteria of `PlacementCost`.
+    /// Returns the best node for a new replica of `group`, among the nodes that pass `is_eligible` and have capacity.
+    /// Better liveness counts first, then being active, and then the criteria of `PlacementCost`.
     fn best(
         &self,
         group: GroupId,
         others: &[NodeId],
-        may: impl Fn(&NodeLoad) -> bool,
+        is_eligible: impl Fn(&NodeLoad) -> bool,
     ) -> Option<NodeId> {
-        let zones = others.iter().filter_map(|node| self.host(*node));
+        let zones = others.iter().filter_map(|node| self.node_load(*node));
         let zones: Vec<usize> = zones.map(|host| host.zone).collect();
         // Break ties by starting at a node that depends on the group id.
         let first = group.number() as usize % self.node_loads.len().max(1);
         let node_loads = self.node_loads[first..]
             .iter()
             .chain(&self.node_loads[..first]);
-        let node_loads = node_loads.filter(|host| may(host) && self.has_slot(host, group));
+        let node_loads = node_loads.filter(|host| is_eligible(host) && self.has_slot(host, group));
         let best = node_loads.min_by_key(|host| {
             let neighbours = zones.iter().filter(|zone| **zone == host.zone).count();
-            let weight = host.weight(2 * host.replica_count + 1);
+            let weight = host.per_shard(2 * host.replica_count + 1);
             let fitness = (host.liveness, host.state != NodeState::Active);
-            (fitness, neighbours, host.load(group), weight)
+            (fitness, neighbours, host.shard_load(group), weight)
         });
         best.map(|host| host.node)
     }
@@ -295,8 +304,9 @@ impl Layout {
     pub(super) fn place(&mut self, group: GroupId, count: usize) -> Option<Vec<NodeId>> {
         let mut nodes = Vec::new();
         while nodes.len() < count {
-            let may = |host: &NodeLoad| can_be_first_member(host) && !nodes.contains(&host.node);
-            let best = self.best(group, &nodes, may)?;
+            let is_eligible =
+                |host: &NodeLoad| can_be_first_member(host) && !nodes.contains(&host.node);
+            let best = self.best(group, &nodes, is_eligible)?;
             nodes.push(best);
         }
         nodes.sort_unstable();
@@ -304,14 +314,14 @@ impl Layout {
         // position. Put the node whose shard leads the fewest groups there. If the group is on all candidate nodes,
         // skip this: consecutive group ids then spread the leaders evenly.
         if self.first_member_candidates().count() > count {
-            let preferred = self.preferred(group, &nodes);
+            let preferred = self.leader_position(group, &nodes);
             let leads = |at: &usize| {
-                let host = self.host(nodes[*at]);
+                let host = self.node_load(nodes[*at]);
                 let leads = host.map(|host| (host.liveness, host.shards[host.shard_of(group)].1));
                 (leads, *at != preferred)
             };
-            let idlest = (0..count).min_by_key(leads)?;
-            nodes.swap(preferred, idlest);
+            let least_leading = (0..count).min_by_key(leads)?;
+            nodes.swap(preferred, least_leading);
         }
         self.add_group(group, &nodes);
         Some(nodes)
@@ -321,22 +331,22 @@ impl Layout {
     pub(super) fn add_group(&mut self, group: GroupId, nodes: &[NodeId]) {
         let members = Members::new(nodes.to_vec(), Vec::new());
         self.shift_members(group, &Members::default(), &members);
-        if let Some(leader) = nodes.get(self.preferred(group, nodes)) {
+        if let Some(leader) = nodes.get(self.leader_position(group, nodes)) {
             self.count_leader(group, *leader, 1);
         }
     }
 
     /// Returns the position in `voters` of the group's default preferred leader.
-    fn preferred(&self, group: GroupId, voters: &[NodeId]) -> usize {
+    fn leader_position(&self, group: GroupId, voters: &[NodeId]) -> usize {
         let counts = voters
             .iter()
-            .map(|it| self.host(*it).map_or(1, |host| host.shards.len()));
+            .map(|it| self.node_load(*it).map_or(1, |host| host.shards.len()));
         preferred_position(group, voters.len(), common_shard_count(self.rules, counts))
     }
 
     /// Returns the preferred leader of a group. That is the explicitly chosen node, if there is one and it is a wanted
     /// voter. Otherwise it is the current voter at the default position.
-    pub(super) fn leader_of(
+    pub(super) fn preferred_leader_of(
         &self,
         mirror: &PlacementMirror,
         placement: &Placement,
@@ -346,21 +356,23 @@ impl Layout {
             .filter(|it| placement.wanted.members.voters.contains(it))
             .or_else(|| {
                 let nodes: Vec<NodeId> = placement.actual.voters.iter().map(|it| it.1).collect();
-                nodes.get(self.preferred(placement.group, &nodes)).copied()
+                nodes
+                    .get(self.leader_position(placement.group, &nodes))
+                    .copied()
             })
     }
 
     /// Returns whether `node` is currently fit to take over the leadership of `group`.
     pub(super) fn can_lead(&self, node: NodeId, group: GroupId) -> bool {
-        self.host(node).is_some_and(is_ready) && self.constraint(group, node).is_none()
+        self.node_load(node).is_some_and(is_ready) && self.constraint(group, node).is_none()
     }
 
     /// Returns the leader load that `node` would have if it were the preferred leader of `added` more groups. The first
     /// value counts the leaders on the shard of `group`. The second is the node's average number of leaders per shard.
     pub(super) fn leader_load(&self, node: NodeId, group: GroupId, added: usize) -> (usize, usize) {
-        self.host(node).map_or((0, 0), |host| {
+        self.node_load(node).map_or((0, 0), |host| {
             let on_node: usize = host.shards.iter().map(|(_, leads)| leads).sum();
-            let weight = host.weight((2 * (on_node + added)).saturating_sub(1));
+            let weight = host.per_shard((2 * (on_node + added)).saturating_sub(1));
             (host.shards[host.shard_of(group)].1 + added, weight)
         })
     }
@@ -371,23 +383,23 @@ impl Layout {
         self.count_leader(group, to, 1);
     }
 
-    fn count_leader(&mut self, group: GroupId, node: NodeId, by: isize) {
+    fn count_leader(&mut self, group: GroupId, node: NodeId, delta: isize) {
         if let Some(at) = self.position(node) {
             let shard = self.node_loads[at].shard_of(group);
             let leads = &mut self.node_loads[at].shards[shard].1;
-            *leads = leads.saturating_add_signed(by);
+            *leads = leads.saturating_add_signed(delta);
         }
     }
 
     /// Updates this layout's counts for a change of a group's members from `before` to `after`.
     pub(super) fn shift_members(&mut self, group: GroupId, before: &Members, after: &Members) {
         let before = before.nodes().map(|node| (node, -1));
-        for (node, by) in after.nodes().map(|node| (node, 1)).chain(before) {
+        for (node, delta) in after.nodes().map(|node| (node, 1)).chain(before) {
             if let Some(at) = self.position(node) {
                 let host = &mut self.node_loads[at];
                 let shard = host.shard_of(group);
-                host.shards[shard].0 = host.shards[shard].0.saturating_add_signed(by);
-                host.replica_count = host.replica_count.saturating_add_signed(by);
+                host.shards[shard].0 = host.shards[shard].0.saturating_add_signed(delta);
+                host.replica_count = host.replica_count.saturating_add_signed(delta);
             }
         }
     }

@@ -28,7 +28,7 @@ struct LeaderChoice<'a> {
     leader: NodeId,
     /// The node that would be the preferred leader after the moves if this module changed nothing. `None` if that is
     /// unknown.
-    implied: Option<NodeId>,
+    default_leader: Option<NodeId>,
 }
 
 /// Returns the groups that need a new preferred leader once the replica `moves` are done, each with the chosen node.
@@ -41,7 +41,7 @@ pub(super) fn even_out(
     let mut choices = Vec::new();
     for placement in mirror.user_groups() {
         let (group, moved) = (placement.group, moves.get(&placement.group).copied());
-        let Some(leader) = layout.leader_of(mirror, placement) else {
+        let Some(leader) = layout.preferred_leader_of(mirror, placement) else {
             continue;
         };
         if is_stable(mirror, layout, placement) {
@@ -51,7 +51,7 @@ pub(super) fn even_out(
                 leader,
                 // A move reorders the voters. So for a moved group, the preferred leader is known only if it was chosen
                 // explicitly.
-                implied: moved.map_or(Some(leader), |_| mirror.preferred_leader(group)),
+                default_leader: moved.map_or(Some(leader), |_| mirror.preferred_leader(group)),
             });
         }
     }
@@ -67,7 +67,7 @@ pub(super) fn even_out(
             break;
         }
     }
-    choices.retain(|it| it.implied != Some(it.leader));
+    choices.retain(|it| it.default_leader != Some(it.leader));
     choices.iter().map(|it| (it.group, it.leader)).collect()
 }
 
@@ -107,16 +107,16 @@ mod tests {
             }
             sample.policies.preferred_leaders.extend(leaders);
             sample.apply_plan(moves);
-            sample.settle();
+            sample.finish_changes();
         }
         panic!("the rebalancing does not end");
     }
 
     /// Returns a cluster whose groups were created before all but three of its nodes joined.
-    fn grown(node_count: u16, shards: u16, groups: u32) -> Sample {
+    fn grown_cluster(node_count: u16, shards: u16, groups: u32) -> Sample {
         let mut sample = Sample::new(node_count, shards);
         (4..=node_count).for_each(|number| sample.set_state(number, NodeState::Joining));
-        sample.create(groups, 3).unwrap();
+        sample.create_groups(groups, 3).unwrap();
         (4..=node_count).for_each(|number| sample.set_state(number, NodeState::Active));
         sample
     }
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn leaders_are_even_after_nodes_have_joined() {
         for (node_count, shards, groups) in [(4, 1, 24), (6, 1, 24), (6, 4, 240), (9, 2, 1_000)] {
-            let mut sample = grown(node_count, shards, groups);
+            let mut sample = grown_cluster(node_count, shards, groups);
             assert!(rebalance_fully(&mut sample) <= 2);
             let spread = spread_of_leaders(&sample);
             assert!(spread <= 2, "{node_count} nodes, {groups} groups: {spread}");
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn leaders_are_evened_out_although_no_replica_can_move() {
-        let mut sample = grown(3, 4, 24);
+        let mut sample = grown_cluster(3, 4, 24);
         let all_on_one = (1..=24).map(|id| (GroupId::new(id), NodeId::new(2)));
         sample.policies.preferred_leaders.extend(all_on_one);
         assert_eq!(rebalance_fully(&mut sample), 1);
@@ -148,8 +148,8 @@ mod tests {
 
     #[test]
     fn an_even_cluster_keeps_its_leaders_and_a_draining_node_gets_none() {
-        assert_eq!(rebalance_fully(&mut grown(3, 1, 11)), 0);
-        let mut sample = grown(3, 1, 12);
+        assert_eq!(rebalance_fully(&mut grown_cluster(3, 1, 11)), 0);
+        let mut sample = grown_cluster(3, 1, 12);
         let all_on_one = (1..=12).map(|id| (GroupId::new(id), NodeId::new(2)));
         sample.policies.preferred_leaders.extend(all_on_one);
         sample.set_state(3, NodeState::Draining);

@@ -12,7 +12,7 @@
 //! * `Survey`: group 0 asks the groups for their members, after an upgrade or a forced recovery. Until a group has
 //!   answered, its placement is not *confirmed*.
 
-use super::automatic::{busy_nodes, differs, group_members, system_members};
+use super::automatic::{actual_differs, busy_nodes, group_members, system_members};
 use super::growth;
 use super::layout::{Constraint, Layout, Liveness};
 use super::mirror::PlacementMirror;
@@ -24,9 +24,9 @@ use std::collections::BTreeMap;
 
 /// Returns all changes that are in progress, including those that the leader of group 0 is about to plan.
 pub(super) fn changes(mirror: &PlacementMirror, layout: &Layout, steps: &StepQueue) -> Vec<Change> {
-    let mut all: BTreeMap<Cause, Change> = BTreeMap::new();
-    let mut count = |cause: Cause, group: GroupId, obstacle: Option<Obstacle>| {
-        let change = all.entry(cause.clone());
+    let mut by_cause: BTreeMap<Cause, Change> = BTreeMap::new();
+    let mut add_group = |cause: Cause, group: GroupId, obstacle: Option<Obstacle>| {
+        let change = by_cause.entry(cause.clone());
         let change = change.or_insert_with(|| Change::new(cause));
         change.left_count += 1;
         if let Some((done_bytes, left_bytes)) = steps.filling(group) {
@@ -45,43 +45,45 @@ pub(super) fn changes(mirror: &PlacementMirror, layout: &Layout, steps: &StepQue
         for cause in causes(mirror, layout, placement) {
             let obstacle = obstacle(mirror, layout, placement, &cause);
             let obstacle = obstacle.or_else(|| steps.obstacle(placement.group).cloned());
-            count(cause, placement.group, obstacle);
+            add_group(cause, placement.group, obstacle);
         }
     }
-    let (mut first_steps, mut last_steps) = (Vec::new(), Vec::new());
-    for (cause, node) in system_causes(mirror, layout, steps) {
-        let down = node.filter(|it| !layout.answers(*it)).map(Obstacle::Down);
+    let (mut stuck_joins, mut unblocked_leaves) = (Vec::new(), Vec::new());
+    for (cause, node) in group_0_causes(mirror, layout, steps) {
+        let down = node
+            .filter(|it| !layout.is_reachable(*it))
+            .map(Obstacle::Down);
         let obstacle = down.or_else(|| steps.obstacle(GroupId::SYSTEM).cloned());
         if obstacle.is_none() && matches!(cause, Cause::Leave(_)) {
-            last_steps.push(cause.clone());
+            unblocked_leaves.push(cause.clone());
         }
         if node.is_some_and(|it| layout.state(it) == Some(NodeState::Joining)) {
-            first_steps.extend(obstacle.clone().map(|it| (cause.clone(), it)));
+            stuck_joins.extend(obstacle.clone().map(|it| (cause.clone(), it)));
         }
-        count(cause, GroupId::SYSTEM, obstacle);
+        add_group(cause, GroupId::SYSTEM, obstacle);
     }
     // A joining or replacement node gets its replica of group 0 before any other replica. If group 0 is stuck, count
     // all groups of the change as stuck.
-    for (cause, obstacle) in first_steps {
-        all.entry(cause).and_modify(|it| {
+    for (cause, obstacle) in stuck_joins {
+        by_cause.entry(cause).and_modify(|it| {
             it.stuck_count = it.left_count;
             it.stuck = Some((GroupId::SYSTEM, obstacle));
         });
     }
     // A leaving node gives up its replica of group 0 last. If all other groups of the change are stuck, count group 0
     // as stuck too.
-    for cause in last_steps {
-        let change = all
+    for cause in unblocked_leaves {
+        let change = by_cause
             .get_mut(&cause)
             .filter(|it| it.stuck.is_some() && it.stuck_count + 1 == it.left_count);
         change.into_iter().for_each(|it| it.stuck_count += 1);
     }
-    all.into_values().collect()
+    by_cause.into_values().collect()
 }
 
 /// Returns the causes for which the members of group 0 are changing. A cause is paired with a node if the change can
 /// proceed only while that node is reachable.
-fn system_causes(
+fn group_0_causes(
     mirror: &PlacementMirror,
     layout: &Layout,
     steps: &StepQueue,
@@ -92,7 +94,7 @@ fn system_causes(
     let cause_of = |(node, state)| {
         let mut rows = mirror.rows().iter();
         let is_new = !rows.any(|row| row.node == node && row.is_gone());
-        let is_renewed = system.wanted.renew.contains(&node);
+        let needs_new_replica = system.wanted.renew.contains(&node);
         Some(match state {
             NodeState::Joining if is_new => (Cause::Join(node), Some(node)),
             NodeState::Joining => (Cause::Replace(node), Some(node)),
@@ -100,7 +102,7 @@ fn system_causes(
             NodeState::Gone if system.actual.nodes().any(|it| it == node) => {
                 (Cause::Remove(node), None)
             }
-            _ if is_renewed => (Cause::Replace(node), Some(node)),
+            _ if needs_new_replica => (Cause::Replace(node), Some(node)),
             NodeState::Active | NodeState::Draining | NodeState::Gone | _ => return None,
         })
     };
@@ -115,7 +117,7 @@ fn system_causes(
 }
 
 /// Returns whether `members` has fewer voters than `counts.0`, or fewer passive (non-voting) members than `counts.1`.
-fn is_short(members: &Members, counts: (u16, u16)) -> bool {
+fn lacks_members(members: &Members, counts: (u16, u16)) -> bool {
     members.voters.len() < counts.0.into() || members.passive.len() < counts.1.into()
 }
 
@@ -125,15 +127,19 @@ fn is_short(members: &Members, counts: (u16, u16)) -> bool {
 /// While a change raises the wanted number of voters, the comparison uses the number from before that change.
 pub(super) fn lacks_voter(mirror: &PlacementMirror, placement: &Placement) -> bool {
     let wanted = &placement.wanted;
-    let before = wanted.undo.as_ref().map_or(u16::MAX, |(.., it)| it.0);
-    let is_there = |node: NodeId| {
+    let earlier_count = wanted.undo.as_ref().map_or(u16::MAX, |(.., it)| it.0);
+    let is_in_cluster = |node: NodeId| {
         mirror
             .rows()
             .iter()
             .any(|it| it.node == node && !it.is_gone())
     };
-    let voters = placement.actual.voters.iter().filter(|it| is_there(it.1));
-    mirror.is_confirmed(placement) && voters.count() < wanted.counts.0.min(before).into()
+    let voters = placement
+        .actual
+        .voters
+        .iter()
+        .filter(|it| is_in_cluster(it.1));
+    mirror.is_confirmed(placement) && voters.count() < wanted.counts.0.min(earlier_count).into()
 }
 
 /// Returns whether a node has been taken out of the cluster. Such a node can still be a wanted member of a group, if no
@@ -158,9 +164,9 @@ fn causes(mirror: &PlacementMirror, layout: &Layout, placement: &Placement) -> V
     }
     if !mirror.is_confirmed(placement) {
         causes.push(Cause::Survey);
-    } else if is_short(&wanted.members, wanted.counts)
-        || growth::next_voters(mirror, layout, placement).is_some()
-        || (causes.is_empty() && (wanted.is_open || differs(placement)))
+    } else if lacks_members(&wanted.members, wanted.counts)
+        || growth::next_growth(mirror, layout, placement).is_some()
+        || (causes.is_empty() && (wanted.is_open || actual_differs(placement)))
     {
         causes.push(Cause::Refill);
     }
@@ -178,17 +184,17 @@ pub(super) fn step_obstacle(layout: &Layout, placement: &Placement) -> Option<Ob
     }
     let new = wanted.members.voters.iter().filter(|it| !actual.has(**it));
     let mut needed = new.copied().chain(wanted.renewed());
-    if let Some(node) = needed.find(|it| !layout.answers(*it)) {
+    if let Some(node) = needed.find(|it| !layout.is_reachable(*it)) {
         return Some(Obstacle::Down(node));
     }
     let voters = wanted.members.voters.iter();
-    let mut joining = voters.filter(|it| !actual.voters.contains(it));
+    let mut future_voters = voters.filter(|it| !actual.voters.contains(it));
     let is_full = |node: &&NodeId| layout.liveness(**node) == Liveness::Full;
-    if let Some(node) = joining.clone().find(is_full) {
+    if let Some(node) = future_voters.clone().find(is_full) {
         return Some(Obstacle::Held(format!("node {node} has no room")));
     }
     let (node, constraint) =
-        joining.find_map(|it| Some((it, layout.constraint(placement.group, *it)?)))?;
+        future_voters.find_map(|it| Some((it, layout.constraint(placement.group, *it)?)))?;
     Some(Obstacle::Held(match constraint {
         Constraint::Machine(name, version) => {
             format!("the binary of node {node} lacks version {version} of machine {name}")
@@ -216,7 +222,7 @@ fn obstacle(
             let lacks_node = if let Cause::Leave(node) | Cause::Remove(node) = cause {
                 group_members(placement, layout).has(*node)
             } else {
-                let is_short = |next: &Members| is_short(next, placement.wanted.counts);
+                let is_short = |next: &Members| lacks_members(next, placement.wanted.counts);
                 *cause == Cause::Refill
                     && !placement.wanted.is_open
                     && group_members(placement, layout) == placement.wanted.members

@@ -9,7 +9,7 @@
 //! A *forced recovery* restarts a group that has lost its quorum. Each one has a unique number, its *ballot*.
 
 use super::PlacementDriver;
-use super::automatic::{adopted, system_voters_max};
+use super::automatic::{adopt_actual, system_voters_max};
 use crate::shard::control::SystemGroup;
 use crate::shard::parts::Environment;
 use crate::shard::replica::Group;
@@ -26,15 +26,16 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default)]
 pub(super) struct PlacementMirror {
     /// The log position that group 0 had applied when it was last read. `None` before the first read.
-    read: Option<Revision>,
+    revision: Option<Revision>,
     /// The result of the last read, with the nodes and the settings. Its placements have been moved to `placements`.
     list: PlacementList,
     placements: BTreeMap<GroupId, Placement>,
     policies: Policies,
-    /// The groups for which the driver has proposed edits. The set is cleared once the entry at `written` is applied.
+    /// The groups for which the driver has proposed edits. The set is cleared once the entry at `last_proposed` is
+    /// applied.
     edited: BTreeSet<GroupId>,
     /// The index of the last entry that the driver has proposed.
-    written: Index,
+    last_proposed: Index,
     /// Whether placements or policies may have changed since the last plan.
     is_changed: bool,
 }
@@ -86,20 +87,22 @@ impl PlacementMirror {
         self.all().filter(|it| it.group != GroupId::SYSTEM)
     }
 
-    pub(super) fn applied(&self) -> Index {
-        self.read.as_ref().map_or(Index::ZERO, |read| read.index)
+    pub(super) fn applied_index(&self) -> Index {
+        self.revision
+            .as_ref()
+            .map_or(Index::ZERO, |revision| revision.index)
     }
 
     /// Returns the list of the forced recoveries of group 0.
     pub(super) fn history(&self) -> History {
-        let read = self.read.as_ref();
-        read.map_or(History::FIRST, |read| read.history.clone())
+        let revision = self.revision.as_ref();
+        revision.map_or(History::FIRST, |revision| revision.history.clone())
     }
 
     /// Returns the ballot of the last forced recovery of group 0, or the default ballot if there was none.
     pub(super) fn ballot(&self) -> Ballot {
-        let read = self.read.as_ref();
-        read.map_or_else(Ballot::default, |read| last_ballot(&read.history))
+        let revision = self.revision.as_ref();
+        revision.map_or_else(Ballot::default, |revision| last_ballot(&revision.history))
     }
 
     /// Returns whether a group's wanted members are newer than the last forced recovery of group 0, and than the last
@@ -109,8 +112,8 @@ impl PlacementMirror {
     }
 
     /// Returns whether the driver has proposed an entry that is not applied yet.
-    pub(super) fn is_behind(&self) -> bool {
-        self.applied() < self.written
+    pub(super) fn has_unapplied(&self) -> bool {
+        self.applied_index() < self.last_proposed
     }
 
     /// Returns whether an edit of `group` has been proposed, and may not be applied yet.
@@ -128,8 +131,8 @@ impl PlacementMirror {
     }
 
     /// Records that the driver has proposed the entry at `index`, which edits `groups`.
-    pub(super) fn on_written(&mut self, index: Index, groups: impl IntoIterator<Item = GroupId>) {
-        (self.written, self.is_changed) = (index, true);
+    pub(super) fn on_proposed(&mut self, index: Index, groups: impl IntoIterator<Item = GroupId>) {
+        (self.last_proposed, self.is_changed) = (index, true);
         self.edited.extend(groups);
     }
 
@@ -140,51 +143,53 @@ impl PlacementMirror {
     /// example in the nodes or the settings.
     pub(super) fn update(
         &mut self,
-        read: Revision,
+        revision: Revision,
         mut list: PlacementList,
         system: Actual,
     ) -> bool {
         let placements = std::mem::take(&mut list.placements);
-        let is_new = self.read.is_none() || self.list != list;
+        let needs_plan = self.revision.is_none() || self.list != list;
         if self.list.reshaped != list.reshaped {
             self.placements.clear();
         }
-        (self.read, self.list) = (Some(read), list);
+        (self.revision, self.list) = (Some(revision), list);
         for mut placement in placements {
             if placement.group == GroupId::SYSTEM {
-                self.complete_system(&mut placement, system.clone());
+                self.fill_in_group_0(&mut placement, system.clone());
             }
             self.is_changed |= self.get(placement.group) != Some(&placement);
             self.placements.insert(placement.group, placement);
         }
-        if !self.is_behind() {
+        if !self.has_unapplied() {
             self.edited.clear();
         }
-        is_new
+        needs_plan
     }
 
     /// Fills in the placement of group 0 itself. `actual` comes from the leader's own Raft configuration, which saves
     /// writing a log entry about it. Unless the stored wanted members pass `is_confirmed`, they are derived from
     /// `actual`.
-    fn complete_system(&self, system: &mut Placement, actual: Actual) {
+    fn fill_in_group_0(&self, system: &mut Placement, actual: Actual) {
         system.actual = actual;
         system.wanted.counts = (system_voters_max(self.list.founder_count), 0);
         if self.is_confirmed(system) {
             return;
         }
-        let is_in = |node: NodeId, state: fn(&NodeRow) -> bool| {
-            self.rows().iter().any(|row| row.node == node && state(row))
+        let has_row = |node: NodeId, predicate: fn(&NodeRow) -> bool| {
+            self.rows()
+                .iter()
+                .any(|row| row.node == node && predicate(row))
         };
-        let is_member = |node| is_in(node, |row| !row.is_gone());
-        system.wanted = adopted(&system.wanted, &system.actual, self.ballot(), is_member);
+        let is_member = |node| has_row(node, |row| !row.is_gone());
+        system.wanted = adopt_actual(&system.wanted, &system.actual, self.ballot(), is_member);
         let renew = &mut system.wanted.renew;
-        renew.retain(|node| is_in(*node, |row| row.state == NodeState::Joining));
+        renew.retain(|node| has_row(*node, |row| row.state == NodeState::Joining));
         system.wanted.is_open = !renew.is_empty();
     }
 }
 
 /// Returns the members in the Raft configuration that a replica has applied last.
-fn actual_of(group: &Group) -> Actual {
+fn actual_members(group: &Group) -> Actual {
     let (index, configuration) = &group.machine.applied_configuration;
     let mut actual = Actual::default();
     actual.revision = Revision::new(configuration.history.clone(), *index);
@@ -210,17 +215,18 @@ impl PlacementDriver {
         let Some(group) = system.replica() else {
             return Err(Refusal::NotFormed);
         };
-        if mirror.read.is_some() && mirror.applied() == group.machine.host.applied_index() {
+        if mirror.revision.is_some() && mirror.applied_index() == group.machine.host.applied_index()
+        {
             return Ok(());
         }
-        let (read, actual) = (group.applied_revision(), actual_of(group));
+        let (revision, actual) = (group.applied_revision(), actual_members(group));
         if let Some(policies) = system.ask(&PoliciesRead(mirror.policies.changed))? {
             mirror.set_policies(policies);
         }
         let groups = mirror.edited.iter().copied().chain([GroupId::SYSTEM]);
         let mut query = PlacementsRead::of(groups.collect());
-        query.reshaped = Some(mirror.read.as_ref().map(|_| mirror.list.reshaped));
-        if mirror.update(read, system.ask(&query)?, actual) {
+        query.reshaped = Some(mirror.revision.as_ref().map(|_| mirror.list.reshaped));
+        if mirror.update(revision, system.ask(&query)?, actual) {
             self.planned_tick = None;
         }
         Ok(())

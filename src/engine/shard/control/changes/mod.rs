@@ -84,7 +84,7 @@ type Offers = BTreeMap<NodeId, Vec<MachineOffer>>;
 struct PlacementDriver {
     term: Term,
     /// The tick at which this driver was created.
-    since_tick: u64,
+    created_tick: u64,
     mirror: PlacementMirror,
     /// For each node: the tick at which it was last reachable, and its liveness. The key identifies the node's data
     /// directory. A new leader does not inherit these ticks, and starts from the current tick.
@@ -97,20 +97,20 @@ struct PlacementDriver {
     fork_probes: BTreeMap<GroupId, reports::ForkProbe>,
     /// The replicas that a node has refused to create because its shard can hold no more groups. The value is the tick
     /// at which the refusal expires.
-    slotless: BTreeMap<(GroupId, NodeId), u64>,
+    no_slot_until: BTreeMap<(GroupId, NodeId), u64>,
     /// The index of the last entry that carries out an operator's request, or that raises the number of voters of
     /// groups. Until that entry is applied, requests are refused with `NOT_READY`.
-    ordered: Index,
+    barrier_index: Index,
     order_lock: order_lock::OrderLock,
     /// For each keyspace that is being created: the index of the entry that creates it, and the nodes chosen for each
     /// of its groups. Until the entry is applied, these replicas are added to the load of their nodes.
-    placed: Vec<(Index, Vec<Vec<NodeId>>)>,
+    new_keyspaces: Vec<(Index, Vec<Vec<NodeId>>)>,
     /// The tick of the last plan. `None` requests a new plan without delay.
     planned_tick: Option<u64>,
     /// The changes that were stuck at the last plan.
     stuck: Vec<Change>,
     /// The groups that lacked a voter at the last plan.
-    short: Vec<GroupId>,
+    short_groups: Vec<GroupId>,
 }
 
 impl Changes {
@@ -136,7 +136,7 @@ impl PlacementDriver {
         system: &mut SystemGroup<'_, S>,
     ) -> Result<&'a mut Self, Refusal> {
         let Some(group) = system.replica() else {
-            return Err(system.enter().err().unwrap_or(NOT_READY));
+            return Err(system.advance_and_get().err().unwrap_or(NOT_READY));
         };
         let term = group.replica.term();
         let is_current = |it: &Self| it.term == term && group.is_leading();
@@ -146,7 +146,7 @@ impl PlacementDriver {
                 system.require_leader()?;
                 Box::new(Self {
                     term,
-                    since_tick: system.context.alarms.tick(),
+                    created_tick: system.context.alarms.tick(),
                     ..Self::default()
                 })
             }
@@ -173,11 +173,11 @@ impl PlacementDriver {
         offers: &Offers,
     ) -> Result<(), Refusal> {
         let tick = system.context.alarms.tick();
-        self.watch_nodes(system.context);
-        self.expire_slotless(tick);
+        self.update_liveness(system.context);
+        self.expire_no_slot_reports(tick);
         self.dispatch_steps(system.context);
         // Propose nothing until the previous entries are applied. Edits that arrive meanwhile are batched.
-        if self.mirror.is_behind() {
+        if self.mirror.has_unapplied() {
             return Ok(());
         }
         self.activate_joined(system)?;
@@ -196,16 +196,16 @@ impl PlacementDriver {
         let is_growth = edits
             .iter()
             .any(|(group, edit)| growth::raises_count(&self.mirror, *group, edit));
-        let written = self.write_edits(system, pending_report_edits.chain(edits).collect());
+        let result = self.write_edits(system, pending_report_edits.chain(edits).collect());
         if is_growth {
             // Hold back requests until the higher numbers of voters are applied. Otherwise a node's request to leave
             // would be checked against the old numbers. See `plan_growth`.
-            self.ordered = system.last_index();
+            self.barrier_index = system.last_index();
         }
-        if has_plan || written.is_err() {
+        if has_plan || result.is_err() {
             self.planned_tick = None;
         }
-        written
+        result
     }
 
     /// Rebuilds the queues of the groups that need steps, and returns the edits for the groups whose wanted members
@@ -221,18 +221,18 @@ impl PlacementDriver {
         self.steps.rebuild_queues(&self.mirror, &layout);
         self.stuck = listing::changes(&self.mirror, &layout, &self.steps);
         self.stuck.retain(|change| change.stuck.is_some());
-        let short = self.mirror.user_groups();
-        let short = short.filter(|it| listing::lacks_voter(&self.mirror, it));
-        self.short = short.map(|it| it.group).collect();
-        let mut needs = automatic::plan_all(&self.mirror, &mut layout, &self.steps);
+        let short_groups = self.mirror.user_groups();
+        let short_groups = short_groups.filter(|it| listing::lacks_voter(&self.mirror, it));
+        self.short_groups = short_groups.map(|it| it.group).collect();
+        let mut planned_members = automatic::plan_all(&self.mirror, &mut layout, &self.steps);
         // Plan growth only if nothing else is planned, so that the free nodes go first to groups that have lost a
         // replica. Growth is reconsidered in the next plan, which follows once the other edits are written.
-        if needs.is_empty() {
-            needs = self.plan_growth(&mut layout);
+        if planned_members.is_empty() {
+            planned_members = self.plan_growth(&mut layout);
         }
         // Skip groups with a report that is not written yet, because their plan is based on outdated members. Writing
         // the report triggers the next plan.
-        let edits = needs
+        let edits = planned_members
             .into_iter()
             .filter(|(id, _)| !self.pending_report_edits.contains_key(id));
         edits.map(|(id, it)| (id, Edit::Want(it))).collect()
@@ -244,7 +244,7 @@ impl PlacementDriver {
     /// same time, no node might be free to take the leaving node's replicas, and the leave would never finish.
     fn plan_growth(&mut self, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
         let plan = growth::plan(&self.mirror, layout);
-        if !plan.is_empty() && self.mirror.applied() < self.ordered {
+        if !plan.is_empty() && self.mirror.applied_index() < self.barrier_index {
             self.planned_tick = None;
             return Vec::new();
         }
@@ -259,34 +259,34 @@ impl PlacementDriver {
         for chunk in edits.chunks(EDITS_PER_ENTRY) {
             system.propose(None, &PlacementsEdit(chunk.to_vec()))?;
             let groups = chunk.iter().map(|(group, _)| *group);
-            self.mirror.on_written(system.last_index(), groups);
+            self.mirror.on_proposed(system.last_index(), groups);
         }
         Ok(())
     }
 
     /// Updates the liveness of each node, and requests a new plan if any has changed.
-    fn watch_nodes<S: Environment>(&mut self, context: &ShardContext<S>) {
+    fn update_liveness<S: Environment>(&mut self, context: &ShardContext<S>) {
         let tick = context.alarms.tick();
         let dead_ticks = self.mirror.setting(ClusterSetting::DEAD_AFTER) / (TICK_NS / 1_000_000);
         for row in self.mirror.rows().iter().filter(|row| !row.is_gone()) {
-            let known = self.liveness_by_node.entry(row.incarnation);
-            let (heard_tick, liveness) = known.or_insert((tick, Liveness::Down));
+            let entry = self.liveness_by_node.entry(row.incarnation);
+            let (heard_tick, liveness) = entry.or_insert((tick, Liveness::Down));
             let has_space = if row.node == context.node {
                 context.log.space_level() == SpaceLevel::Free && !context.memory.is_full()
             } else {
                 context.peers.has_space(row.node, GroupId::SYSTEM) != Some(false)
             };
-            let now = match tick - *heard_tick {
+            let new_liveness = match tick - *heard_tick {
                 _ if is_live(context, row.node) && has_space => Liveness::Live,
                 _ if is_live(context, row.node) => Liveness::Full,
                 silent if silent >= dead_ticks => Liveness::Dead,
                 silent if silent >= AWAY_TICKS => Liveness::Away,
                 _ => Liveness::Down,
             };
-            if now.answers() {
+            if new_liveness.is_reachable() {
                 *heard_tick = tick;
             }
-            if std::mem::replace(liveness, now) != now {
+            if std::mem::replace(liveness, new_liveness) != new_liveness {
                 self.planned_tick = None;
             }
         }
@@ -300,7 +300,7 @@ impl PlacementDriver {
         let Some(group) = system.replica() else {
             return Ok(());
         };
-        let has_system = |row: &NodeRow| {
+        let has_caught_up = |row: &NodeRow| {
             let mut progress = group.replica.progress();
             row.node == system.context.node
                 || progress.any(|member| {
@@ -309,11 +309,11 @@ impl PlacementDriver {
                 })
         };
         let rows = self.mirror.rows().iter();
-        let joined = rows.filter(|row| row.state == NodeState::Joining && has_system(row));
+        let joined = rows.filter(|row| row.state == NodeState::Joining && has_caught_up(row));
         let joined: Vec<_> = joined.map(|row| row.incarnation).collect();
         for node in joined {
             system.propose(None, &NodeChange::Activate(node))?;
-            self.mirror.on_written(system.last_index(), []);
+            self.mirror.on_proposed(system.last_index(), []);
         }
         Ok(())
     }
@@ -331,7 +331,7 @@ fn is_live<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
 /// Fails with `NOT_READY`, which makes the sender retry, unless a quorum of group 0 is reachable. A leader that is cut
 /// off sees the other nodes as down, and might otherwise reject a valid request.
 fn require_live_quorum<S: Environment>(system: &SystemGroup<'_, S>) -> Result<(), Refusal> {
-    let is_heard = system.replica().is_some_and(|group| {
+    let has_quorum = system.replica().is_some_and(|group| {
         let is_live = |it| {
             group
                 .routing()
@@ -340,5 +340,5 @@ fn require_live_quorum<S: Environment>(system: &SystemGroup<'_, S>) -> Result<()
         };
         group.replica.is_true_of_quorum(is_live)
     });
-    is_heard.then_some(()).ok_or(NOT_READY)
+    has_quorum.then_some(()).ok_or(NOT_READY)
 }

@@ -28,7 +28,7 @@ impl OrderLock {
     /// First releases the lock if it has expired, or if `change` is a repetition of the request that holds it.
     pub(super) fn admit(&mut self, change: &OperatorChange, now_ns: u64) -> Result<(), Refusal> {
         self.0
-            .take_if(|(own, end_ns)| own == change || now_ns >= *end_ns);
+            .take_if(|(holder, expiry_ns)| holder == change || now_ns >= *expiry_ns);
         self.0.as_ref().map_or(Ok(()), |_| Err(NOT_READY))
     }
 

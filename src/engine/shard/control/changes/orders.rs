@@ -10,7 +10,8 @@
 //! *confirmed* once the group has reported its members again.
 
 use super::automatic::{
-    exchanged, filled, group_members, must_move, system_members, undone, wanted_with,
+    fill_vacancies, group_members, must_move, system_members, undo_change, wanted_with,
+    with_replaced,
 };
 use super::growth::is_growing;
 use super::layout::{Constraint, Layout, Liveness};
@@ -32,15 +33,17 @@ const PASSES_MAX: usize = 6;
 pub(super) type Plan = Result<Vec<(GroupId, Wanted)>, ChangeRefusal>;
 
 /// Checks that a group can start a new change. Fails with `Busy` if its placement is not confirmed, or if it is in the
-/// middle of a cancellable change. A change with the cause `own` is not an obstacle.
-fn require_free(
+/// middle of a cancellable change. A change with the cause `allowed_cause` is not an obstacle.
+fn require_not_busy(
     mirror: &PlacementMirror,
     placement: &Placement,
-    own: Option<&Cause>,
+    allowed_cause: Option<&Cause>,
 ) -> Result<(), ChangeRefusal> {
     match &placement.wanted.undo {
         _ if !mirror.is_confirmed(placement) => Err(ChangeRefusal::Busy(Cause::Survey)),
-        Some((cause, ..)) if Some(cause) != own => Err(ChangeRefusal::Busy(cause.clone())),
+        Some((cause, ..)) if Some(cause) != allowed_cause => {
+            Err(ChangeRefusal::Busy(cause.clone()))
+        }
         Some(_) | None => Ok(()),
     }
 }
@@ -79,11 +82,11 @@ pub(super) fn move_replica(
         (false, true) => return Ok(Vec::new()),
         (false, false) => return Err(ChangeRefusal::NoReplica(group, from)),
         (true, true) => return Err(ChangeRefusal::HasReplica(group, to)),
-        (true, false) => require_free(mirror, placement, None)?,
+        (true, false) => require_not_busy(mirror, placement, None)?,
     }
     match layout.state(to) {
         None | Some(NodeState::Gone) => return Err(ChangeRefusal::NoSuchNode(to)),
-        Some(_) if !layout.answers(to) => return Err(ChangeRefusal::Down(to)),
+        Some(_) if !layout.is_reachable(to) => return Err(ChangeRefusal::Down(to)),
         Some(NodeState::Joining) => return Err(ChangeRefusal::Busy(Cause::Join(to))),
         Some(state) if state != NodeState::Active => return Err(ChangeRefusal::NotActive(to)),
         Some(_) => {}
@@ -94,7 +97,7 @@ pub(super) fn move_replica(
     if !layout.can_take(to, group) {
         return Err(ChangeRefusal::Full(to));
     }
-    let after = exchanged(members, from, Some(to));
+    let after = with_replaced(members, from, Some(to));
     require_quorum(placement, layout, &after)?;
     let cause = Cause::Move(group);
     Ok(vec![(group, wanted_with(placement, after, Some(cause)))])
@@ -119,16 +122,16 @@ pub(super) fn alter(
     }
     let (cause, mut plan) = (Cause::Alter(keyspace.to_owned()), Vec::new());
     for placement in groups.iter().filter_map(|group| mirror.get(*group)) {
-        let known = placement.wanted.counts;
-        let counts = (replicas.unwrap_or(known.0), passive.unwrap_or(known.1));
+        let current = placement.wanted.counts;
+        let counts = (replicas.unwrap_or(current.0), passive.unwrap_or(current.1));
         // A group may already be gaining voters automatically, under `Cause::Refill` (see `growth`). This order then
         // takes over that change, so that the operator can wait for it or cancel it.
         let is_growing = is_growing(placement);
-        if counts == known && mirror.is_confirmed(placement) && !is_growing {
+        if counts == current && mirror.is_confirmed(placement) && !is_growing {
             continue;
         }
-        let own = if is_growing { &Cause::Refill } else { &cause };
-        require_free(mirror, placement, Some(own))?;
+        let allowed_cause = if is_growing { &Cause::Refill } else { &cause };
+        require_not_busy(mirror, placement, Some(allowed_cause))?;
         let after = resized(placement, layout, counts);
         if (after.voters.len(), after.passive.len()) != (counts.0.into(), counts.1.into()) {
             return Err(ChangeRefusal::NoNode(placement.group));
@@ -153,19 +156,20 @@ pub(super) fn alter(
 /// surplus passive member fills a vacancy among the voters.
 fn resized(placement: &Placement, layout: &Layout, counts: (u16, u16)) -> Members {
     let actual = placement.actual.members();
-    let lacks = |node| layout.constraint(placement.group, node).is_some();
+    let is_unsuitable = |node| layout.constraint(placement.group, node).is_some();
     let shrink = |nodes: &mut Vec<NodeId>, count: u16| {
         let mut spare = Vec::new();
         while nodes.len() > usize::from(count) {
             let worst = nodes.iter().copied().max_by_key(|node| {
                 let is_draining = layout.state(*node) == Some(NodeState::Draining);
-                let unfitness = (lacks(*node), layout.liveness(*node), is_draining);
-                let is_bad = (must_move(placement, layout, *node), unfitness);
+                let unfitness = (is_unsuitable(*node), layout.liveness(*node), is_draining);
+                let badness = (must_move(placement, layout, *node), unfitness);
                 let cost = layout.cost(*node, placement.group, nodes);
-                (is_bad, !actual.has(*node), cost)
+                (badness, !actual.has(*node), cost)
             });
             nodes.retain(|node| Some(*node) != worst);
-            let is_fit = |it: &NodeId| layout.liveness(*it) == Liveness::Live && !lacks(*it);
+            let is_fit =
+                |it: &NodeId| layout.liveness(*it) == Liveness::Live && !is_unsuitable(*it);
             spare.extend(worst.filter(|it| is_fit(it) && !must_move(placement, layout, *it)));
         }
         spare
@@ -177,7 +181,7 @@ fn resized(placement: &Placement, layout: &Layout, counts: (u16, u16)) -> Member
     members.voters.truncate(counts.0.into());
     members.passive.extend(demoted);
     members.passive.truncate(counts.1.into());
-    filled(placement, layout, members, counts)
+    fill_vacancies(placement, layout, members, counts)
 }
 
 /// Returns whether a rebalancing may change a group: its placement is confirmed, no change is in progress, and all its
@@ -186,7 +190,7 @@ pub(super) fn is_stable(mirror: &PlacementMirror, layout: &Layout, placement: &P
     let mut nodes = placement.wanted.members.nodes();
     mirror.is_confirmed(placement)
         && !placement.wanted.is_open
-        && nodes.all(|node| layout.answers(node))
+        && nodes.all(|node| layout.is_reachable(node))
 }
 
 /// Plans moves that spread the replicas over more zones, or that even out the load of the shards. Groups whose members
@@ -198,23 +202,23 @@ pub(super) fn rebalance(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(G
     let stable: Vec<&Placement> = stable.collect();
     let mut moved: BTreeMap<GroupId, Members> = BTreeMap::new();
     for _ in 0..PASSES_MAX {
-        let mut is_even = true;
+        let mut is_balanced = true;
         for Placement { group, wanted, .. } in stable.iter().copied() {
             let before = moved.get(group).unwrap_or(&wanted.members);
             if let Some(after) = improve_by_one_move(layout, *group, before) {
                 layout.shift_members(*group, before, &after);
                 moved.insert(*group, after);
-                is_even = false;
+                is_balanced = false;
             }
         }
-        if is_even {
+        if is_balanced {
             break;
         }
     }
     let plan = stable.into_iter().filter_map(|it| {
         let after = moved.remove(&it.group)?;
-        let is_other = after != it.wanted.members;
-        is_other.then(|| (it.group, wanted_with(it, after, Some(Cause::Rebalance))))
+        let is_moved = after != it.wanted.members;
+        is_moved.then(|| (it.group, wanted_with(it, after, Some(Cause::Rebalance))))
     });
     plan.collect()
 }
@@ -230,7 +234,8 @@ fn improve_by_one_move(layout: &Layout, group: GroupId, members: &Members) -> Op
         let mut others = members.voters.clone();
         others.retain(|other| *other != from);
         let to = layout.choose(group, members, &others)?;
-        (layout.next_cost(to, group, &others) < cost).then(|| exchanged(members, from, Some(to)))
+        (layout.cost_if_added(to, group, &others) < cost)
+            .then(|| with_replaced(members, from, Some(to)))
     })
 }
 
@@ -241,8 +246,9 @@ pub(super) fn cancel(mirror: &PlacementMirror, cause: &Cause) -> Plan {
         return Err(ChangeRefusal::NotCancellable(cause.clone()));
     }
     let plan = mirror.user_groups().filter_map(|placement| {
-        let (known, ..) = placement.wanted.undo.as_ref()?;
-        let wanted = undone(placement).filter(|_| known == cause && mirror.is_confirmed(placement));
+        let (current, ..) = placement.wanted.undo.as_ref()?;
+        let wanted =
+            undo_change(placement).filter(|_| current == cause && mirror.is_confirmed(placement));
         Some((placement.group, wanted?))
     });
     Ok(plan.collect())
@@ -270,7 +276,7 @@ pub(super) fn leave(mirror: &PlacementMirror, layout: &mut Layout, node: NodeId)
             if after.voters.contains(&node) {
                 return Err(ChangeRefusal::NoNode(group));
             }
-            exchanged(&after, node, None)
+            with_replaced(&after, node, None)
         } else {
             group_members(placement, layout)
         };
@@ -278,8 +284,8 @@ pub(super) fn leave(mirror: &PlacementMirror, layout: &mut Layout, node: NodeId)
         // Refuse if any leaving node would remain a member, not only `node`. Two leaving nodes may compete for the only
         // node that can take a replica.
         let is_leaving = |it: NodeId| layout.state(it) == Some(NodeState::Leaving);
-        let is_short = after.nodes().count() < before.nodes().count();
-        if group != GroupId::SYSTEM && (is_short || after.nodes().any(is_leaving)) {
+        let loses_replica = after.nodes().count() < before.nodes().count();
+        if group != GroupId::SYSTEM && (loses_replica || after.nodes().any(is_leaving)) {
             return Err(ChangeRefusal::NoNode(group));
         }
         layout.shift_members(group, before, &after);

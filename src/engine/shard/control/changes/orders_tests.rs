@@ -28,14 +28,14 @@ fn left(sample: &Sample, number: u16) -> Plan {
 fn rebalanced(sample: &mut Sample) -> usize {
     let (mirror, mut layout) = sample.mirror_and_layout();
     let count = sample.apply_plan(rebalance(&mirror, &mut layout));
-    sample.settle();
+    sample.finish_changes();
     count
 }
 
 #[test]
 fn a_move_that_cannot_be_is_refused_with_its_cause() {
     let mut sample = Sample::new(7, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     sample.set_liveness(5, Liveness::Down);
     sample.set_liveness(7, Liveness::Full);
     sample.set_state(6, NodeState::Draining);
@@ -57,7 +57,7 @@ fn a_move_that_cannot_be_is_refused_with_its_cause() {
 #[test]
 fn a_move_can_be_repeated_and_cancelled_and_keeps_other_orders_out() {
     let mut sample = Sample::new(5, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     sample.apply_plan(moved(&sample, 1, 4).unwrap());
     assert_eq!(moved(&sample, 1, 4), Ok(Vec::new()));
     let busy = Err(ChangeRefusal::Busy(Cause::Move(GROUP)));
@@ -76,11 +76,11 @@ fn a_move_can_be_repeated_and_cancelled_and_keeps_other_orders_out() {
 #[test]
 fn an_alteration_changes_roles_before_it_copies_and_drops_the_worst_first() {
     let mut sample = Sample::new(6, 1);
-    sample.add(&nodes(&[1, 2, 3, 4, 5]));
+    sample.add_group(&nodes(&[1, 2, 3, 4, 5]));
     sample.set_state(2, NodeState::Gone);
     sample.apply_plan(altered(&sample, 3, 1).unwrap());
     assert_eq!(*sample.wanted(1), members(&[1, 3, 4], &[5]));
-    sample.settle();
+    sample.finish_changes();
     sample.apply_plan(altered(&sample, 5, 0).unwrap());
     assert_eq!(*sample.wanted(1), members(&[1, 3, 4, 5, 6], &[]));
 }
@@ -89,7 +89,7 @@ fn an_alteration_changes_roles_before_it_copies_and_drops_the_worst_first() {
 fn an_alteration_keeps_no_replica_on_a_full_disk_in_the_place_of_a_well_one() {
     for full in 1..=3 {
         let mut sample = Sample::new(3, 1);
-        sample.add(&nodes(&[1, 2, 3]));
+        sample.add_group(&nodes(&[1, 2, 3]));
         sample.set_liveness(full, Liveness::Full);
         sample.apply_plan(altered(&sample, 2, 0).unwrap());
         assert!(!sample.wanted(1).has(node(full)));
@@ -99,7 +99,7 @@ fn an_alteration_keeps_no_replica_on_a_full_disk_in_the_place_of_a_well_one() {
 #[test]
 fn an_alteration_that_cannot_be_is_refused() {
     let mut sample = Sample::new(4, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     assert_eq!(altered(&sample, 3, 2), Err(ChangeRefusal::NoNode(GROUP)));
     for (replicas, passive) in [(0, 0), (8, 0), (1, 8)] {
         let refused = altered(&sample, replicas, passive);
@@ -111,7 +111,7 @@ fn an_alteration_that_cannot_be_is_refused() {
 fn a_leave_costs_no_replica_and_no_quorum() {
     assert_eq!(left(&Sample::new(1, 1), 1), Err(ChangeRefusal::LastNode));
     let mut sample = Sample::new(4, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     assert_eq!(left(&sample, 1).unwrap().len(), 2);
     sample.set_state(2, NodeState::Leaving);
     assert_eq!(left(&sample, 1), Err(ChangeRefusal::NoNode(GROUP)));
@@ -127,7 +127,7 @@ fn a_leave_costs_no_replica_and_no_quorum() {
 #[test]
 fn a_leave_costs_no_replica_that_is_being_filled() {
     let mut sample = Sample::new(3, 1);
-    sample.add(&nodes(&[1, 2]));
+    sample.add_group(&nodes(&[1, 2]));
     sample.placements[1].wanted.counts = (3, 0);
     sample.plan();
     assert_eq!(left(&sample, 3), Err(ChangeRefusal::NoNode(GROUP)));
@@ -136,11 +136,11 @@ fn a_leave_costs_no_replica_that_is_being_filled() {
 #[test]
 fn a_leave_needs_room_elsewhere() {
     let mut sample = Sample::new(4, 1);
-    sample.add(&nodes(&[1, 2, 3]));
+    sample.add_group(&nodes(&[1, 2, 3]));
     sample.set_liveness(4, Liveness::Full);
     assert_eq!(left(&sample, 1), Err(ChangeRefusal::NoNode(GROUP)));
     sample.set_liveness(4, Liveness::Live);
-    sample.add(&nodes(&[4]));
+    sample.add_group(&nodes(&[4]));
     sample.shard_groups_max = 2;
     assert_eq!(left(&sample, 1), Err(ChangeRefusal::NoNode(GROUP)));
     sample.shard_groups_max = 3;
@@ -151,7 +151,7 @@ fn a_leave_needs_room_elsewhere() {
 fn a_rebalancing_fills_new_nodes_with_few_moves_and_mends_zones() {
     let mut sample = Sample::new(6, 4);
     (4..=6).for_each(|number| sample.set_state(number, NodeState::Joining));
-    sample.create(240, 3).unwrap();
+    sample.create_groups(240, 3).unwrap();
     (4..=6).for_each(|number| sample.set_state(number, NodeState::Active));
     assert!(rebalanced(&mut sample) <= 240);
     assert_eq!(
@@ -168,7 +168,7 @@ fn a_rebalancing_fills_new_nodes_with_few_moves_and_mends_zones() {
 fn ten_thousand_groups_on_64_nodes_are_placed_and_moved_evenly() {
     let mut sample = Sample::new(64, 4);
     sample.assign_zones(4);
-    sample.create(10_000, 3).unwrap();
+    sample.create_groups(10_000, 3).unwrap();
     let (least, most) = sample.load_range();
     assert!(most - least <= 2, "{least} to {most}");
     let planned = left(&sample, 64).unwrap().len();
@@ -177,7 +177,7 @@ fn ten_thousand_groups_on_64_nodes_are_placed_and_moved_evenly() {
     let (mirror, layout) = sample.mirror_and_layout();
     let listed = changes(&mirror, &layout, &StepQueue::default());
     assert_eq!((listed.len(), listed[0].left_count as usize), (1, planned));
-    sample.settle();
+    sample.finish_changes();
     let (least, most) = sample.load_range();
     assert!(
         most - least <= 10 && !sample.shares_zone(),
@@ -188,7 +188,7 @@ fn ten_thousand_groups_on_64_nodes_are_placed_and_moved_evenly() {
 #[test]
 fn each_node_has_a_bounded_number_of_steps() {
     let mut sample = Sample::new(8, 1);
-    (0..300).for_each(|_| sample.add(&nodes(&[1, 2, 3])));
+    (0..300).for_each(|_| sample.add_group(&nodes(&[1, 2, 3])));
     sample.set_state(3, NodeState::Leaving);
     sample.plan();
     let ((mirror, layout), mut steps) = (sample.mirror_and_layout(), StepQueue::default());
@@ -202,7 +202,7 @@ fn each_node_has_a_bounded_number_of_steps() {
     };
     let counts: Vec<usize> = (1..=6).map(|tick| visit(&mut steps, tick)).collect();
     assert_eq!(counts, [16, 32, 48, 64, 64, STEPS_PER_NODE_MAX]);
-    steps.retire(&mirror, 1_000);
+    steps.end_stale_steps(&mirror, 1_000);
     assert_eq!(visit(&mut steps, 1_000), 80, "stuck groups make way");
     assert!(steps.obstacle(GROUP).is_some());
 }

@@ -14,7 +14,7 @@
 //! other fork reports, group 0 therefore *probes* the known fork by asking its voters for a report. If their nodes are
 //! reachable but no leader answers, group 0 switches to the other fork.
 
-use super::automatic::adopted;
+use super::automatic::adopt_actual;
 use super::mirror::PlacementMirror;
 use super::{PlacementDriver, is_live};
 use crate::shard::control::SystemGroup;
@@ -46,11 +46,11 @@ struct ReportOutcome {
     /// Whether the group has finished its current step.
     is_done: bool,
     /// Whether the report cannot be used yet, so that the group's leader must repeat it.
-    is_early: bool,
+    must_repeat: bool,
 }
 
 /// Returns whether `report` comes from a different fork than the known one, and has a lower ballot.
-fn is_of_lesser_fork(placement: &Placement, report: &Report) -> bool {
+fn is_from_lower_fork(placement: &Placement, report: &Report) -> bool {
     let (known, reported) = (&placement.actual.revision.history, &report.actual.history);
     report.stamp == placement.stamp
         && last_ballot(reported) < last_ballot(known)
@@ -73,34 +73,34 @@ fn evaluate_report(
     (actual.voters, actual.passive) = (report.voters.clone(), report.passive.clone());
     actual.voters.sort_unstable();
     actual.learners = report.learners.iter().map(|it| it.node).collect();
-    let is_reset = is_of_lesser_fork(placement, report);
-    let is_outdated = actual.rank() < known.rank() && !is_reset;
+    let switches_fork = is_from_lower_fork(placement, report);
+    let is_outdated = actual.rank() < known.rank() && !switches_fork;
     if report.stamp != placement.stamp || is_outdated || actual.voters.is_empty() {
         return None;
     }
     let mut outcome = ReportOutcome::default();
-    let is_ordinary = placement.group != GroupId::SYSTEM;
+    let is_user_group = placement.group != GroupId::SYSTEM;
     // Detect a group that has changed its members on a step from before a forced recovery of group 0. Group 0 may have
     // lost the record of that step.
-    let follows_earlier =
+    let follows_old_step =
         report.wanted_at.history != mirror.history() && actual.members() != known.members();
     let is_unconfirmed = !mirror.is_confirmed(placement) || actual.rank().0 != known.rank().0;
-    if is_ordinary && (is_unconfirmed || follows_earlier) {
+    if is_user_group && (is_unconfirmed || follows_old_step) {
         // Wait with adopting while an edit of this group is in flight, or while the configuration is joint. A joint
         // configuration lists the old and the new voters, which together are more than were wanted.
         if report.is_joint || mirror.is_edited(placement.group) {
-            outcome.is_early = true;
+            outcome.must_repeat = true;
             return Some(outcome);
         }
         let rows = mirror.rows();
         let is_member = |node| rows.iter().any(|row| row.node == node && !row.is_gone());
-        let mut adopted = adopted(wanted, &actual, mirror.ballot(), is_member);
+        let mut adopted = adopt_actual(wanted, &actual, mirror.ballot(), is_member);
         // A recovery may bring back a member whose node has since got a new data directory. List that node in `renew`,
         // which requests a new replica on it. The group's leader keeps the existing replica if that replica still
         // answers.
         for node in rows.iter().filter(|row| row.is_gone()).map(|row| row.node) {
-            let is_doubted = adopted.is_open && is_member(node) && adopted.members.has(node);
-            if is_doubted && !adopted.renew.contains(&node) {
+            let may_be_lost = adopted.is_open && is_member(node) && adopted.members.has(node);
+            if may_be_lost && !adopted.renew.contains(&node) {
                 adopted.renew.push(node);
             }
         }
@@ -113,9 +113,9 @@ fn evaluate_report(
         outcome.edits.push(Edit::Close(wanted.at));
         outcome.is_done = true;
     }
-    if is_ordinary && is_reset {
+    if is_user_group && switches_fork {
         outcome.edits.insert(0, Edit::Reset(actual));
-    } else if is_ordinary && actual.rank() > known.rank() {
+    } else if is_user_group && actual.rank() > known.rank() {
         outcome.edits.insert(0, Edit::Note(actual));
     }
     Some(outcome)
@@ -137,15 +137,15 @@ impl Changes {
             return false;
         };
         let placement = driver.mirror.get(group);
-        let is_lesser = placement.is_some_and(|it| is_of_lesser_fork(it, report));
-        if is_lesser && !driver.probe_known_fork(system.context, group) {
+        let is_lower_fork = placement.is_some_and(|it| is_from_lower_fork(it, report));
+        if is_lower_fork && !driver.probe_known_fork(system.context, group) {
             return false;
         }
         let (mirror, steps) = (&driver.mirror, &mut driver.steps);
         let Some(ReportOutcome {
             edits,
             is_done,
-            is_early,
+            must_repeat,
         }) = mirror
             .get(group)
             .and_then(|it| evaluate_report(mirror, it, report))
@@ -161,7 +161,7 @@ impl Changes {
             system.context.send_step(report.leader, step);
         }
         if edits.is_empty() {
-            return !is_early;
+            return !must_repeat;
         }
         driver.queue_edits(group, edits);
         false
@@ -193,7 +193,7 @@ impl PlacementDriver {
     /// Queues a group's edits for the next log entry. They replace the group's queued edits, unless those record a
     /// newer configuration, or record the same one and are more numerous.
     fn queue_edits(&mut self, group: GroupId, edits: Vec<Edit>) {
-        let worth = |edits: &[Edit]| {
+        let priority = |edits: &[Edit]| {
             let rank = match edits.first() {
                 Some(Edit::Note(actual)) => Some(actual.rank()),
                 Some(_) | None => None,
@@ -201,7 +201,7 @@ impl PlacementDriver {
             (rank, edits.len())
         };
         let known = self.pending_report_edits.entry(group).or_default();
-        if worth(&edits) >= worth(known) {
+        if priority(&edits) >= priority(known) {
             *known = edits;
         }
     }
@@ -260,9 +260,9 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_went_on_for_a_lost_group_0_keeps_its_members() {
+    fn members_changed_before_a_recovery_of_group_0_are_adopted() {
         let mut sample = Sample::new(5, 1);
-        sample.add(&nodes(&[1, 2, 3]));
+        sample.add_group(&nodes(&[1, 2, 3]));
         let mut report = report(&[1, 2, 4]);
         assert!(matches!(edits(&sample, &report)[..], [Edit::Note(_)]));
         sample.history = History::FIRST.and(Ballot::new(7), Index::new(5)).unwrap();
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn a_member_on_a_replaced_node_is_renewed_after_a_recovery() {
         let mut sample = Sample::new(3, 1);
-        sample.add(&nodes(&[1, 2, 3]));
+        sample.add_group(&nodes(&[1, 2, 3]));
         sample.rows.push(sample.rows[2].clone());
         sample.set_state(3, margay_wire::admin::NodeState::Gone);
         sample.history = History::FIRST.and(Ballot::new(7), Index::new(5)).unwrap();
@@ -292,9 +292,9 @@ mod tests {
     }
 
     #[test]
-    fn only_the_answer_to_the_last_wishes_ends_a_change() {
+    fn only_a_report_on_the_latest_wanted_members_closes_a_change() {
         let mut sample = Sample::new(5, 1);
-        sample.add(&nodes(&[1, 2, 3]));
+        sample.add_group(&nodes(&[1, 2, 3]));
         let wanted = &mut sample.placements[1].wanted;
         (wanted.is_open, wanted.at) = (true, Index::new(6));
         let mut report = report(&[1, 2, 3]);

@@ -63,7 +63,7 @@ impl Changes {
     pub(crate) fn on_node_change_proposed<S: Environment>(&mut self, system: &SystemGroup<'_, S>) {
         let index = system.last_index();
         if let Some(driver) = &mut self.driver {
-            driver.ordered = index;
+            driver.barrier_index = index;
         }
     }
 
@@ -80,9 +80,9 @@ impl Changes {
         let Some(driver) = PlacementDriver::for_request(&mut self.driver, system)? else {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         };
-        let operation = OperatorChange::Order(request.order.clone());
+        let change = OperatorChange::Order(request.order.clone());
         if request.intent == Intent::Begin {
-            driver.order_lock.admit(&operation, system.context.now_ns)?;
+            driver.order_lock.admit(&change, system.context.now_ns)?;
         }
         let plan = match driver.plan_order(system, &self.offers, &request.order)? {
             Ok(plan) if request.intent == Intent::Begin => plan,
@@ -98,7 +98,7 @@ impl Changes {
             return Ok(Ok(Vec::new()));
         }
         driver.write_edits(system, plan)?;
-        driver.on_ordered(system, operation)
+        driver.on_change_proposed(system, change)
     }
 
     /// Returns the moves that are needed for `node` to leave, or the reason why it cannot. Nothing is changed.
@@ -111,8 +111,12 @@ impl Changes {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         };
         // Wait for keyspaces that are being created, because their groups may be placed on the node.
-        let applied = driver.mirror.applied();
-        if driver.placed.iter().any(|(index, _)| *index > applied) {
+        let applied = driver.mirror.applied_index();
+        if driver
+            .new_keyspaces
+            .iter()
+            .any(|(index, _)| *index > applied)
+        {
             return Err(NOT_READY);
         }
         let mut layout = driver.constrained_layout(system.context, &self.offers);
@@ -133,14 +137,16 @@ impl Changes {
             return false;
         };
         let mirror = &driver.mirror;
-        let is_current = !mirror.is_behind()
+        let is_current = !mirror.has_unapplied()
             && driver.term == group.replica.term()
-            && mirror.applied() == group.machine.host.applied_index();
-        let votes = mirror.get(GroupId::SYSTEM).is_none_or(|placement| {
+            && mirror.applied_index() == group.machine.host.applied_index();
+        let is_system_voter = mirror.get(GroupId::SYSTEM).is_none_or(|placement| {
             let actual = placement.actual.members();
             placement.wanted.members.voters.contains(&node) || actual.voters.contains(&node)
         });
-        is_current && !votes && !super::automatic::busy_nodes(mirror, &driver.steps).contains(&node)
+        is_current
+            && !is_system_voter
+            && !super::automatic::busy_nodes(mirror, &driver.steps).contains(&node)
     }
 
     /// Returns the membership changes that are in progress.
@@ -166,9 +172,9 @@ impl Changes {
         let Some(driver) = PlacementDriver::for_request(&mut self.driver, system)? else {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         };
-        let set = driver.mirror.settings().to_vec();
+        let explicit = driver.mirror.settings().to_vec();
         let Some((name, value)) = request.put else {
-            return Ok(Ok(set));
+            return Ok(Ok(explicit));
         };
         let Some(setting) = ClusterSetting::named(&name) else {
             let text = "the cluster has no such setting".to_owned();
@@ -177,21 +183,25 @@ impl Changes {
         if system.context.rules() < setting.since {
             return Ok(Err(ChangeRefusal::RulesNeeded));
         }
-        let operation = OperatorChange::Setting(name.clone(), value);
-        driver.order_lock.admit(&operation, system.context.now_ns)?;
-        if setting.among(&set) == value || setting.check(value).is_err() {
-            return Ok(setting.check(value).map(|()| set));
+        let change = OperatorChange::Setting(name.clone(), value);
+        driver.order_lock.admit(&change, system.context.now_ns)?;
+        if setting.among(&explicit) == value || setting.check(value).is_err() {
+            return Ok(setting.check(value).map(|()| explicit));
         }
         system.propose(None, &SettingPut(name, value))?;
-        driver.on_ordered(system, operation)
+        driver.on_change_proposed(system, change)
     }
 
     /// Returns a health warning if groups are waiting for new voters. Returns `None` while a change is stuck, because
     /// `stuck_warnings` then gives a more specific warning.
     pub(crate) fn lacking_voter_warning(&self) -> Option<HealthReason> {
         let driver = self.driver.as_ref();
-        let PlacementDriver { mirror, short, .. } = &**driver.filter(|it| it.stuck.is_empty())?;
-        let short = short.iter().filter_map(|group| mirror.get(*group));
+        let PlacementDriver {
+            mirror,
+            short_groups,
+            ..
+        } = &**driver.filter(|it| it.stuck.is_empty())?;
+        let short = short_groups.iter().filter_map(|group| mirror.get(*group));
         let mut short = short.filter(|it| listing::lacks_voter(mirror, it));
         let text = match (short.next()?.group, short.count()) {
             (group, 0) => format!("group {group} waits for a new voter"),
@@ -241,30 +251,30 @@ impl PlacementDriver {
     }
 
     /// Refreshes the liveness of the nodes, so that a request can be checked. Fails with `NOT_READY` if no quorum of
-    /// group 0 is reachable, or if the entry at `ordered` is not applied yet. That entry could affect the check, for
-    /// example by marking a node as leaving.
+    /// group 0 is reachable, or if the entry at `barrier_index` is not applied yet. That entry could affect the check,
+    /// for example by marking a node as leaving.
     pub(super) fn require_up_to_date<S: Environment>(
         &mut self,
         system: &SystemGroup<'_, S>,
     ) -> Result<(), Refusal> {
         require_live_quorum(system)?;
-        self.watch_nodes(system.context);
-        (self.mirror.applied() >= self.ordered)
+        self.update_liveness(system.context);
+        (self.mirror.applied_index() >= self.barrier_index)
             .then_some(())
             .ok_or(NOT_READY)
     }
 
     /// Records that the entry just proposed carries out an operator's request. Always returns `NOT_READY`, so that the
     /// client repeats the request until the entry is applied.
-    fn on_ordered<T, S: Environment>(
+    fn on_change_proposed<T, S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
-        operation: OperatorChange,
+        change: OperatorChange,
     ) -> Answer<T> {
-        self.order_lock.acquire(operation, system.context.now_ns);
+        self.order_lock.acquire(change, system.context.now_ns);
         note_proposed(system.context);
-        self.ordered = system.last_index();
-        self.mirror.on_written(self.ordered, []);
+        self.barrier_index = system.last_index();
+        self.mirror.on_proposed(self.barrier_index, []);
         self.planned_tick = None;
         Err(NOT_READY)
     }
@@ -279,7 +289,7 @@ impl PlacementDriver {
             &self.mirror,
             self.constrained_layout(system.context, offers),
         );
-        let has_policies = system
+        let supports_growth = system
             .replica()
             .is_some_and(|it| it.machine.host.rules() >= Rules::GROWTH);
         Ok(match order {
@@ -300,12 +310,13 @@ impl PlacementDriver {
                 edits.extend(edits_of(plan));
                 Ok(edits)
             }),
-            Order::Grow { .. } if !has_policies => Err(ChangeRefusal::RulesNeeded),
+            Order::Grow { .. } if !supports_growth => Err(ChangeRefusal::RulesNeeded),
             Order::Grow { keyspace, replicas } => groups_of(system, keyspace)?
                 .and_then(|groups| growth::raise_targets(mirror, &groups, *replicas)),
             Order::Rebalance => {
                 let plan = orders::rebalance(mirror, &mut layout);
-                let leaders = has_policies.then(|| leaders::even_out(mirror, &mut layout, &plan));
+                let leaders =
+                    supports_growth.then(|| leaders::even_out(mirror, &mut layout, &plan));
                 let leaders = leaders.into_iter().flatten();
                 let mut edits = edits_of(plan);
                 edits.extend(leaders.map(|(id, node)| (id, Edit::PreferredLeader(node))));
@@ -322,6 +333,6 @@ fn groups_of<S: Environment>(
     keyspace: &str,
 ) -> Answer<Vec<GroupId>> {
     let mut all = system.ask(&Directory)?.keyspaces.into_iter();
-    let known = all.find(|it| it.name == keyspace).map(|it| it.groups);
-    Ok(known.ok_or_else(|| ChangeRefusal::NoSuchKeyspace(keyspace.to_owned())))
+    let groups = all.find(|it| it.name == keyspace).map(|it| it.groups);
+    Ok(groups.ok_or_else(|| ChangeRefusal::NoSuchKeyspace(keyspace.to_owned())))
 }

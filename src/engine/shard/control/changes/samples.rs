@@ -27,7 +27,7 @@ pub(super) struct Sample {
     pub(super) placements: Vec<Placement>,
     pub(super) policies: Policies,
     /// Overrides the liveness of individual nodes. A node that is not listed is live.
-    pub(super) silent: BTreeMap<NodeId, Liveness>,
+    pub(super) liveness_overrides: BTreeMap<NodeId, Liveness>,
     /// The forced recoveries of group 0.
     pub(super) history: History,
     pub(super) shard_groups_max: usize,
@@ -49,19 +49,19 @@ impl Sample {
             rows: (1..=count).map(row).collect(),
             placements: Vec::new(),
             policies: Policies::default(),
-            silent: BTreeMap::new(),
+            liveness_overrides: BTreeMap::new(),
             history: History::FIRST,
             shard_groups_max: 16_384,
         };
         let all: Vec<u16> = (1..=count).collect();
-        sample.add(&nodes(&all[..all.len().min(5)]));
+        sample.add_group(&nodes(&all[..all.len().min(5)]));
         sample.placements[0].wanted.members = members(&all[..all.len().min(5)], &all);
-        sample.settle();
+        sample.finish_changes();
         sample
     }
 
     /// Adds a group with these voters.
-    pub(super) fn add(&mut self, voters: &[NodeId]) {
+    pub(super) fn add_group(&mut self, voters: &[NodeId]) {
         let mut placement = Placement::default();
         placement.group = GroupId::new(u32::try_from(self.placements.len()).unwrap());
         placement.wanted.made_for = Some(Default::default());
@@ -72,12 +72,16 @@ impl Sample {
     }
 
     /// Adds `groups` new groups with `replicas` voters each, on the nodes that a real cluster would choose.
-    pub(super) fn create(&mut self, groups: u32, replicas: u16) -> Result<(), KeyspaceRefusal> {
+    pub(super) fn create_groups(
+        &mut self,
+        groups: u32,
+        replicas: u16,
+    ) -> Result<(), KeyspaceRefusal> {
         let (mirror, mut layout) = self.mirror_and_layout();
         let first = u32::try_from(self.placements.len()).unwrap();
         let (count, all) = first_members(&mirror, &mut layout, first, groups, replicas)?;
         for nodes in all {
-            self.add(&nodes);
+            self.add_group(&nodes);
             self.placements.last_mut().unwrap().wanted.counts.0 = count;
         }
         Ok(())
@@ -88,7 +92,7 @@ impl Sample {
     }
 
     pub(super) fn set_liveness(&mut self, node: u16, liveness: Liveness) {
-        self.silent.insert(NodeId::new(node), liveness);
+        self.liveness_overrides.insert(NodeId::new(node), liveness);
     }
 
     /// Assigns the nodes to `count` zones, round-robin.
@@ -105,7 +109,12 @@ impl Sample {
         let read = Revision::new(self.history.clone(), Index::new(9));
         mirror.update(read, list, self.placements[0].actual.clone());
         mirror.set_policies(self.policies.clone());
-        let liveness = |node| self.silent.get(&node).copied().unwrap_or(Liveness::Live);
+        let liveness = |node| {
+            self.liveness_overrides
+                .get(&node)
+                .copied()
+                .unwrap_or(Liveness::Live)
+        };
         let layout = Layout::new(
             &mirror,
             liveness,
@@ -135,7 +144,7 @@ impl Sample {
     }
 
     /// Completes all changes, so that each group's actual members are its wanted members.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn finish_changes(&mut self) {
         for Placement { wanted, actual, .. } in &mut self.placements {
             (wanted.is_open, wanted.undo) = (false, None);
             if actual.members() != wanted.members {
@@ -161,7 +170,7 @@ impl Sample {
     pub(super) fn shares_zone(&self) -> bool {
         let (mirror, layout) = self.mirror_and_layout();
         let mut voters = mirror.user_groups().map(|it| &it.wanted.members.voters);
-        voters.any(|all| all.iter().any(|it| layout.neighbour_count(*it, all) > 0))
+        voters.any(|all| all.iter().any(|it| layout.same_zone_count(*it, all) > 0))
     }
 }
 

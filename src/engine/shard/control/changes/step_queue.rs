@@ -32,7 +32,7 @@ pub(super) const STEPS_PER_NODE_MAX: usize = 64;
 const STARTS_PER_NODE_MAX: usize = 16;
 /// The maximum number of active query steps in the whole cluster. They need a limit of their own, because a repeated
 /// query step may go to all nodes.
-/// Test: `a_bounded_number_of_groups_is_asked_at_once`.
+/// Test: `active_query_steps_are_bounded`.
 const QUERY_STEPS_MAX: usize = 256;
 /// The limit on the bytes that a node's active steps still have to copy. No further step starts for a node that has
 /// reached it.
@@ -44,8 +44,8 @@ const STUCK_TICKS: u64 = 500;
 
 /// The number of times that the filling of a new replica may start over without penalty. After more restarts, copied
 /// bytes count as progress only when they exceed the highest count so far.
-/// Test: `a_filling_that_begins_again_and_again_is_stuck`.
-const SETBACKS_MAX: u32 = 2;
+/// Test: `a_fill_that_keeps_restarting_makes_no_progress`.
+const RESTARTS_MAX: u32 = 2;
 
 /// The progress of filling a group's new replicas. It is kept when a stuck group is queued again, and reset when the
 /// group reports a newer configuration.
@@ -53,19 +53,19 @@ const SETBACKS_MAX: u32 = 2;
 struct FillProgress {
     done_bytes: u64,
     done_bytes_max: u64,
-    setback_count: u32,
+    restart_count: u32,
 }
 
 impl FillProgress {
     /// Records that the new replicas have received `done_bytes`. Returns whether that counts as progress.
     fn advance(&mut self, done_bytes: u64) -> bool {
-        self.setback_count += u32::from(done_bytes < self.done_bytes);
-        let bar_bytes = match self.setback_count > SETBACKS_MAX {
+        self.restart_count += u32::from(done_bytes < self.done_bytes);
+        let threshold_bytes = match self.restart_count > RESTARTS_MAX {
             true => self.done_bytes_max,
             false => self.done_bytes,
         };
         (self.done_bytes, self.done_bytes_max) = (done_bytes, done_bytes.max(self.done_bytes_max));
-        done_bytes > bar_bytes
+        done_bytes > threshold_bytes
     }
 }
 
@@ -73,7 +73,7 @@ impl FillProgress {
 #[derive(Debug)]
 struct ActiveStep {
     /// The index of the entry in group 0 that set the wanted members. `None` for a query step.
-    at: Option<Index>,
+    wanted_index: Option<Index>,
     /// The nodes that this step puts load on, for the per-node limits.
     nodes: Vec<NodeId>,
     leader: Option<NodeId>,
@@ -94,8 +94,8 @@ struct ActiveStep {
 /// The groups that have an active step, or that wait for one.
 #[derive(Debug, Default)]
 pub(super) struct StepQueue {
-    /// The waiting groups. Each is queued under the first node that `nodes_of` returns for it, so that `start` can skip
-    /// the whole queue of a busy node.
+    /// The waiting groups. Each is queued under the first node that `loaded_nodes` returns for it, so that `start` can
+    /// skip the whole queue of a busy node.
     waiting: BTreeMap<NodeId, VecDeque<GroupId>>,
     active: BTreeMap<GroupId, ActiveStep>,
     fills: BTreeMap<GroupId, FillProgress>,
@@ -116,21 +116,21 @@ fn needed_step(mirror: &PlacementMirror, placement: &Placement) -> Option<Option
 
 /// Returns the nodes that a group's step puts load on: first those that gain a replica, then those that lose one. If
 /// there are none, returns one voter, chosen by the group id.
-fn nodes_of(placement: &Placement) -> Vec<NodeId> {
+fn loaded_nodes(placement: &Placement) -> Vec<NodeId> {
     let (wanted, actual) = (&placement.wanted, placement.actual.members());
     let mut nodes: Vec<NodeId> = wanted.renewed().collect();
     nodes.extend(wanted.members.nodes().filter(|it| !actual.has(*it)));
     nodes.extend(actual.nodes().filter(|it| !wanted.members.has(*it)));
     if nodes.is_empty() {
-        let turn = placement.group.number() as usize % actual.voters.len().max(1);
-        nodes.extend(actual.voters.get(turn));
+        let voter_index = placement.group.number() as usize % actual.voters.len().max(1);
+        nodes.extend(actual.voters.get(voter_index));
     }
     nodes
 }
 
 impl StepQueue {
     #[cfg(test)]
-    pub(super) fn stuck_at(group: GroupId, obstacle: Obstacle) -> Self {
+    pub(super) fn with_stuck_group(group: GroupId, obstacle: Obstacle) -> Self {
         Self {
             stuck: BTreeMap::from([(group, (0, obstacle))]),
             ..Self::default()
@@ -177,16 +177,19 @@ impl StepQueue {
     }
 
     fn queue(&mut self, placement: &Placement) {
-        let first = nodes_of(placement).first().copied();
+        let first = loaded_nodes(placement).first().copied();
         // Group 0 has a queue of its own, under the default node id.
-        let line = first.filter(|_| placement.group != GroupId::SYSTEM);
-        let line = self.waiting.entry(line.unwrap_or_default()).or_default();
-        line.push_back(placement.group);
+        let node_queue = first.filter(|_| placement.group != GroupId::SYSTEM);
+        let node_queue = self
+            .waiting
+            .entry(node_queue.unwrap_or_default())
+            .or_default();
+        node_queue.push_back(placement.group);
     }
 
     /// Ends the active steps that are outdated or stuck. Stuck groups are queued again.
-    pub(super) fn retire(&mut self, mirror: &PlacementMirror, tick: u64) {
-        let mut again = Vec::new();
+    pub(super) fn end_stale_steps(&mut self, mirror: &PlacementMirror, tick: u64) {
+        let mut to_requeue = Vec::new();
         self.active.retain(|group, active_step| {
             let Some(placement) = mirror.get(*group) else {
                 return false;
@@ -196,11 +199,11 @@ impl StepQueue {
                 self.stuck
                     .insert(*group, (tick, active_step.obstacle(tick)));
                 self.is_changed = true;
-                again.push(placement);
+                to_requeue.push(placement);
             }
-            !is_stuck && needed_step(mirror, placement) == Some(active_step.at)
+            !is_stuck && needed_step(mirror, placement) == Some(active_step.wanted_index)
         });
-        again.into_iter().for_each(|it| self.queue(it));
+        to_requeue.into_iter().for_each(|it| self.queue(it));
     }
 
     /// Starts as many waiting steps as the limits allow. The queues are served round-robin.
@@ -216,19 +219,23 @@ impl StepQueue {
                 *left_bytes += active_step.filling.map_or(0, |(_, left)| left);
             }
         }
-        let mut query_count = self.active.values().filter(|it| it.at.is_none()).count();
-        let mut lines: VecDeque<_> = self.waiting.values_mut().collect();
-        while let Some(line) = lines.pop_front() {
-            let Some(group) = line.front().copied() else {
+        let mut query_count = self
+            .active
+            .values()
+            .filter(|it| it.wanted_index.is_none())
+            .count();
+        let mut node_queues: VecDeque<_> = self.waiting.values_mut().collect();
+        while let Some(node_queue) = node_queues.pop_front() {
+            let Some(group) = node_queue.front().copied() else {
                 continue;
             };
             let placement = mirror
                 .get(group)
                 .filter(|_| !self.active.contains_key(&group));
-            if let Some((placement, at)) =
+            if let Some((placement, wanted_index)) =
                 placement.and_then(|it| Some((it, needed_step(mirror, it)?)))
             {
-                let mut nodes = nodes_of(placement);
+                let mut nodes = loaded_nodes(placement);
                 nodes.retain(|_| group != GroupId::SYSTEM);
                 let is_full = |(count, started, left_bytes): &(usize, usize, u64)| {
                     *count >= STEPS_PER_NODE_MAX
@@ -236,22 +243,22 @@ impl StepQueue {
                         || *left_bytes >= LEFT_BYTES_MAX
                 };
                 if nodes.iter().filter_map(|it| loads.get(it)).any(is_full)
-                    || (at.is_none() && query_count >= QUERY_STEPS_MAX)
+                    || (wanted_index.is_none() && query_count >= QUERY_STEPS_MAX)
                 {
                     continue;
                 }
-                query_count += usize::from(at.is_none());
+                query_count += usize::from(wanted_index.is_none());
                 for node in &nodes {
                     let (count, started, _) = loads.entry(*node).or_default();
                     (*count, *started) = (*count + 1, *started + 1);
                 }
-                let active_step = ActiveStep::new(placement, at, nodes, tick);
+                let active_step = ActiveStep::new(placement, wanted_index, nodes, tick);
                 self.active.insert(group, active_step);
             }
-            line.pop_front();
-            lines.push_back(line);
+            node_queue.pop_front();
+            node_queues.push_back(node_queue);
         }
-        self.waiting.retain(|_, line| !line.is_empty());
+        self.waiting.retain(|_, node_queue| !node_queue.is_empty());
     }
 
     /// Returns the steps that must be sent or repeated at `tick`, each with its recipient, and marks them as sent.
@@ -264,7 +271,7 @@ impl StepQueue {
                 && let Some(placement) = mirror.get(*group)
             {
                 let step = active_step.step(mirror, placement);
-                let nodes = active_step.take_receivers(mirror, placement, tick);
+                let nodes = active_step.mark_sent(mirror, placement, tick);
                 due.extend(nodes.into_iter().map(|node| (node, step.clone())));
             }
         }
@@ -284,11 +291,13 @@ impl StepQueue {
         let is_new = active_step.leader.replace(leader) != Some(leader);
         // Two nodes may briefly name each other as the leader. If a step was already sent in this tick, leave the next
         // one to `take_due`, so that the step does not bounce between them.
-        let is_early = active_step.sent_tick == Some(tick);
-        if is_new && is_early {
+        let was_just_sent = active_step.sent_tick == Some(tick);
+        if is_new && was_just_sent {
             active_step.sent_tick = None;
         }
-        let is_due = is_new && !is_early && needed_step(mirror, placement) == Some(active_step.at);
+        let is_due = is_new
+            && !was_just_sent
+            && needed_step(mirror, placement) == Some(active_step.wanted_index);
         is_due.then(|| {
             active_step.sent_tick = Some(tick);
             active_step.step(mirror, placement)
@@ -307,8 +316,8 @@ impl StepQueue {
         let Some(active_step) = self.active.get_mut(&report.group) else {
             return;
         };
-        let is_further = report.actual > active_step.expected;
-        if is_further {
+        let has_new_config = report.actual > active_step.expected;
+        if has_new_config {
             active_step.expected = report.actual.clone();
             self.fills.remove(&report.group);
             if report.hold == Some(Hold::Unexpected) {
@@ -321,10 +330,10 @@ impl StepQueue {
             .map(|it| (it.done_bytes, it.left_bytes));
         let filling = bytes.reduce(|sum, it| (sum.0 + it.0, sum.1 + it.1));
         let fill = self.fills.entry(report.group).or_default();
-        let is_fuller = filling.is_some_and(|(done_bytes, _)| fill.advance(done_bytes));
+        let has_copied_more = filling.is_some_and(|(done_bytes, _)| fill.advance(done_bytes));
         (active_step.filling, active_step.hold) = (filling, report.hold);
         active_step.answered_tick = Some(tick);
-        if is_further || (is_fuller && report.hold.is_none()) {
+        if has_new_config || (has_copied_more && report.hold.is_none()) {
             active_step.progress_tick = tick;
             self.is_changed |= self.stuck.remove(&report.group).is_some();
         }
@@ -332,9 +341,14 @@ impl StepQueue {
 }
 
 impl ActiveStep {
-    fn new(placement: &Placement, at: Option<Index>, nodes: Vec<NodeId>, tick: u64) -> Self {
+    fn new(
+        placement: &Placement,
+        wanted_index: Option<Index>,
+        nodes: Vec<NodeId>,
+        tick: u64,
+    ) -> Self {
         Self {
-            at,
+            wanted_index,
             nodes,
             leader: None,
             expected: placement.actual.revision.clone(),
@@ -348,12 +362,12 @@ impl ActiveStep {
 
     /// Returns the reason why this step makes no progress.
     fn obstacle(&self, tick: u64) -> Obstacle {
-        let answers = self
+        let has_answered = self
             .answered_tick
             .is_some_and(|it| tick < it + STUCK_TICKS / 2);
         let reason = match (self.hold, self.filling) {
             (Some(hold), _) => hold.to_string(),
-            (None, _) if !answers => return Obstacle::NoLeader,
+            (None, _) if !has_answered => return Obstacle::NoLeader,
             (None, Some(_)) => "its new replica does not get ready".to_owned(),
             (None, None) => "its leader answers, but cannot take the next step".to_owned(),
         };
@@ -361,8 +375,11 @@ impl ActiveStep {
     }
 
     fn step(&self, mirror: &PlacementMirror, placement: &Placement) -> Step {
-        let change_request = self.at.map(|at| {
-            let (wanted, wanted_at) = (&placement.wanted, Revision::new(mirror.history(), at));
+        let change_request = self.wanted_index.map(|wanted_index| {
+            let (wanted, wanted_at) = (
+                &placement.wanted,
+                Revision::new(mirror.history(), wanted_index),
+            );
             let voters = wanted.members.voters.clone();
             let mut change_request = Wishes::new(wanted_at, self.expected.clone(), voters);
             change_request.passive.clone_from(&wanted.members.passive);
@@ -378,7 +395,7 @@ impl ActiveStep {
     /// * Otherwise, for a first attempt: the group's actual voters.
     /// * Otherwise, for a repetition: the actual and the wanted voters. A repeated query step goes to all nodes,
     ///   because the recorded members may be stale.
-    fn take_receivers(
+    fn mark_sent(
         &mut self,
         mirror: &PlacementMirror,
         placement: &Placement,
@@ -394,7 +411,11 @@ impl ActiveStep {
         if is_repeat {
             nodes.extend(&placement.wanted.members.voters);
             let members = mirror.rows().iter().filter(|row| !row.is_gone());
-            nodes.extend(members.filter(|_| self.at.is_none()).map(|row| row.node));
+            nodes.extend(
+                members
+                    .filter(|_| self.wanted_index.is_none())
+                    .map(|row| row.node),
+            );
         }
         nodes.sort_unstable();
         nodes.dedup();
@@ -409,7 +430,7 @@ impl PlacementDriver {
         if steps.is_idle() {
             return;
         }
-        steps.retire(&self.mirror, tick);
+        steps.end_stale_steps(&self.mirror, tick);
         steps.start(&self.mirror, tick);
         for (node, step) in steps.take_due(&self.mirror, tick) {
             context.send_step(node, step);
@@ -426,7 +447,7 @@ mod tests {
     #[test]
     fn a_learner_that_answers_is_stuck_until_it_fills() {
         let mut sample = Sample::new(4, 1);
-        sample.add(&nodes(&[1, 2, 3]));
+        sample.add_group(&nodes(&[1, 2, 3]));
         sample.set_state(3, NodeState::Leaving);
         sample.plan();
         let ((mirror, layout), mut steps) = (sample.mirror_and_layout(), StepQueue::default());
@@ -434,7 +455,7 @@ mod tests {
         let mut report = Report::default();
         (report.group, report.learners) = (GroupId::new(1), vec![Filling::default()]);
         for tick in 0..2 * STUCK_TICKS {
-            steps.retire(&mirror, tick);
+            steps.end_stale_steps(&mirror, tick);
             steps.start(&mirror, tick);
             steps.on_report(&report, tick);
             let is_held = matches!(steps.obstacle(report.group), Some(Obstacle::Held(_)));
@@ -446,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filling_that_begins_again_and_again_is_stuck() {
+    fn a_fill_that_keeps_restarting_makes_no_progress() {
         let mut fill = FillProgress::default();
         let rounds = [(); 5].map(|()| [0, 5, 9].map(|bytes| fill.advance(bytes)).contains(&true));
         assert_eq!(rounds, [true, true, true, false, false]);
@@ -454,9 +475,9 @@ mod tests {
     }
 
     #[test]
-    fn a_bounded_number_of_groups_is_asked_at_once() {
+    fn active_query_steps_are_bounded() {
         let mut sample = Sample::new(9, 1);
-        sample.create(900, 1).unwrap();
+        sample.create_groups(900, 1).unwrap();
         for placement in &mut sample.placements[1..] {
             placement.wanted.made_for = None;
         }

@@ -47,17 +47,17 @@ impl Departure {
     /// Transfers leaderships if the node table says that this node is draining or leaving. If the node is leaving, also
     /// reports the remaining replicas. Called periodically.
     ///
-    /// `has_invited` is true while this shard is creating a replica at the request of a group's leader. That replica
-    /// counts as remaining.
+    /// `is_creating_replica` is true while this shard is creating a replica at the request of a group's leader. That
+    /// replica counts as remaining.
     pub(crate) fn drain_or_leave<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
         nodes: &NodeTableCopy<S::Disk>,
         repairs: &Repairs,
-        has_invited: bool,
+        is_creating_replica: bool,
     ) {
-        let is_shedding = context.nodes.is_shedding(context.node);
+        let is_shedding = context.nodes.sheds_leadership(context.node);
         if std::mem::replace(&mut self.was_shedding, is_shedding) || is_shedding {
             for group in groups.values_mut() {
                 group.replica.set_reluctant(is_shedding);
@@ -68,7 +68,7 @@ impl Departure {
             false => self.transfer_backoffs.clear(),
         }
         if context.is_leaving() {
-            self.report_replicas(groups, context, nodes, repairs, has_invited);
+            self.report_replicas(groups, context, nodes, repairs, is_creating_replica);
         }
     }
 
@@ -87,7 +87,7 @@ impl Departure {
             .retain(|_, (next_tick, _)| tick < *next_tick + SHEDDING_PAUSE_TICKS_MAX);
         for group in groups.values_mut().filter(|group| group.is_leading()) {
             let voters = group.replica.configuration().voters.iter();
-            let successors = voters.filter(|voter| !context.nodes.is_shedding(voter.node));
+            let successors = voters.filter(|voter| !context.nodes.sheds_leadership(voter.node));
             let successors: Vec<_> = successors.map(|voter| voter.number).collect();
             let (next_tick, pause_ticks) = self
                 .transfer_backoffs
@@ -117,12 +117,12 @@ impl Departure {
         context: &mut ShardContext<S>,
         nodes: &NodeTableCopy<S::Disk>,
         repairs: &Repairs,
-        has_invited: bool,
+        is_creating_replica: bool,
     ) {
         let damaged = repairs.damaged().iter().map(|damaged| damaged.group);
         let groups = groups.keys().chain(damaged);
         let count = groups.filter(|group| *group != GroupId::SYSTEM).count();
-        let count = count + usize::from(has_invited);
+        let count = count + usize::from(is_creating_replica);
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         let revision = context.nodes.revision.clone();
         if context.facts.shard != ShardId::FIRST {
@@ -131,7 +131,7 @@ impl Departure {
         }
         self.on_replica_count(ShardId::FIRST, revision.clone(), count);
         // Report only once the node table is on disk, so that the node keeps refusing new replicas after a restart.
-        if self.held_count(context) == Some(0) && nodes.is_durable() {
+        if self.total_replica_count(context) == Some(0) && nodes.is_durable() {
             send_to_first_shards(context, &NodeWord::Empty(revision).frame());
         }
     }
@@ -143,7 +143,10 @@ impl Departure {
 
     /// Returns the number of replicas on all shards, not counting group 0. Returns `None` unless every shard has
     /// reported for the current revision of the node table.
-    pub(super) fn held_count<S: Environment>(&self, context: &ShardContext<S>) -> Option<u32> {
+    pub(super) fn total_replica_count<S: Environment>(
+        &self,
+        context: &ShardContext<S>,
+    ) -> Option<u32> {
         let mut counts = (0..context.facts.shard_count).map(|shard| {
             let (revision, count) = self.replica_counts.get(&ShardId::new(shard))?;
             (*revision == context.nodes.revision).then_some(*count)

@@ -32,7 +32,7 @@ impl<D: Disk> NodeTableCopy<D> {
         manifest: &Manifest<D>,
         repairs: &Repairs,
     ) {
-        if let Some(table) = self.dialed_table(system, manifest, repairs) {
+        if let Some(table) = self.peer_table(system, manifest, repairs) {
             self.announce_nodes(system.context, manifest, table);
         }
     }
@@ -56,9 +56,10 @@ impl<D: Disk> NodeTableCopy<D> {
             let own = rows.find(|row| row.incarnation == context.facts.incarnation);
             own.map(|own| own.address.clone())
         };
-        let address = own(&nodes).filter(|now| own(&context.nodes).as_ref() != Some(now));
+        let address =
+            own(&nodes).filter(|address_now| own(&context.nodes).as_ref() != Some(address_now));
         if let Some(text) = address.and_then(|address| context.facts.address_warning(&address)) {
-            context.notices.push(Notice::of_other_address(text));
+            context.notices.push(Notice::of_address_mismatch(text));
         }
         context.notify_siblings(|| SiblingPayload::Membership {
             manifest: Box::new(manifest.current().clone()),
@@ -69,17 +70,17 @@ impl<D: Disk> NodeTableCopy<D> {
 
     /// Returns the node table that this node uses to find its peers, or `None` if no nodes are known. Addresses that an
     /// operator has stored on this node override older addresses in the table.
-    pub(super) fn dialed_table<S: Environment<Disk = D>>(
+    pub(super) fn peer_table<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
         repairs: &Repairs,
     ) -> Option<NodeTable> {
         let mut table = match self.has_table() {
-            true => self.kept.table.clone(),
-            false => self.table_from_replacements(system, manifest, repairs)?,
+            true => self.stored.table.clone(),
+            false => self.legacy_table(system, manifest, repairs)?,
         };
-        for address in &self.kept.addresses {
+        for address in &self.stored.addresses {
             address.apply_to(&mut table.rows);
         }
         Some(table)
@@ -87,7 +88,7 @@ impl<D: Disk> NodeTableCopy<D> {
 
     /// Builds a node table for a node that has not stored one yet. The nodes come from group 0 or else from the
     /// genesis, and the known replacements are applied.
-    fn table_from_replacements<S: Environment<Disk = D>>(
+    fn legacy_table<S: Environment<Disk = D>>(
         &self,
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
@@ -97,10 +98,10 @@ impl<D: Disk> NodeTableCopy<D> {
             Ok(directory) => directory.nodes,
             Err(_) => MapNode::all_of(&find_genesis(system, manifest, repairs)?),
         };
-        for placed in self.known_replacements(system, manifest) {
+        for replacement in self.known_replacements(system, manifest) {
             let mut known = nodes.iter_mut();
-            if let Some(node) = known.find(|node| node.node == placed.node.node) {
-                *node = placed.node;
+            if let Some(node) = known.find(|node| node.node == replacement.node.node) {
+                *node = replacement.node;
             }
         }
         let rows = nodes.iter().map(NodeRow::from).collect();
@@ -134,8 +135,8 @@ impl<D: Disk> NodeTableCopy<D> {
             revision,
             rows,
             given_up,
-            moves: self.kept.moves.clone(),
-            own_moves: self.own_moves,
+            moves: self.stored.moves.clone(),
+            own_move_count: self.own_moves,
         }
     }
 }
@@ -149,7 +150,7 @@ fn find_genesis<S: Environment>(
 ) -> Option<Genesis> {
     let damaged = repairs.find(GroupId::SYSTEM);
     let genesis = match system.replica() {
-        Some(stopped) => stopped.identity.description().options(),
+        Some(replica) => replica.identity.description().options(),
         None => {
             let found = damaged.and_then(|damaged| damaged.genesis.as_ref());
             found.unwrap_or(&manifest.current().genesis)
@@ -176,6 +177,6 @@ pub(crate) fn on_membership<S: Environment>(
     received: NodeManifest,
     nodes: NodeStates,
 ) {
-    manifest.set(context, received);
+    manifest.adopt(context, received);
     set_nodes(context, nodes);
 }

@@ -46,8 +46,12 @@ impl<D: Disk> NodeTableCopy<D> {
         let Ok(replacements) = system.ask(&Places) else {
             return;
         };
-        let kept = stored_replacements(manifest);
-        if kept != replacements && kept.iter().all(|placed| placed.since <= applied) {
+        let stored = stored_replacements(manifest);
+        if stored != replacements
+            && stored
+                .iter()
+                .all(|replacement| replacement.since <= applied)
+        {
             manifest.set_replacements(postcard::to_allocvec(&replacements).ok());
         }
         self.merge_replacements(system, manifest, repairs, replacements);
@@ -64,9 +68,9 @@ impl<D: Disk> NodeTableCopy<D> {
         let serving = group.filter(|group| group.machine.state.is_running());
         let applied = serving.map_or(Index::ZERO, |group| group.machine.host.applied_index());
         let mut replacements = stored_replacements(manifest);
-        replacements.retain(|placed| placed.since > applied);
+        replacements.retain(|replacement| replacement.since > applied);
         replacements.extend_from_slice(&self.replacements);
-        replacements.sort_by_key(|placed| placed.since);
+        replacements.sort_by_key(|replacement| replacement.since);
         replacements
     }
 
@@ -108,13 +112,13 @@ impl<D: Disk> NodeTableCopy<D> {
         replacements: Vec<Placed>,
     ) {
         let mut is_changed = false;
-        for placed in replacements {
-            let number = placed.node.node;
+        for replacement in replacements {
+            let number = replacement.node.node;
             let mut known = self.replacements.iter();
             let known = known.find(|known| known.node.node == number);
-            if known.map(|known| known.since) < Some(placed.since) {
+            if known.map(|known| known.since) < Some(replacement.since) {
                 self.replacements.retain(|known| known.node.node != number);
-                self.replacements.push(placed);
+                self.replacements.push(replacement);
                 is_changed = true;
             }
         }

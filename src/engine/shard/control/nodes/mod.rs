@@ -38,7 +38,7 @@ use crate::shard::control::manifest::Manifest;
 use crate::shard::parts::error::ShardError;
 use crate::shard::parts::{Environment, Notice, Outbox, PeerId};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::journal::node_changes;
+use crate::shard::replica::journal::describe_node_changes;
 use crate::shard::replica::{ColdResult, ShardContext};
 use crate::storage::manifest::{ManifestFiles, ManifestKind};
 use crate::storage::node_manifest::NodeManifest;
@@ -60,11 +60,11 @@ pub(crate) use requests::change_nodes;
 #[derive(Debug)]
 pub struct NodeTableCopy<D: Disk> {
     /// The content of the files: the table, and what this node has learned in addition, such as new addresses.
-    kept: KeptNodes,
+    stored: KeptNodes,
     /// The files that store the copy. `None` while a write is in progress.
     files: Option<ManifestFiles<D>>,
     /// Whether the files are out of date, and the write that updates them has not started yet.
-    is_unwritten: bool,
+    is_dirty: bool,
     /// The records of nodes that got a new data directory, as learned from group 0 and from peers. Used while there is
     /// no table.
     replacements: Vec<Placed>,
@@ -72,7 +72,7 @@ pub struct NodeTableCopy<D: Disk> {
     /// count includes only moves that are recorded on disk, so that a crash cannot lower it.
     own_moves: u32,
     /// The warning about another fork of group 0, if this process has received a table from one.
-    fork: Option<Notice>,
+    fork_warning: Option<Notice>,
 }
 
 impl<D: Disk> NodeTableCopy<D> {
@@ -83,42 +83,43 @@ impl<D: Disk> NodeTableCopy<D> {
         data: &Path,
         own: Incarnation,
     ) -> Result<Self, StorageError> {
-        let (files, chosen) = ManifestFiles::find(disk.clone(), data, ManifestKind::Nodes).await?;
-        let kept = chosen
+        let (files, chosen) =
+            ManifestFiles::open_optional(disk.clone(), data, ManifestKind::Nodes).await?;
+        let stored = chosen
             .as_ref()
             .and_then(|it| KeptNodes::decode(&it.copy.body));
-        let kept: KeptNodes = kept.unwrap_or_default();
+        let stored: KeptNodes = stored.unwrap_or_default();
         Ok(Self {
-            own_moves: kept.moves.of(own),
-            kept,
+            own_moves: stored.moves.of(own),
+            stored,
             files: Some(files),
-            is_unwritten: chosen.is_some_and(|chosen| !chosen.copies_agree),
+            is_dirty: chosen.is_some_and(|chosen| !chosen.copies_agree),
             replacements: Vec::new(),
-            fork: None,
+            fork_warning: None,
         })
     }
 
     /// Returns whether the cluster has other nodes. Without a table, the answer comes from `own`, this node's manifest
     /// (the file with its identity).
     pub(crate) fn has_peers(&self, own: &NodeManifest) -> bool {
-        let has_peers = self.kept.has_peers(own.incarnation);
+        let has_peers = self.stored.has_peers(own.incarnation);
         has_peers.unwrap_or(!own.is_sole_founder())
     }
 
     /// Returns the health warning that other nodes belong to another fork of group 0, if any were seen.
     pub(crate) fn fork_notice(&self) -> Option<Notice> {
-        self.fork.clone()
+        self.fork_warning.clone()
     }
 
     /// Returns whether the copy has a table. Without one, the nodes are derived from the cluster's initial
     /// configuration and from `replacements`.
     pub(super) fn has_table(&self) -> bool {
-        !self.kept.table.rows.is_empty()
+        !self.stored.table.rows.is_empty()
     }
 
     /// Returns whether the files are up to date, with no write pending or in progress.
     pub(super) fn is_durable(&self) -> bool {
-        !self.is_unwritten && self.files.is_some()
+        !self.is_dirty && self.files.is_some()
     }
 
     /// Adopts the table of the local replica of group 0, if it is newer than the copy or belongs to another fork.
@@ -133,7 +134,7 @@ impl<D: Disk> NodeTableCopy<D> {
         let Some(table) = applied_table(system) else {
             return;
         };
-        let own = &self.kept.table.revision;
+        let own = &self.stored.table.revision;
         if table.revision.partial_cmp(own).is_none_or(|it| it.is_gt()) {
             self.adopt_table(system, manifest, repairs, promised, table);
         }
@@ -155,7 +156,7 @@ impl<D: Disk> NodeTableCopy<D> {
         {
             return;
         }
-        let own = self.kept.table.revision.clone();
+        let own = self.stored.table.revision.clone();
         match table.revision.partial_cmp(&own) {
             Some(order) if order.is_gt() => {
                 self.adopt_table(system, manifest, repairs, promised, table)
@@ -183,15 +184,15 @@ impl<D: Disk> NodeTableCopy<D> {
             return;
         }
         let before = match self.has_table() {
-            true => &self.kept.table.rows,
+            true => &self.stored.table.rows,
             false => &system.context.nodes.rows,
         };
-        for text in node_changes(before, &table.rows) {
+        for text in describe_node_changes(before, &table.rows) {
             system.context.record(Code::NodeChanged, &text);
         }
-        let kept = &mut self.kept;
-        kept.adopt(table);
-        kept.end_if_forgotten(system.context.facts.incarnation, promised);
+        let stored = &mut self.stored;
+        stored.adopt(table);
+        stored.end_if_forgotten(system.context.facts.incarnation, promised);
         let frame = self.table_frame(system.context);
         send_to_first_shards(system.context, &frame);
         self.on_changed(system, manifest, repairs);
@@ -204,7 +205,7 @@ impl<D: Disk> NodeTableCopy<D> {
         manifest: &Manifest<D>,
         repairs: &Repairs,
     ) {
-        self.is_unwritten = true;
+        self.is_dirty = true;
         self.update_peers(system, manifest, repairs);
         self.persist(system.context);
     }
@@ -226,7 +227,7 @@ impl<D: Disk> NodeTableCopy<D> {
 
     /// Returns the reason why this node is gone from the cluster, or `None` if it is not gone.
     fn gone_reason<S: Environment<Disk = D>>(&self, context: &ShardContext<S>) -> Option<NodeEnd> {
-        self.kept.end_of(context.facts.incarnation)
+        self.stored.end_of(context.facts.incarnation)
     }
 
     /// Stops the shard with an error if the copy marks this node as gone. Called at startup.
@@ -242,7 +243,7 @@ impl<D: Disk> NodeTableCopy<D> {
     /// requests the upgrade and writes nothing yet.
     pub(crate) fn persist<S: Environment<Disk = D>>(&mut self, context: &mut ShardContext<S>) {
         if context.facts.shard != ShardId::FIRST
-            || !self.is_unwritten
+            || !self.is_dirty
             || !context.format.request(Rules::MEMBERS)
         {
             return;
@@ -250,11 +251,11 @@ impl<D: Disk> NodeTableCopy<D> {
         let Some(mut files) = self.files.take() else {
             return;
         };
-        self.is_unwritten = false;
-        let body = self.kept.encode();
+        self.is_dirty = false;
+        let body = self.stored.encode();
         let inbox = context.cold.clone();
         context.log.disk().clone().spawn(Box::pin(async move {
-            let result = files.rewrite(body).await;
+            let result = files.repair_and_replace(body).await;
             inbox.push(ColdResult::NodeTableWritten { files, result });
         }));
     }
@@ -269,9 +270,9 @@ impl<D: Disk> NodeTableCopy<D> {
     ) {
         self.files = Some(files);
         match result {
-            Ok(()) if self.is_unwritten => return self.persist(context),
+            Ok(()) if self.is_dirty => return self.persist(context),
             Ok(()) => {}
-            Err(error) if is_disk_full(&error) => self.is_unwritten = true,
+            Err(error) if is_disk_full(&error) => self.is_dirty = true,
             Err(error) => return context.fail(error.into()),
         }
         match self.gone_reason(context) {
@@ -293,8 +294,8 @@ impl<D: Disk> NodeTableCopy<D> {
         );
         let (code, group) = (Code::GroupForked, Some(GroupId::SYSTEM));
         let notice = Notice { code, group, text };
-        let known = self.fork.replace(notice.clone());
-        if known.as_ref() != Some(&notice) {
+        let previous = self.fork_warning.replace(notice.clone());
+        if previous.as_ref() != Some(&notice) {
             context.notices.push(notice);
         }
     }
@@ -308,7 +309,7 @@ impl<D: Disk> NodeTableCopy<D> {
         if context.facts.shard != ShardId::FIRST || !self.has_table() {
             return Vec::new();
         }
-        NodeWord::Table(self.kept.table.clone()).frame()
+        NodeWord::Table(self.stored.table.clone()).frame()
     }
 }
 
@@ -333,8 +334,8 @@ pub(super) fn send_to_first_shards<S: Environment>(context: &mut ShardContext<S>
 
 /// Sends `frame` to the peer `to`, but only if that peer is a shard 0 and its binary supports node tables.
 fn send_to_first_shard<S: Environment>(context: &mut ShardContext<S>, to: PeerId, frame: &[u8]) {
-    let understands = context.peers.newest_rules_of(to.node) >= Some(Rules::MEMBERS);
-    if to.shard == ShardId::FIRST && understands && !frame.is_empty() {
+    let supports_tables = context.peers.newest_rules_of(to.node) >= Some(Rules::MEMBERS);
+    if to.shard == ShardId::FIRST && supports_tables && !frame.is_empty() {
         context.outbox.send_peer(to, frame);
     }
 }

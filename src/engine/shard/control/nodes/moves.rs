@@ -34,7 +34,7 @@ use margay_wire::hello::Counts;
 use margay_wire::refusal::Refusal;
 
 /// How long a node counts as recently heard after its connection has ended: ten minutes, which is enough for a reboot.
-const HEARD_LATELY_TICKS: u64 = 60_000;
+const RECENTLY_HEARD_TICKS: u64 = 60_000;
 
 /// How long after this node's start `find_copied_node` counts all other nodes as recently heard: two seconds, so that
 /// the running nodes have time to connect.
@@ -59,21 +59,25 @@ pub(crate) fn node_locations<S: Environment>(
         .contested(context)
         .into_iter()
         .filter(|_| context.rules() >= Rules::TRUST);
-    let contested = contested.filter_map(|node| nodes.row_numbered(node));
+    let contested = contested.filter_map(|node| nodes.row_by_node(node));
     let mut keys = 1..;
-    let mut keyed = |row: &NodeRow| probe_address(keys.next().unwrap_or_default(), row);
+    let mut to_probe = |row: &NodeRow| probe_address(keys.next().unwrap_or_default(), row);
     NodeLocations {
-        own: nodes.row_of(own).map(|row| probe_address(0, row)),
-        counts: Counts::new(nodes.own_moves, nodes.recovery_count()),
-        is_moved: nodes.row_of(own).is_some_and(|it| it.move_count > 0),
+        own: nodes
+            .row_by_incarnation(own)
+            .map(|row| probe_address(0, row)),
+        counts: Counts::new(nodes.own_move_count, nodes.recovery_count()),
+        is_moved: nodes
+            .row_by_incarnation(own)
+            .is_some_and(|it| it.move_count > 0),
         has_moves: nodes
             .rows
             .iter()
             .chain(&nodes.given_up)
             .any(|it| it.move_count > 0),
-        given_up: given_up.map(&mut keyed).collect(),
-        contested: contested.map(&mut keyed).collect(),
-        moved_away: twins.displaced(context),
+        given_up: given_up.map(&mut to_probe).collect(),
+        contested: contested.map(&mut to_probe).collect(),
+        moved_away: twins.to_disconnect(context),
     }
 }
 
@@ -97,17 +101,17 @@ fn probe_address(key: u16, row: &NodeRow) -> PeerAddress {
 /// is left out if a current node has taken over its address.
 pub(super) fn given_up(table: &NodeTable) -> Vec<NodeRow> {
     let was_recovered = !table.revision.history.recoveries().is_empty();
-    let is_given_up = |row: &&NodeRow| match row.end {
+    let is_excluded = |row: &&NodeRow| match row.end {
         Some(NodeEnd::GivenUp) => true,
         Some(NodeEnd::Replaced | NodeEnd::Removed) => was_recovered,
         Some(_) | None => false,
     };
-    let is_vacant = |row: &&NodeRow| table.members().all(|it| it.address != row.address);
+    let is_address_free = |row: &&NodeRow| table.members().all(|it| it.address != row.address);
     table
         .rows
         .iter()
-        .filter(is_given_up)
-        .filter(is_vacant)
+        .filter(is_excluded)
+        .filter(is_address_free)
         .cloned()
         .collect()
 }
@@ -139,10 +143,14 @@ impl<D: Disk> NodeTableCopy<D> {
             .iter()
             .filter(|it| it.incarnation != own || it.life == boot_id)
         {
-            let is_member = system.context.nodes.row_of(confirmed.incarnation).is_some();
+            let is_member = system
+                .context
+                .nodes
+                .row_by_incarnation(confirmed.incarnation)
+                .is_some();
             is_changed |= is_member
                 && self
-                    .kept
+                    .stored
                     .moves
                     .raise(confirmed.incarnation, confirmed.count);
         }
@@ -152,11 +160,11 @@ impl<D: Disk> NodeTableCopy<D> {
         if !self.is_durable() && !moves.is_empty() {
             return Err(NOT_READY);
         }
-        if self.is_durable() && self.own_moves < self.kept.moves.of(own) {
-            self.own_moves = self.kept.moves.of(own);
+        if self.is_durable() && self.own_moves < self.stored.moves.of(own) {
+            self.own_moves = self.stored.moves.of(own);
             self.update_peers(system, manifest, repairs);
         }
-        Ok(Some(self.kept.moves.clone()))
+        Ok(Some(self.stored.moves.clone()))
     }
 
     /// Records the move count that a peer has stated in its handshake. Does nothing except on shard 0.
@@ -169,8 +177,8 @@ impl<D: Disk> NodeTableCopy<D> {
         count: u32,
     ) {
         if system.context.facts.shard == ShardId::FIRST
-            && let Some(row) = system.context.nodes.row_numbered(node)
-            && self.kept.moves.raise(row.incarnation, count)
+            && let Some(row) = system.context.nodes.row_by_node(node)
+            && self.stored.moves.raise(row.incarnation, count)
         {
             self.on_changed(system, manifest, repairs);
         }
@@ -190,18 +198,19 @@ pub(crate) fn find_copied_node<S: Environment>(
     let (tick, nodes) = (context.alarms.tick(), &context.nodes);
 
     let is_heard = |it: &&NodeRow| {
-        it.node != context.node && (tick < STARTING_TICKS || was_heard_lately(context, it.node))
+        it.node != context.node && (tick < STARTING_TICKS || was_heard_recently(context, it.node))
     };
-    let is_kept = |row: &&NodeRow| table.members().any(|it| it.incarnation == row.incarnation);
+    let is_member_in_table =
+        |row: &&NodeRow| table.members().any(|it| it.incarnation == row.incarnation);
     // The recoveries in `table` that are new to this node.
-    let unknown = table
+    let new_recoveries = table
         .revision
         .history
         .recoveries_since(nodes.revision.history.number())?;
     // Whether `table` no longer lists this node as a member, for whatever reason.
-    let is_given_up = !nodes
-        .row_numbered(context.node)
-        .is_some_and(|it| is_kept(&it));
+    let is_excluded = !nodes
+        .row_by_node(context.node)
+        .is_some_and(|it| is_member_in_table(&it));
     let has_moved = |own: &&NodeRow| {
         table
             .row_of(own.incarnation)
@@ -209,12 +218,12 @@ pub(crate) fn find_copied_node<S: Environment>(
     };
     // If `table` drops this node and shows a move that this node has not heard of, assume a copy. The original of the
     // moved node may still run at its old address, however long it has been silent.
-    if is_given_up && let Some(moved) = nodes.rows.iter().find(has_moved) {
+    if is_excluded && let Some(moved) = nodes.rows.iter().find(has_moved) {
         return Some(moved.node);
     }
-    let keeper = unknown
+    let keeper = new_recoveries
         .first()
-        .and_then(|it| nodes.row_numbered(it.ballot.keeper()));
+        .and_then(|it| nodes.row_by_node(it.ballot.keeper()));
     let original = match keeper {
         // The recovery names this node as its keeper, yet this node does not know it. Either a copy was recovered, or
         // this node was restarted from an older disk. Assume a copy if this node still hears a node that `table` drops.
@@ -222,21 +231,21 @@ pub(crate) fn find_copied_node<S: Environment>(
             .rows
             .iter()
             .filter(is_heard)
-            .any(|it| !is_kept(&it))
+            .any(|it| !is_member_in_table(&it))
             .then_some(own),
         Some(keeper) => Some(keeper).filter(is_heard),
         // The keeper is not in this node's table. If `table` keeps this node as a member, adopting it is harmless.
         // Otherwise, suspect any member of `table` that was heard recently.
-        None if !is_given_up => None,
-        None => nodes.rows.iter().filter(is_kept).find(is_heard),
+        None if !is_excluded => None,
+        None => nodes.rows.iter().filter(is_member_in_table).find(is_heard),
     };
     original.map(|it| it.node)
 }
 
-fn was_heard_lately<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
+fn was_heard_recently<S: Environment>(context: &ShardContext<S>, node: NodeId) -> bool {
     context.peers.was_connected_since(
         node,
-        context.alarms.tick().saturating_sub(HEARD_LATELY_TICKS),
+        context.alarms.tick().saturating_sub(RECENTLY_HEARD_TICKS),
     )
 }
 
@@ -251,10 +260,10 @@ pub(crate) fn is_suspect<S: Environment>(
 ) -> bool {
     let nodes = &context.nodes;
     let moves = nodes
-        .row_numbered(node)
+        .row_by_node(node)
         .map_or(0, |it| it.move_count)
         .max(nodes.confirmed_moves(node));
     let is_ahead = counts.moves > moves || counts.recoveries > nodes.recovery_count();
     // Before cluster version `Rules::TRUST`, the node's address is not probed, so the suspicion could never be cleared.
-    is_ahead && context.rules() >= Rules::TRUST && was_heard_lately(context, node)
+    is_ahead && context.rules() >= Rules::TRUST && was_heard_recently(context, node)
 }

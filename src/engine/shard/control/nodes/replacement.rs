@@ -19,7 +19,7 @@
 
 use super::applied_table;
 use super::requests::{change_nodes, is_connected};
-use crate::shard::control::bootstrap::Founding;
+use crate::shard::control::bootstrap::BootstrapState;
 use crate::shard::control::changes::Changes;
 use crate::shard::control::manifest::Manifest;
 use crate::shard::control::nodes::NodeTableCopy;
@@ -40,7 +40,7 @@ pub(crate) enum JoinOutcome {
     /// The request is finished, with this answer.
     Answered(NodeReplaced),
     /// The write of the manifest has started. The index is that of the entry of group 0 that admitted the node.
-    Begun(Index),
+    WriteStarted(Index),
     /// The request must be repeated, because another write of the manifest is in progress.
     Waiting,
 }
@@ -52,7 +52,7 @@ impl<D: Disk> NodeTableCopy<D> {
         &self,
         system: &mut SystemGroup<'_, S>,
         manifest: &mut Manifest<D>,
-        founding: &mut Founding,
+        founding: &mut BootstrapState,
         welcome: Welcome,
     ) -> JoinOutcome {
         if let Formation::Member {
@@ -87,15 +87,15 @@ impl<D: Disk> NodeTableCopy<D> {
             return JoinOutcome::Answered(NodeReplaced::OtherCluster { cluster, name });
         }
         founding.reserve_for_joining(welcome.cluster, welcome.name.clone());
-        let is_begun = manifest.try_write_in_format(system, format_of(Rules::HEALING), |it| {
+        let has_started = manifest.try_write_in_format(system, format_of(Rules::HEALING), |it| {
             it.cluster = welcome.cluster;
             it.cluster_name = welcome.name;
             it.node = welcome.node;
             it.founders = welcome.founders;
             it.created_up_to = welcome.since;
         });
-        match is_begun {
-            true => JoinOutcome::Begun(welcome.since),
+        match has_started {
+            true => JoinOutcome::WriteStarted(welcome.since),
             false => JoinOutcome::Waiting,
         }
     }
@@ -125,14 +125,14 @@ pub(crate) fn replace_directory<S: Environment>(
     }
     let nodes = system.ask(&Directory)?.nodes;
     let replacements = system.ask(&Places)?;
-    let placed = replacements.into_iter().find(|it| it.node == new);
-    if let Some(placed) = placed {
+    let replacement = replacements.into_iter().find(|it| it.node == new);
+    if let Some(replacement) = replacement {
         return Ok(NodeReplaced::InForce(Welcome {
             cluster: manifest.current().cluster,
             name: manifest.current().cluster_name.clone(),
             founders: manifest.current().founders,
             node: new.node,
-            since: placed.since,
+            since: replacement.since,
             nodes,
         }));
     }

@@ -35,19 +35,19 @@ impl<D: Disk> NodeTableCopy<D> {
         system: &mut SystemGroup<'_, S>,
         manifest: &Manifest<D>,
         repairs: &Repairs,
-        leaving: &Departure,
+        departure: &Departure,
     ) -> KnownNodes {
         let table = self
-            .dialed_table(system, manifest, repairs)
+            .peer_table(system, manifest, repairs)
             .unwrap_or_default();
         let mut known = KnownNodes::new(
             system.context.cluster,
             system.context.facts.incarnation,
             table,
         );
-        known.former.clone_from(&self.kept.former);
+        known.former.clone_from(&self.stored.former);
         known.machines = system.context.machine_offers();
-        known.held_count = leaving.held_count(system.context);
+        known.held_count = departure.total_replica_count(system.context);
         known
     }
 
@@ -61,7 +61,7 @@ impl<D: Disk> NodeTableCopy<D> {
         AddressesSet(addresses): AddressesSet,
     ) -> Result<Result<(), NodeRefusal>, Refusal> {
         let table = self
-            .dialed_table(system, manifest, repairs)
+            .peer_table(system, manifest, repairs)
             .ok_or(Refusal::NotFormed)?;
         if system.context.rules() < Rules::MEMBERS && !system.context.format.covers(Rules::MEMBERS)
         {
@@ -80,10 +80,10 @@ impl<D: Disk> NodeTableCopy<D> {
             return Ok(Ok(()));
         }
         if !newer.is_empty() {
-            let kept = &mut self.kept.addresses;
+            let stored = &mut self.stored.addresses;
             for new in newer {
-                kept.retain(|old| old.incarnation != new.incarnation);
-                kept.push(new);
+                stored.retain(|old| old.incarnation != new.incarnation);
+                stored.push(new);
             }
             self.on_changed(system, manifest, repairs);
         }
@@ -97,7 +97,7 @@ impl<D: Disk> NodeTableCopy<D> {
         changes: &mut Changes,
         manifest: &Manifest<D>,
     ) {
-        let addresses = &self.kept.addresses;
+        let addresses = &self.stored.addresses;
         if !addresses.is_empty() {
             let change = NodeChange::Move(addresses.clone());
             // Ignore the result. The call fails on all nodes but the leader, and the next call retries.
@@ -133,24 +133,24 @@ pub(crate) fn change_nodes<S: Environment>(
         Ok(rows) => rows,
         Err(refusal) => return Ok(Err(refusal)),
     };
-    let is_in_force = rows == before.rows;
-    let mut moves = Vec::new();
+    let is_applied = rows == before.rows;
+    let mut replica_moves = Vec::new();
     if let NodeChange::Leave(node) = change
-        && let Some(row) = before.row_of(node).filter(|_| !is_in_force)
+        && let Some(row) = before.row_of(node).filter(|_| !is_applied)
     {
         match changes.plan_leave(system, row.node)? {
-            Ok(planned) => moves = planned,
+            Ok(planned) => replica_moves = planned,
             Err(refusal) => return Ok(Err(NodeRefusal::Groups(refusal))),
         }
     }
-    if !is_in_force && !is_plan {
+    if !is_applied && !is_plan {
         system.propose(None, &change)?;
         changes.on_node_change_proposed(system);
         return Err(NOT_READY);
     }
     let mut changed = NodeChanged::new(NodeTable::new(before.revision, rows));
-    changed.moves = moves;
-    if is_in_force && let NodeChange::Join { incarnation, .. } = change {
+    changed.moves = replica_moves;
+    if is_applied && let NodeChange::Join { incarnation, .. } = change {
         changed.welcome = welcome(manifest, &changed.table, incarnation);
     }
     Ok(Ok(changed))

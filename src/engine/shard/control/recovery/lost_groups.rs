@@ -5,7 +5,7 @@
 //! restarts empty on one node, and the restart is added to its *history* (its list of forced recoveries). Group 0, the
 //! metadata group, then adds the other replicas.
 //!
-//! If group 0 itself has lost the entries that created groups, `skip_group_numbers` keeps their ids from being reused.
+//! If group 0 itself has lost the entries that created groups, `skip_group_ids` keeps their ids from being reused.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::control::SystemGroup;
@@ -54,11 +54,11 @@ pub(crate) fn plan_restart<S: Environment>(
     // The group's log indexes start over, but its serial numbers, such as fencing tokens, must keep growing. The high
     // part of those numbers is the *era*, so raise it. Add two for each known recovery: one for that recovery, and one
     // in case the group had another that it never reported to group 0.
-    let first = settings.as_deref().and_then(Settings::decode);
-    let first = first.filter(|_| system.context.rules() >= Rules::READERS);
-    let later =
-        first.map(|it| it.encode_in_era(it.era().saturating_add(recoveries.saturating_mul(2))));
-    new_replica.set_settings(&later.or(settings));
+    let initial = settings.as_deref().and_then(Settings::decode);
+    let initial = initial.filter(|_| system.context.rules() >= Rules::READERS);
+    let in_new_era =
+        initial.map(|it| it.encode_in_era(it.era().saturating_add(recoveries.saturating_mul(2))));
+    new_replica.set_settings(&in_new_era.or(settings));
     Ok(Ok(new_replica))
 }
 
@@ -74,7 +74,7 @@ fn reported_history<S: Environment>(
 
 /// Proposes that group 0 skip some group ids. Used after a forced recovery of group 0, because the entries that were
 /// lost may have assigned those ids.
-pub(crate) fn skip_group_numbers<S: Environment>(
+pub(crate) fn skip_group_ids<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
     request: GroupsCountOn,

@@ -48,42 +48,42 @@ impl SystemHistory {
         // use only the last recovery. This may roll back too little, which is the safe direction. A missing replica is
         // reported and replaced, whereas a replica that is created twice could vote twice.
         let last = history.recoveries().last().map(std::slice::from_ref);
-        let since = history
+        let new_recoveries = history
             .recoveries_since(recorded)
             .or(last)
             .unwrap_or_default();
-        let kept = since
+        let last_kept = new_recoveries
             .iter()
             .map(|recovery| recovery.kept)
             .min()
             .unwrap_or_default();
         // A node that has just joined has recorded the index of the entry that admitted it, but no history yet. The
         // recoveries happened before it joined, so keep its index.
-        let own = system
+        let own_row = system
             .context
             .nodes
-            .row_of(system.context.facts.incarnation);
+            .row_by_incarnation(system.context.facts.incarnation);
         let NodeManifest {
             created_up_to,
             promised_ballot,
             ..
         } = *manifest.current();
-        let is_new = recorded == 0
+        let has_just_joined = recorded == 0
             && promised_ballot == Ballot::default()
-            && own.is_some_and(|it| it.since == created_up_to);
-        let kept = if is_new {
-            kept.max(created_up_to)
+            && own_row.is_some_and(|it| it.since == created_up_to);
+        let last_kept = if has_just_joined {
+            last_kept.max(created_up_to)
         } else {
-            kept
+            last_kept
         };
-        let shared = kept.min(manifest.current().created_up_to);
+        let rollback_index = last_kept.min(manifest.current().created_up_to);
         manifest.try_write(system, |manifest| {
             manifest.created_history = history.number();
-            if kept < manifest.created_up_to {
-                manifest.created_up_to = kept;
+            if last_kept < manifest.created_up_to {
+                manifest.created_up_to = last_kept;
                 manifest.created_stamp = Stamp::new(0);
             }
         });
-        Self::RollingBack(shared)
+        Self::RollingBack(rollback_index)
     }
 }

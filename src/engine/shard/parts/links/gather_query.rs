@@ -17,7 +17,7 @@ pub(crate) enum GatherQuery {
     /// Asks for the leader of each group.
     Leaders,
     /// Asks how many replicas have not yet been upgraded to the versions that the cluster has set.
-    Behind,
+    OutdatedReplicas,
     /// Asks for the state of the shard's log.
     Logs,
     /// Asks for the state of the connections to other nodes, and for the groups that are in joint consensus.
@@ -37,7 +37,7 @@ pub(crate) enum GatherPart {
     /// The groups whose leader the shard knows, each with that leader.
     Leaders(Vec<(GroupId, LeaderHint)>),
     /// The number of the shard's replicas that have not been upgraded yet.
-    Behind(u32),
+    OutdatedReplicas(u32),
     /// The state of the shard's log.
     Logs(Box<LogsReport>),
     /// The state of the shard's connections to other nodes, and its groups that are in joint consensus.
@@ -57,7 +57,7 @@ pub(crate) struct StatusPart {
     /// size.
     pub(crate) groups: Vec<GroupStatus>,
     /// The first group after this page, if there is one.
-    pub(crate) more_from: Option<GroupId>,
+    pub(crate) next_page_from: Option<GroupId>,
     /// The problems of the shard.
     pub(crate) health: Vec<HealthReason>,
     /// The groups that have or had a replica on this shard. The second element is `None` if the replica is present,
@@ -79,7 +79,7 @@ macro_rules! parts {
 parts! {
     status: Status -> StatusPart;
     leaders: Leaders -> Vec<(GroupId, LeaderHint)>;
-    behind: Behind -> u32;
+    behind: OutdatedReplicas -> u32;
     logs: Logs -> Box<LogsReport>;
     quorums: Quorums -> QuorumsReport;
     times: Times -> CommandTimes;

@@ -83,7 +83,7 @@ pub(crate) enum SiblingPayload {
     DiskRollback,
     /// From shard 0: a disk rollback may have erased replicas that this node had created. Any replica that group 0
     /// ordered at or before this log index may be affected.
-    CreationsDoubted(Index),
+    ReplicasMaybeErased(Index),
     /// From shard 0: the cluster version and the versions of the state machines, to which groups should upgrade.
     Versions(Versions),
     /// From shard 0: the placement policies of all groups.
@@ -117,7 +117,7 @@ pub(crate) enum SiblingPayload {
     ///
     /// * To shard 0: the `NodeId` is the destination. `None` means the leader of group 0.
     /// * From shard 0: the `NodeId` is the source.
-    Step(Option<NodeId>, Box<StepWord>),
+    MembershipStep(Option<NodeId>, Box<StepWord>),
     /// From shard 0: a copy of the cluster map, which clients use to route requests. The receiver serves this copy
     /// whenever shard 0 is unresponsive.
     MapCopy(Arc<ClusterMap>),

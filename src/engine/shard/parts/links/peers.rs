@@ -27,8 +27,8 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 struct Link {
     /// The encoded Raft messages that wait for the end of the turn.
-    gathered: Vec<u8>,
-    messages: MessagesWriter,
+    pending_bytes: Vec<u8>,
+    writer: MessagesWriter,
     /// Whether the peer has the disk space and memory to accept commands, according to its last report. `None` before
     /// the first report.
     has_space: Option<bool>,
@@ -56,7 +56,7 @@ pub(crate) struct Peers {
     /// The number of shards of each node. There are few nodes, so a linear search is enough.
     shards: Vec<(NodeId, u16)>,
     /// The newest cluster version (`Rules`) that each node supports, as it last reported.
-    offers: Vec<(NodeId, Rules)>,
+    newest_rules: Vec<(NodeId, Rules)>,
     /// The open connections, sorted by peer.
     links: Vec<(PeerId, Link)>,
     /// The number of connected peers that accept no commands, according to their last report.
@@ -80,7 +80,7 @@ impl Peers {
     ) {
         self.shards = nodes.iter().map(|node| (node.node, node.shards)).collect();
         let addresses = nodes.iter().flat_map(|node| {
-            sharing_shards(own, own_count, node.shards).map(|shard| PeerAddress {
+            overlapping_shards(own, own_count, node.shards).map(|shard| PeerAddress {
                 peer: PeerId {
                     node: node.node,
                     shard,
@@ -111,15 +111,15 @@ impl Peers {
     }
 
     /// Records the newest rules (cluster version) that a node supports.
-    pub(crate) fn on_offer(&mut self, node: NodeId, newest: Rules) {
-        self.offers.retain(|(known, _)| *known != node);
-        self.offers.push((node, newest));
+    pub(crate) fn on_newest_rules(&mut self, node: NodeId, newest: Rules) {
+        self.newest_rules.retain(|(known, _)| *known != node);
+        self.newest_rules.push((node, newest));
     }
 
     /// Returns the newest rules (cluster version) that a node supports, or `None` if the node is not connected.
     pub(crate) fn newest_rules_of(&self, node: NodeId) -> Option<Rules> {
         let is_up = self.links.iter().any(|(peer, _)| peer.node == node);
-        let found = self.offers.iter().find(|(known, _)| *known == node);
+        let found = self.newest_rules.iter().find(|(known, _)| *known == node);
         // A node that has reported no version is assumed to support the same versions as this binary.
         is_up.then(|| found.map_or(Rules::NEWEST, |(_, newest)| *newest))
     }
@@ -128,8 +128,8 @@ impl Peers {
     /// may have restarted.
     pub(crate) fn on_up(&mut self, peer: PeerId, tick: u64) {
         let link = Link {
-            gathered: Vec::new(),
-            messages: MessagesWriter::new(),
+            pending_bytes: Vec::new(),
+            writer: MessagesWriter::new(),
             has_space: None,
             up_tick: tick,
             heartbeat_tick: None,
@@ -268,7 +268,7 @@ impl Peers {
     /// Called when `group` is about to become quiescent. Returns whether each of `nodes` has sent a shard heartbeat at
     /// or after `tick`. If so, also sets `is_relied_on` for their connections, so that `take_silent` reports them if
     /// their heartbeats stop.
-    pub(crate) fn rely_on(&mut self, nodes: &[NodeId], group: GroupId, tick: u64) -> bool {
+    pub(crate) fn try_rely_on(&mut self, nodes: &[NodeId], group: GroupId, tick: u64) -> bool {
         let is_heard = |node: &NodeId| {
             let heartbeat = self.last_shard_heartbeat(*node, group);
             heartbeat.is_some_and(|heartbeat| heartbeat >= tick)
@@ -329,7 +329,7 @@ impl Peers {
     pub(crate) fn send(&mut self, node: NodeId, envelope: Envelope, message: &Message) {
         let peer = self.peer_of(node, envelope.group);
         if let Some(link) = self.link_mut(peer) {
-            link.messages.push(&mut link.gathered, envelope, message);
+            link.writer.push(&mut link.pending_bytes, envelope, message);
         }
     }
 
@@ -342,13 +342,13 @@ impl Peers {
         outbox: &mut impl Outbox,
     ) -> bool {
         let peer = self.peer_of(node, message.envelope.group);
-        let is_there = self.link(peer).is_some();
-        if is_there {
+        let is_connected = self.link(peer).is_some();
+        if is_connected {
             self.scratch.clear();
             write_chains(&mut self.scratch, &[message]);
             outbox.send_peer(peer, &self.scratch);
         }
-        is_there
+        is_connected
     }
 
     /// Asks a node to create a replica. Does nothing if the node is not connected; the leader asks again later.
@@ -386,7 +386,7 @@ impl Peers {
 
     /// Sends a message about log entries that a damaged replica lacks. It is either the request for them, or the answer
     /// with the entries in `records`.
-    pub(crate) fn send_missing(
+    pub(crate) fn send_missing_entries(
         &mut self,
         peer: PeerId,
         missing: &Missing,
@@ -416,7 +416,7 @@ impl Peers {
     }
 
     /// Sends a member a message about the transfer of a checkpoint (Raft's InstallSnapshot).
-    pub(crate) fn send_stream(
+    pub(crate) fn send_checkpoint(
         &mut self,
         node: NodeId,
         message: &StreamWord<'_>,
@@ -499,14 +499,14 @@ impl Peers {
     /// Drops the messages for a peer whose send queue is full.
     pub(crate) fn flush(&mut self, outbox: &mut impl Outbox) {
         for (peer, link) in &mut self.links {
-            if link.messages.is_open() {
-                link.messages.close(&mut link.gathered);
+            if link.writer.is_open() {
+                link.writer.close(&mut link.pending_bytes);
             }
             let has_capacity = outbox.peer_backlog_bytes(*peer) < PEER_BACKLOG_BYTES_MAX;
-            if !link.gathered.is_empty() && has_capacity {
-                outbox.send_peer(*peer, &link.gathered);
+            if !link.pending_bytes.is_empty() && has_capacity {
+                outbox.send_peer(*peer, &link.pending_bytes);
             }
-            link.gathered.clear();
+            link.pending_bytes.clear();
         }
     }
 }
@@ -516,7 +516,7 @@ impl Peers {
 ///
 /// On each node, a group belongs to the shard whose number is the group's id modulo the number of shards. So two shards
 /// can have a group in common if their numbers are equal modulo the greatest common divisor of the two counts.
-fn sharing_shards(own: ShardId, own_count: u16, count: u16) -> impl Iterator<Item = ShardId> {
+fn overlapping_shards(own: ShardId, own_count: u16, count: u16) -> impl Iterator<Item = ShardId> {
     let (mut divisor, mut remainder) = (own_count.max(1), count.max(1));
     while remainder > 0 {
         (divisor, remainder) = (remainder, divisor % remainder);
@@ -544,11 +544,11 @@ mod tests {
 
     /// An outbox whose peer reads nothing, so that the backlog only grows.
     #[derive(Default)]
-    struct Stuck {
+    struct StuckOutbox {
         backlog_bytes: u64,
     }
 
-    impl Outbox for Stuck {
+    impl Outbox for StuckOutbox {
         fn send_client(&mut self, _: ConnectionId, _: &[u8]) {}
         fn send_peer(&mut self, _: PeerId, bytes: &[u8]) {
             self.backlog_bytes += bytes.len() as u64;
@@ -566,14 +566,14 @@ mod tests {
 
     /// Appends stop at their backlog limit. Small messages continue up to twice that size, and are then dropped.
     #[test]
-    fn what_waits_for_a_peer_that_takes_nothing_is_bounded() {
+    fn the_backlog_of_a_stuck_peer_is_bounded() {
         let envelope = Envelope {
             group: GROUP,
             from: ReplicaNumber::new(1),
             to: ReplicaNumber::new(2),
         };
         let mut peers = Peers::default();
-        let mut outbox = Stuck::default();
+        let mut outbox = StuckOutbox::default();
         peers.on_up(PEER, 0);
         assert!(peers.route(NODE, envelope, &outbox).is_some());
         outbox.backlog_bytes = PEER_APPEND_BACKLOG_BYTES_MAX as u64;
@@ -603,11 +603,11 @@ mod tests {
         for (here, there) in [(1, 1), (2, 2), (1, 3), (4, 6), (6, 4), (3, 5)] {
             for group in (0..60).map(GroupId::new) {
                 let (own, other) = (group.shard(here), group.shard(there));
-                assert!(sharing_shards(own, here, there).any(|shard| shard == other));
-                assert!(sharing_shards(other, there, here).any(|shard| shard == own));
+                assert!(overlapping_shards(own, here, there).any(|shard| shard == other));
+                assert!(overlapping_shards(other, there, here).any(|shard| shard == own));
             }
             let pairs: usize = (0..here)
-                .map(|own| sharing_shards(ShardId::new(own), here, there).count())
+                .map(|own| overlapping_shards(ShardId::new(own), here, there).count())
                 .sum();
             let needed = (0..u32::from(here) * u32::from(there)).map(|group| {
                 (

@@ -28,39 +28,39 @@ use margay_wire::splitter::Splitter;
 #[derive(Debug)]
 pub(crate) struct ShardOutbox<O> {
     outbox: O,
-    own: ShardId,
+    own_shard: ShardId,
     /// For each sibling, the bytes of the forwarded answers that it has not acknowledged yet.
-    answers: SiblingWindow,
+    forwarded: SiblingWindow,
     /// Copies the responses to operators' commands, so that their outcome can be logged.
     pub(crate) taps: ResponseTaps,
 }
 
 impl<O> ShardOutbox<O> {
-    /// Wraps the outbox of the shard `own`.
-    pub(crate) fn new(outbox: O, own: ShardId) -> Self {
+    /// Wraps the outbox of the shard `own_shard`.
+    pub(crate) fn new(outbox: O, own_shard: ShardId) -> Self {
         Self {
             outbox,
-            own,
-            answers: SiblingWindow::new(FORWARDED_ANSWER_BYTES_MAX),
+            own_shard,
+            forwarded: SiblingWindow::new(FORWARDED_ANSWER_BYTES_MAX),
             taps: ResponseTaps::default(),
         }
     }
 
     /// Called when the shard `by` acknowledges that it has processed `bytes` bytes of forwarded answers.
     pub(crate) fn on_answers_consumed(&mut self, by: ShardId, bytes: usize) {
-        self.answers.release(by, bytes);
+        self.forwarded.release(by, bytes);
     }
 }
 
 impl<O: Outbox> ShardOutbox<O> {
     /// Sends a frame without replacing it. If the frame must be forwarded, and would exceed the limit for that sibling,
     /// closes the connection instead.
-    fn send_now(&mut self, connection: ConnectionId, frame: &[u8]) {
-        if connection.shard == self.own {
+    fn send_or_close(&mut self, connection: ConnectionId, frame: &[u8]) {
+        if connection.shard == self.own_shard {
             self.outbox.send_client(connection, frame);
             return;
         }
-        if !self.answers.try_reserve(connection.shard, frame.len()) {
+        if !self.forwarded.try_reserve(connection.shard, frame.len()) {
             self.close(connection);
             return;
         }
@@ -85,9 +85,9 @@ fn retry_refusal(frame: &[u8]) -> Option<Vec<u8>> {
     let refusal = Refusal::NotReady {
         retry_after_ms: NOT_READY_RETRY_MS,
     };
-    let mut instead = Vec::new();
-    write_refusal(&mut instead, answer.request, decoded.head, &refusal);
-    Some(instead)
+    let mut replacement = Vec::new();
+    write_refusal(&mut replacement, answer.request, decoded.head, &refusal);
+    Some(replacement)
 }
 
 impl<O: Outbox> Outbox for ShardOutbox<O> {
@@ -95,22 +95,22 @@ impl<O: Outbox> Outbox for ShardOutbox<O> {
         self.taps.observe(connection, frame);
         if frame.len() > ANSWER_AT_ONCE_BYTES_MAX
             && !self.has_capacity(connection, frame.len())
-            && let Some(instead) = retry_refusal(frame)
+            && let Some(replacement) = retry_refusal(frame)
         {
-            self.send_now(connection, &instead);
+            self.send_or_close(connection, &replacement);
         } else {
-            self.send_now(connection, frame);
+            self.send_or_close(connection, frame);
         }
     }
 
     /// Returns whether a large answer fits. A part of the limit for each sibling is reserved for small answers and
     /// refusals.
     fn has_capacity(&self, connection: ConnectionId, frame_bytes: usize) -> bool {
-        if connection.shard == self.own {
+        if connection.shard == self.own_shard {
             self.outbox.has_capacity(connection, frame_bytes)
         } else {
             let bytes = frame_bytes + FORWARDED_ANSWER_BYTES_RESERVED;
-            self.answers.has_capacity(connection.shard, bytes)
+            self.forwarded.has_capacity(connection.shard, bytes)
         }
     }
 
@@ -127,7 +127,7 @@ impl<O: Outbox> Outbox for ShardOutbox<O> {
     }
 
     fn close(&mut self, connection: ConnectionId) {
-        if connection.shard == self.own {
+        if connection.shard == self.own_shard {
             self.outbox.close(connection);
         } else {
             let message = SiblingMessage(SiblingPayload::Close(connection));
@@ -140,7 +140,10 @@ impl<O: Outbox> Outbox for ShardOutbox<O> {
     }
 
     fn send_sibling(&mut self, shard: ShardId, message: SiblingMessage) {
-        assert!(shard != self.own, "a shard needs no message to itself");
+        assert!(
+            shard != self.own_shard,
+            "a shard needs no message to itself"
+        );
         self.outbox.send_sibling(shard, message);
     }
 }
@@ -152,15 +155,15 @@ mod tests {
 
     /// Records the frames that left, and the connections that were closed.
     #[derive(Debug, Default)]
-    struct Left {
+    struct RecordingOutbox {
         answered_bytes: usize,
         refused: Vec<(u64, Refusal)>,
         closed: Vec<ConnectionId>,
         is_full: bool,
     }
 
-    impl Left {
-        fn take(&mut self, frame: &[u8]) {
+    impl RecordingOutbox {
+        fn record_frame(&mut self, frame: &[u8]) {
             let mut splitter = Splitter::default();
             let frame = splitter.split(frame).next().unwrap().unwrap();
             match response(frame.body).unwrap().answer {
@@ -170,9 +173,9 @@ mod tests {
         }
     }
 
-    impl Outbox for Left {
+    impl Outbox for RecordingOutbox {
         fn send_client(&mut self, _: ConnectionId, frame: &[u8]) {
-            self.take(frame);
+            self.record_frame(frame);
         }
         fn has_capacity(&self, _: ConnectionId, _: usize) -> bool {
             !self.is_full
@@ -188,7 +191,7 @@ mod tests {
         fn set_peers(&mut self, _: &[PeerAddress]) {}
         fn send_sibling(&mut self, _: ShardId, message: SiblingMessage) {
             if let SiblingPayload::Answer { bytes, .. } = &message.0 {
-                self.take(bytes);
+                self.record_frame(bytes);
             } else if let SiblingPayload::Close(connection) = message.0 {
                 self.closed.push(connection);
             } else {
@@ -197,7 +200,7 @@ mod tests {
         }
     }
 
-    fn at(shard: u16) -> ConnectionId {
+    fn connection_on(shard: u16) -> ConnectionId {
         ConnectionId {
             shard: ShardId::new(shard),
             number: 7,
@@ -211,41 +214,58 @@ mod tests {
         frame
     }
 
-    const AGAIN: Refusal = Refusal::NotReady {
+    const RETRY_LATER: Refusal = Refusal::NotReady {
         retry_after_ms: NOT_READY_RETRY_MS,
     };
 
     #[test]
-    fn a_large_answer_without_room_is_to_be_asked_for_again_and_a_small_one_leaves() {
-        let mut exit = ShardOutbox::new(Left::default(), ShardId::FIRST);
-        exit.send_client(at(0), &answer(1, OUTPUT_BYTES_MAX));
-        exit.outbox.is_full = true;
-        exit.send_client(at(0), &answer(2, OUTPUT_BYTES_MAX));
-        exit.send_client(at(0), &answer(3, 100));
-        assert_eq!(exit.outbox.answered_bytes, OUTPUT_BYTES_MAX + 100);
-        assert_eq!(exit.outbox.refused, [(2, AGAIN)]);
-        assert!(exit.outbox.closed.is_empty());
+    fn a_full_queue_refuses_large_answers_but_sends_small_ones() {
+        let mut wrapper = ShardOutbox::new(RecordingOutbox::default(), ShardId::FIRST);
+        wrapper.send_client(connection_on(0), &answer(1, OUTPUT_BYTES_MAX));
+        wrapper.outbox.is_full = true;
+        wrapper.send_client(connection_on(0), &answer(2, OUTPUT_BYTES_MAX));
+        wrapper.send_client(connection_on(0), &answer(3, 100));
+        assert_eq!(wrapper.outbox.answered_bytes, OUTPUT_BYTES_MAX + 100);
+        assert_eq!(wrapper.outbox.refused, [(2, RETRY_LATER)]);
+        assert!(wrapper.outbox.closed.is_empty());
     }
 
     /// The client's own shard hangs. Answers are sent up to the limit, later ones are postponed, and in the end the
     /// connection is closed.
     #[test]
-    fn a_sibling_that_takes_no_answers_is_given_so_many_and_no_more() {
-        let mut exit = ShardOutbox::new(Left::default(), ShardId::FIRST);
+    fn answers_forwarded_to_a_hung_sibling_are_limited() {
+        let mut wrapper = ShardOutbox::new(RecordingOutbox::default(), ShardId::FIRST);
         let frame = answer(1, OUTPUT_BYTES_MAX);
-        while exit.outbox.closed.is_empty() {
-            exit.send_client(at(1), &frame);
+        while wrapper.outbox.closed.is_empty() {
+            wrapper.send_client(connection_on(1), &frame);
         }
-        assert_eq!(exit.outbox.closed, [at(1)]);
-        let most = (FORWARDED_ANSWER_BYTES_MAX - FORWARDED_ANSWER_BYTES_RESERVED) / frame.len();
-        assert_eq!(exit.outbox.answered_bytes, most * OUTPUT_BYTES_MAX);
-        assert!(exit.outbox.refused.iter().all(|(_, said)| *said == AGAIN));
-        exit.send_client(at(0), &frame);
-        exit.send_client(at(2), &frame);
-        assert_eq!(exit.outbox.answered_bytes, (most + 2) * OUTPUT_BYTES_MAX);
-        exit.on_answers_consumed(ShardId::new(1), most * frame.len());
-        exit.send_client(at(1), &frame);
-        assert_eq!(exit.outbox.answered_bytes, (most + 3) * OUTPUT_BYTES_MAX);
-        assert_eq!(exit.outbox.closed, [at(1)], "nobody else was closed");
+        assert_eq!(wrapper.outbox.closed, [connection_on(1)]);
+        let frames_max =
+            (FORWARDED_ANSWER_BYTES_MAX - FORWARDED_ANSWER_BYTES_RESERVED) / frame.len();
+        assert_eq!(wrapper.outbox.answered_bytes, frames_max * OUTPUT_BYTES_MAX);
+        assert!(
+            wrapper
+                .outbox
+                .refused
+                .iter()
+                .all(|(_, reason)| *reason == RETRY_LATER)
+        );
+        wrapper.send_client(connection_on(0), &frame);
+        wrapper.send_client(connection_on(2), &frame);
+        assert_eq!(
+            wrapper.outbox.answered_bytes,
+            (frames_max + 2) * OUTPUT_BYTES_MAX
+        );
+        wrapper.on_answers_consumed(ShardId::new(1), frames_max * frame.len());
+        wrapper.send_client(connection_on(1), &frame);
+        assert_eq!(
+            wrapper.outbox.answered_bytes,
+            (frames_max + 3) * OUTPUT_BYTES_MAX
+        );
+        assert_eq!(
+            wrapper.outbox.closed,
+            [connection_on(1)],
+            "nobody else was closed"
+        );
     }
 }

@@ -66,20 +66,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_taken_leaves_no_room_for_more_to_that_shard() {
+    fn each_shard_has_its_own_limit_until_it_acknowledges() {
         let (one, two) = (ShardId::new(1), ShardId::new(2));
-        let mut crossing = SiblingWindow::new(10);
-        assert!(crossing.try_reserve(one, 7));
-        assert!(!crossing.try_reserve(one, 4), "11 of 10");
-        assert!(crossing.try_reserve(one, 3));
-        assert!(crossing.try_reserve(two, 10), "each shard has its own");
-        crossing.release(one, 7);
-        assert!(crossing.try_reserve(one, 7) && !crossing.try_reserve(one, 1));
+        let mut window = SiblingWindow::new(10);
+        assert!(window.try_reserve(one, 7));
+        assert!(!window.try_reserve(one, 4), "11 of 10");
+        assert!(window.try_reserve(one, 3));
+        assert!(window.try_reserve(two, 10), "each shard has its own");
+        window.release(one, 7);
+        assert!(window.try_reserve(one, 7) && !window.try_reserve(one, 1));
     }
 
     #[test]
     #[should_panic(expected = "no more is taken than has crossed")]
-    fn a_shard_cannot_take_what_did_not_cross() {
+    fn releasing_more_than_is_in_flight_panics() {
         SiblingWindow::new(10).release(ShardId::new(1), 1);
     }
 }

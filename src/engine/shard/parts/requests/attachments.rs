@@ -33,15 +33,15 @@ pub(crate) enum AttachError {
     /// left.
     TooMany,
     /// The connection was closed in the meantime.
-    Gone,
+    ConnectionClosed,
 }
 
 /// The attachments of one connection, by number. Numbers are never reused. Otherwise a delayed frame for an ended
 /// session could reach another session.
 #[derive(Debug, Default)]
-struct Table {
+struct ConnectionTable {
     attachments: BTreeMap<u32, Attachment>,
-    next: u32,
+    next_number: u32,
 }
 
 /// The attachments of all client connections that a shard serves.
@@ -51,7 +51,7 @@ struct Table {
 /// assigns the numbers 1, 5, 9, and so on.
 #[derive(Debug)]
 pub(crate) struct Attachments {
-    connections: BTreeMap<ConnectionId, Table>,
+    connections: BTreeMap<ConnectionId, ConnectionTable>,
     /// The attachment number of each session on each of its connections.
     numbers: BTreeMap<(GroupId, SessionId, ConnectionId), u32>,
     shard: ShardId,
@@ -71,9 +71,9 @@ impl Attachments {
 
     /// Registers a new connection.
     pub(crate) fn on_open(&mut self, connection: ConnectionId) {
-        let table = Table {
-            next: u32::from(self.shard.number()),
-            ..Table::default()
+        let table = ConnectionTable {
+            next_number: u32::from(self.shard.number()),
+            ..ConnectionTable::default()
         };
         self.connections.insert(connection, table);
     }
@@ -93,19 +93,19 @@ impl Attachments {
         let table = self
             .connections
             .get_mut(&connection)
-            .ok_or(AttachError::Gone)?;
+            .ok_or(AttachError::ConnectionClosed)?;
         let key = (attachment.group, attachment.session, connection);
         if let Some(number) = self.numbers.get(&key) {
             return Ok(*number);
         }
         let step = u32::from(self.shard_count);
-        let is_used_up = table.next >= AttachmentNumber::NONE.0 - step;
+        let is_used_up = table.next_number >= AttachmentNumber::NONE.0 - step;
         let is_full = table.attachments.len() >= SESSIONS_PER_CONNECTION_MAX;
         if is_used_up || is_full || self.numbers.len() >= ATTACHMENTS_MAX {
             return Err(AttachError::TooMany);
         }
-        let number = table.next;
-        table.next += step;
+        let number = table.next_number;
+        table.next_number += step;
         table.attachments.insert(number, attachment);
         self.numbers.insert(key, number);
         Ok(number)
@@ -122,7 +122,7 @@ impl Attachments {
     }
 
     /// Removes a session that has ended from all connections.
-    pub(crate) fn on_ended(&mut self, group: GroupId, session: SessionId) {
+    pub(crate) fn on_session_ended(&mut self, group: GroupId, session: SessionId) {
         let connection = |shard, number| ConnectionId { shard, number };
         let first = (group, session, connection(ShardId::FIRST, 0));
         let last = (group, session, connection(ShardId::ANY, u64::MAX));
@@ -153,7 +153,7 @@ impl Attachments {
         let sessions = sessions.map(|((_, session, _), _)| *session);
         let sessions: Vec<SessionId> = sessions.filter(|session| !is_open(*session)).collect();
         for session in sessions {
-            self.on_ended(group, session);
+            self.on_session_ended(group, session);
         }
     }
 
@@ -195,8 +195,8 @@ impl Attachments {
     /// Returns the number of connections of clients and operators whose sockets belong to this shard.
     pub(crate) fn connection_count(&self) -> usize {
         let own = self.shard;
-        let here = self.connections.keys();
-        here.filter(|connection| connection.shard == own).count()
+        let open = self.connections.keys();
+        open.filter(|connection| connection.shard == own).count()
     }
 }
 
@@ -211,7 +211,7 @@ mod tests {
 
     /// A frame that names only an attachment must reach the right shard.
     #[test]
-    fn the_number_of_an_attachment_says_which_shard_gave_it_out() {
+    fn an_attachment_number_identifies_its_shard() {
         let mut attachments = Attachments::new(ShardId::new(2), 3);
         attachments.on_open(connection(1));
         for session in 1..10 {
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_count_per_connection_and_end_with_it() {
+    fn attachment_numbers_are_local_to_a_connection() {
         let mut attachments = Attachments::new(ShardId::FIRST, 1);
         let attachment = Attachment {
             group: GroupId::new(3),
@@ -241,12 +241,15 @@ mod tests {
         assert_eq!(attachments.attach(two, attachment), Ok(0));
         attachments.on_closed(one);
         assert_eq!(attachments.find(one, 0), None);
-        assert_eq!(attachments.attach(one, attachment), Err(AttachError::Gone));
+        assert_eq!(
+            attachments.attach(one, attachment),
+            Err(AttachError::ConnectionClosed)
+        );
         assert_eq!(attachments.find(two, 0), Some(attachment));
     }
 
     #[test]
-    fn a_connection_carries_so_many_sessions_and_no_more() {
+    fn attachments_per_connection_are_limited() {
         let mut attachments = Attachments::new(ShardId::FIRST, 1);
         let connection = connection(1);
         attachments.on_open(connection);
@@ -261,13 +264,13 @@ mod tests {
         }
         let beyond = attachments.attach(connection, attachment(most + 1));
         assert_eq!(beyond, Err(AttachError::TooMany));
-        attachments.on_ended(GroupId::new(3), SessionId::new(1));
+        attachments.on_session_ended(GroupId::new(3), SessionId::new(1));
         assert!(attachments.attach(connection, attachment(most + 1)).is_ok());
     }
 
     /// Sixteen connections with the maximum number of sessions fill a shard.
     #[test]
-    fn all_connections_of_a_shard_carry_so_many_sessions_and_no_more() {
+    fn attachments_per_shard_are_limited() {
         let mut attachments = Attachments::new(ShardId::FIRST, 1);
         let attachment = |number| Attachment {
             group: GroupId::new(3),
@@ -287,7 +290,7 @@ mod tests {
         let beyond = connection(most + 1);
         let refused = attachments.attach(beyond, attachment(1));
         assert_eq!(refused, Err(AttachError::TooMany));
-        attachments.on_ended(GroupId::new(3), SessionId::new(1));
+        attachments.on_session_ended(GroupId::new(3), SessionId::new(1));
         for session in 2..2 + most {
             assert!(attachments.attach(beyond, attachment(session)).is_ok());
         }
@@ -297,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_that_come_and_go_do_not_use_a_connection_up() {
+    fn ended_sessions_do_not_count_against_the_limit() {
         let mut attachments = Attachments::new(ShardId::FIRST, 1);
         let connection = connection(1);
         attachments.on_open(connection);
@@ -310,7 +313,7 @@ mod tests {
                 client: ClientId::ZERO,
             };
             let attached = attachments.attach(connection, attachment).unwrap();
-            attachments.on_ended(group, session);
+            attachments.on_session_ended(group, session);
             assert_eq!(attachments.find(connection, attached), None);
         }
     }

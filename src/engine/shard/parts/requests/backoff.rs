@@ -22,7 +22,7 @@ pub(crate) struct RetryBackoff {
     accepted: u64,
     refused: u64,
     /// The current retry delay.
-    pause_ms: u32,
+    delay_ms: u32,
 }
 
 impl Default for RetryBackoff {
@@ -31,7 +31,7 @@ impl Default for RetryBackoff {
             since_ns: 0,
             accepted: 0,
             refused: 0,
-            pause_ms: OVERLOADED_RETRY_MS,
+            delay_ms: OVERLOADED_RETRY_MS,
         }
     }
 }
@@ -44,27 +44,27 @@ impl RetryBackoff {
 
     /// Counts a refused command. Returns the retry delay in milliseconds.
     pub(crate) fn on_refused(&mut self, now_ns: u64) -> u32 {
-        let pause_ns = u64::from(self.pause_ms) * 1_000_000;
-        let period_ns = pause_ns.max(REFUSAL_WINDOW_NS);
+        let delay_ns = u64::from(self.delay_ms) * 1_000_000;
+        let period_ns = delay_ns.max(REFUSAL_WINDOW_NS);
         let elapsed_ns = now_ns.saturating_sub(self.since_ns);
         if elapsed_ns >= period_ns {
-            let is_calm = elapsed_ns >= 2 * period_ns;
-            let pause_ms = if is_calm {
+            let was_quiet = elapsed_ns >= 2 * period_ns;
+            let delay_ms = if was_quiet {
                 OVERLOADED_RETRY_MS
             } else if self.refused * ACCEPTED_PER_REFUSAL > self.accepted {
-                self.pause_ms * 2
+                self.delay_ms * 2
             } else {
-                self.pause_ms / 2
+                self.delay_ms / 2
             };
             *self = Self {
                 since_ns: now_ns,
                 accepted: 0,
                 refused: 0,
-                pause_ms: pause_ms.clamp(OVERLOADED_RETRY_MS, OVERLOADED_RETRY_MS_MAX),
+                delay_ms: delay_ms.clamp(OVERLOADED_RETRY_MS, OVERLOADED_RETRY_MS_MAX),
             };
         }
         self.refused += 1;
-        self.pause_ms
+        self.delay_ms
     }
 }
 
@@ -76,39 +76,41 @@ mod tests {
 
     /// Ten commands are refused for each accepted one, until the clients stay away.
     #[test]
-    fn the_more_are_refused_the_later_they_are_asked_to_come_again() {
-        let mut door = RetryBackoff::default();
-        let mut told_ms = Vec::new();
+    fn the_delay_follows_the_fraction_of_refusals() {
+        let mut backoff = RetryBackoff::default();
+        let mut delays_ms = Vec::new();
         for period in 10..14 {
-            door.on_accepted();
+            backoff.on_accepted();
             for _ in 0..9 {
-                door.on_refused(period * PERIOD);
+                backoff.on_refused(period * PERIOD);
             }
-            told_ms.push(door.on_refused(period * PERIOD));
+            delays_ms.push(backoff.on_refused(period * PERIOD));
         }
-        assert_eq!(told_ms, [10, 20, 40, 80]);
+        assert_eq!(delays_ms, [10, 20, 40, 80]);
         for period in 14..18 {
-            (0..100).for_each(|_| door.on_accepted());
-            told_ms.push(door.on_refused(period * PERIOD));
+            (0..100).for_each(|_| backoff.on_accepted());
+            delays_ms.push(backoff.on_refused(period * PERIOD));
         }
-        assert_eq!(told_ms[4..], [40, 20, 10, 10]);
+        assert_eq!(delays_ms[4..], [40, 20, 10, 10]);
     }
 
     #[test]
-    fn a_rush_that_is_over_is_forgotten() {
-        let mut door = RetryBackoff::default();
+    fn the_delay_resets_after_a_quiet_time() {
+        let mut backoff = RetryBackoff::default();
         (10..14).for_each(|period| {
             (0..9).for_each(|_| {
-                door.on_refused(period * PERIOD);
+                backoff.on_refused(period * PERIOD);
             });
         });
-        assert_eq!(door.on_refused(30 * PERIOD), OVERLOADED_RETRY_MS);
+        assert_eq!(backoff.on_refused(30 * PERIOD), OVERLOADED_RETRY_MS);
     }
 
     #[test]
-    fn nobody_is_asked_to_stay_away_longer_than_the_limit() {
-        let mut door = RetryBackoff::default();
-        let told_ms = (0..1_000).map(|at| door.on_refused(at * PERIOD / 10)).max();
-        assert_eq!(told_ms, Some(OVERLOADED_RETRY_MS_MAX));
+    fn the_retry_delay_never_exceeds_its_maximum() {
+        let mut backoff = RetryBackoff::default();
+        let delays_ms = (0..1_000)
+            .map(|at| backoff.on_refused(at * PERIOD / 10))
+            .max();
+        assert_eq!(delays_ms, Some(OVERLOADED_RETRY_MS_MAX));
     }
 }

@@ -16,7 +16,7 @@ pub(crate) enum Purpose {
     Close,
     /// A request for the history of a replica. The history lists the forced recoveries, in which an operator let the
     /// replica's group continue without a quorum.
-    Identity,
+    History,
     /// A request for the given fields of the cluster map, which describes the cluster's nodes and groups.
     Map(MapFields, Freshness),
 }

@@ -28,11 +28,11 @@ pub(crate) enum RequesterKind {
 impl RequesterKind {
     /// Returns whether this kind of program may send frames of the given kind.
     pub(crate) fn may_send(self, kind: AnyKind) -> bool {
-        let own = match self {
+        let sender = match self {
             Self::Client => Sender::Client,
             Self::Operator => Sender::Operator,
         };
-        kind.sender() == own || kind.sender() == Sender::ClientOrOperator
+        kind.sender() == sender || kind.sender() == Sender::ClientOrOperator
     }
 }
 

@@ -48,7 +48,7 @@ struct OutputBound {
 
 impl OutputBound {
     /// Adds a command to the newer generation.
-    fn count(&mut self, output_bytes_max: u64) {
+    fn record(&mut self, output_bytes_max: u64) {
         self.newer_bytes = self.newer_bytes.max(output_bytes_max);
     }
 
@@ -70,14 +70,14 @@ impl OutputBound {
 #[derive(Clone, Copy, Debug)]
 struct SessionCounter {
     next: SequenceNumber,
-    largest: OutputBound,
+    output_bound: OutputBound,
 }
 
 impl SessionCounter {
     fn starting_at(next: SequenceNumber) -> Self {
         Self {
             next,
-            largest: OutputBound::default(),
+            output_bound: OutputBound::default(),
         }
     }
 }
@@ -93,7 +93,7 @@ pub(crate) struct Sequencing {
     sessions: BTreeMap<SessionId, SessionCounter>,
     /// The bound for the output of any command in flight, across all sessions. For this bound, the number of a command
     /// is its log index.
-    largest: OutputBound,
+    output_bound: OutputBound,
     /// The index that must be applied before the sequence numbers are known.
     ready_at: Index,
 }
@@ -101,20 +101,20 @@ pub(crate) struct Sequencing {
 impl Sequencing {
     /// Creates the state for a leader that could not read its unapplied tail. The sequence numbers are unknown until
     /// the leader has applied all entries up to `tail_last`.
-    pub(crate) fn waiting(tail_last: Index) -> Self {
+    pub(crate) fn with_unread_tail(tail_last: Index) -> Self {
         Self {
             cached: None,
             sessions: BTreeMap::new(),
-            largest: OutputBound::default(),
+            output_bound: OutputBound::default(),
             ready_at: tail_last,
         }
     }
 
     /// Creates the state for a leader from all commands in its unapplied tail.
     pub(crate) fn from_tail(commands: impl Iterator<Item = (SessionId, SequenceNumber)>) -> Self {
-        let mut sequencing = Self::waiting(Index::ZERO);
+        let mut sequencing = Self::with_unread_tail(Index::ZERO);
         for (session, sequence) in commands {
-            sequencing.count(session, sequence, 0);
+            sequencing.record(session, sequence, 0);
         }
         sequencing
     }
@@ -138,8 +138,8 @@ impl Sequencing {
         sequence: SequenceNumber,
         applied_last: impl Fn() -> Option<SequenceNumber>,
     ) -> Option<SequencePosition> {
-        let unknown = || Some(SessionCounter::starting_at(applied_last()?.next()));
-        let counter = self.counter(session, unknown)?;
+        let initial = || Some(SessionCounter::starting_at(applied_last()?.next()));
+        let counter = self.counter(session, initial)?;
         if sequence > counter.next {
             counter.next = counter.next.max(applied_last()?.next());
         }
@@ -164,7 +164,7 @@ impl Sequencing {
     /// `output_bytes_max` is the most space that the command's output can take in the session's cache. For a command of
     /// an earlier leader, the size is unknown, and the caller passes 0. No space is reserved for such a command, so the
     /// limits of the cache are enforced when it is applied.
-    pub(crate) fn count(
+    pub(crate) fn record(
         &mut self,
         session: SessionId,
         sequence: SequenceNumber,
@@ -173,9 +173,9 @@ impl Sequencing {
         let next = sequence.next();
         if let Some(counter) = self.counter(session, || Some(SessionCounter::starting_at(next))) {
             counter.next = counter.next.max(next);
-            counter.largest.count(output_bytes_max);
+            counter.output_bound.record(output_bytes_max);
         }
-        self.largest.count(output_bytes_max);
+        self.output_bound.record(output_bytes_max);
     }
 
     /// Returns an upper bound for the total size of the outputs of a session's unapplied commands.
@@ -185,14 +185,16 @@ impl Sequencing {
             return 0;
         };
         let (applied, next) = (applied.number(), counter.next.number());
-        let under_way = next.saturating_sub(applied + 1);
-        under_way.saturating_mul(counter.largest.bytes(applied, next))
+        let in_flight = next.saturating_sub(applied + 1);
+        in_flight.saturating_mul(counter.output_bound.bytes(applied, next))
     }
 
     /// Returns an upper bound for the total size of the outputs of all unapplied commands. `applied` is the index of
     /// the last applied entry, and `last` the index of the last appended entry.
     pub(crate) fn reserved_bytes_of_all(&mut self, applied: Index, last: Index) -> u64 {
-        let largest_bytes = self.largest.bytes(applied.number(), last.next().number());
+        let largest_bytes = self
+            .output_bound
+            .bytes(applied.number(), last.next().number());
         last.since(applied).saturating_mul(largest_bytes)
     }
 
@@ -208,19 +210,19 @@ impl Sequencing {
         self.sessions.remove(&session);
     }
 
-    /// Moves the counter of a session into `cached`, and returns it. `unknown` supplies the initial counter for a
+    /// Moves the counter of a session into `cached`, and returns it. `initial` supplies the initial counter for a
     /// session that is not tracked yet.
     fn counter(
         &mut self,
         session: SessionId,
-        unknown: impl FnOnce() -> Option<SessionCounter>,
+        initial: impl FnOnce() -> Option<SessionCounter>,
     ) -> Option<&mut SessionCounter> {
         let cached = self.cached.as_ref().map(|(known, _)| *known);
         if cached != Some(session) {
             let known = self.sessions.get(&session).copied();
-            let counter = known.or_else(unknown)?;
-            if let Some((before, counter)) = self.cached.replace((session, counter)) {
-                self.sessions.insert(before, counter);
+            let counter = known.or_else(initial)?;
+            if let Some((evicted, counter)) = self.cached.replace((session, counter)) {
+                self.sessions.insert(evicted, counter);
             }
         }
         self.cached.as_mut().map(|(_, counter)| counter)
@@ -234,7 +236,7 @@ mod tests {
     const SESSION: SessionId = SessionId::new(9);
 
     #[test]
-    fn the_tail_counts_as_well_as_the_applied_record() {
+    fn the_next_number_follows_the_unapplied_tail() {
         let tail = [6, 7].map(|number| (SESSION, SequenceNumber::new(number)));
         let mut sequencing = Sequencing::from_tail(tail.into_iter());
         let applied = || Some(SequenceNumber::new(5));
@@ -267,7 +269,7 @@ mod tests {
     /// A command was refused when it was applied, so the session was forgotten, and the client repeats the command. A
     /// later command arrives too early, and then the repetition is applied. The next number has moved on meanwhile.
     #[test]
-    fn what_was_applied_since_a_gap_was_seen_is_no_gap() {
+    fn a_gap_closes_when_the_missing_command_is_applied() {
         let mut sequencing = Sequencing::from_tail(std::iter::empty());
         let mut position = |applied| {
             let applied = SequenceNumber::new(applied);
@@ -283,27 +285,27 @@ mod tests {
     /// One command has a large output. While it may be under way, every command under way counts as that large;
     /// afterwards none does.
     #[test]
-    fn a_large_output_counts_as_long_as_it_may_be_under_way() {
+    fn a_large_output_counts_while_it_may_be_in_flight() {
         let mut sequencing = Sequencing::from_tail(std::iter::empty());
-        let mut promised = |number, output_bytes_max, applied| {
+        let mut reserved = |number, output_bytes_max, applied| {
             let applied = SequenceNumber::new(applied);
             let of_session = sequencing.reserved_bytes(SESSION, applied);
             // Numbers and indexes are equal in this test.
             let (first, last) = (Index::new(applied.number()), Index::new(number - 1));
             assert_eq!(sequencing.reserved_bytes_of_all(first, last), of_session);
-            sequencing.count(SESSION, SequenceNumber::new(number), output_bytes_max);
+            sequencing.record(SESSION, SequenceNumber::new(number), output_bytes_max);
             of_session
         };
-        assert_eq!(promised(1, 10, 0), 0);
-        assert_eq!(promised(2, 1_000, 0), 10);
-        assert_eq!(promised(3, 10, 0), 2_000);
-        assert_eq!(promised(4, 10, 1), 2_000, "2 and 3 are under way");
-        assert_eq!(promised(5, 10, 2), 2_000, "either 3 or 4 may be as large");
-        assert_eq!(promised(6, 10, 3), 20, "neither 4 nor 5 is");
+        assert_eq!(reserved(1, 10, 0), 0);
+        assert_eq!(reserved(2, 1_000, 0), 10);
+        assert_eq!(reserved(3, 10, 0), 2_000);
+        assert_eq!(reserved(4, 10, 1), 2_000, "2 and 3 are under way");
+        assert_eq!(reserved(5, 10, 2), 2_000, "either 3 or 4 may be as large");
+        assert_eq!(reserved(6, 10, 3), 20, "neither 4 nor 5 is");
     }
 
     #[test]
-    fn a_session_without_a_record_has_no_place() {
+    fn an_unknown_session_has_no_position() {
         let mut sequencing = Sequencing::from_tail(std::iter::empty());
         assert_eq!(
             sequencing.position(SESSION, SequenceNumber::new(1), || None),
@@ -313,7 +315,7 @@ mod tests {
 
     #[test]
     fn numbers_are_unknown_until_an_unread_tail_is_applied() {
-        let sequencing = Sequencing::waiting(Index::new(40));
+        let sequencing = Sequencing::with_unread_tail(Index::new(40));
         assert!(!sequencing.is_ready(Index::new(39)));
         assert!(sequencing.is_ready(Index::new(40)));
     }

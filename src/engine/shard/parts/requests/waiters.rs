@@ -22,7 +22,7 @@ struct AppendedRequest {
     requester: Requester,
     payload_bytes: usize,
     /// The time at which the entry was appended.
-    at_ns: u64,
+    appended_ns: u64,
 }
 
 /// All requests that wait for an entry of one group.
@@ -63,7 +63,7 @@ impl Waiters {
 
     /// Returns the time at which the first entry that a request waits for was appended.
     pub(crate) fn oldest_ns(&self) -> Option<u64> {
-        self.appended.front().map(|oldest| oldest.at_ns)
+        self.appended.front().map(|oldest| oldest.appended_ns)
     }
 
     /// Adds the request whose entry was just appended at `index`.
@@ -84,7 +84,7 @@ impl Waiters {
             index,
             requester,
             payload_bytes,
-            at_ns: now_ns,
+            appended_ns: now_ns,
         });
     }
 
@@ -98,11 +98,11 @@ impl Waiters {
     }
 
     /// Removes and returns the request that waits for the entry at `index`, if there is one. Requests that still wait
-    /// for earlier entries have got no output. They are removed too, and each is handed to the callback `passed`.
+    /// for earlier entries have got no output. They are removed too, and each is handed to the callback `skipped`.
     pub(crate) fn take_appended(
         &mut self,
         index: Index,
-        mut passed: impl FnMut(Requester),
+        mut skipped: impl FnMut(Requester),
     ) -> Option<Requester> {
         while let Some(first) = self.appended.pop_front_if(|first| first.index <= index) {
             self.appended_bytes -= first.payload_bytes;
@@ -114,7 +114,7 @@ impl Waiters {
             if first.index == index {
                 return Some(first.requester);
             }
-            passed(first.requester);
+            skipped(first.requester);
         }
         None
     }
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_front_is_taken_at_its_own_index_only() {
+    fn a_request_is_not_taken_before_its_index() {
         let mut waiters = Waiters::default();
         waiters.push(Index::new(4), requester(1), 100, 1);
         waiters.push(Index::new(6), requester(2), 100, 2);
@@ -199,17 +199,17 @@ mod tests {
     }
 
     #[test]
-    fn a_request_whose_entry_gave_no_output_is_passed_on() {
+    fn requests_for_earlier_entries_go_to_the_callback() {
         let mut waiters = Waiters::default();
         waiters.push(Index::new(4), requester(1), 100, 1);
         waiters.push(Index::new(5), requester(2), 100, 2);
-        let mut passed = Vec::new();
-        let taken = waiters.take_appended(Index::new(5), |requester| passed.push(requester));
-        assert_eq!((taken, passed), (Some(requester(2)), vec![requester(1)]));
+        let mut skipped = Vec::new();
+        let taken = waiters.take_appended(Index::new(5), |requester| skipped.push(requester));
+        assert_eq!((taken, skipped), (Some(requester(2)), vec![requester(1)]));
     }
 
     #[test]
-    fn whoever_waits_for_a_session_is_taken_and_nobody_else() {
+    fn take_retries_of_takes_only_that_session() {
         let mut waiters = Waiters::default();
         let id = |session, sequence| (SessionId::new(session), SequenceNumber::new(sequence));
         waiters.add_retry(id(8, 3), requester(1), CommandDigest::UNKNOWN);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn everybody_attached_to_a_command_is_answered_with_it() {
+    fn all_retries_of_a_command_are_taken_together() {
         let mut waiters = Waiters::default();
         let id = (SessionId::new(9), SequenceNumber::new(3));
         waiters.add_retry(id, requester(1), CommandDigest::UNKNOWN);

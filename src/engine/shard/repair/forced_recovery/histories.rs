@@ -49,7 +49,7 @@ pub(crate) struct OtherHistories {
 
 /// How long a rival is remembered after its last invitation. A rival repeats its invitations, with pauses of
 /// `INVITATION_PAUSE_NS`.
-const RIVAL_NS: u64 = 5_000_000_000;
+const RIVAL_TTL_NS: u64 = 5_000_000_000;
 
 /// A history of another replica that is not a prefix of the local history.
 #[derive(Debug)]
@@ -69,7 +69,7 @@ enum ConflictOutcome {
     Replaceable,
     /// The other history is a descendant that lacks entries of the local replica. Its recovery kept the log up to this
     /// index. The local log is either longer than that, or has different entries.
-    SetAside(Index),
+    LacksEntries(Index),
     /// Neither history is a prefix of the other.
     Fork,
 }
@@ -185,28 +185,29 @@ impl OtherHistories {
         invited: &NewReplica,
     ) -> Succession {
         let (id, number) = (invited.group(), invited.created().recovery_number);
-        if History::number_of(number) == 0 && self.check_rival(groups, context, inviter, id, number)
+        if History::number_of(number) == 0
+            && self.refuses_legacy_invitation(groups, context, inviter, id, number)
         {
-            return Succession::Barred;
+            return Succession::Forbidden;
         }
         let own = local_history(groups, context, repairs, id).map(|own| own.number);
         if own.is_none_or(|own| own == History::number_of(number)) {
             if !is_split_and_abandoned(groups, context, id, number) {
-                return Succession::Same;
+                return Succession::SameHistory;
             }
             self.removed.insert(id);
-            return Succession::Barred;
+            return Succession::Forbidden;
         }
         let conflict = self.conflict_of(groups, id);
         match conflict.filter(|it| it.history.number() == number) {
             Some(conflict) if conflict.outcome == ConflictOutcome::Replaceable => {
-                let here = groups.get(&id).map(|it| it.replica.number());
-                match here == Some(invited.created().replica) {
+                let local_number = groups.get(&id).map(|it| it.replica.number());
+                match local_number == Some(invited.created().replica) {
                     true => Succession::SameReplicaNumber,
                     false => Succession::Descendant,
                 }
             }
-            Some(_) => Succession::Barred,
+            Some(_) => Succession::Forbidden,
             None => Succession::Unknown,
         }
     }
@@ -218,7 +219,7 @@ impl OtherHistories {
     ///
     /// * The node is a rival, and is then recorded as one. Neither side may delete the other's replica.
     /// * The node has had fewer recoveries than the local replica.
-    fn check_rival<S: Environment>(
+    fn refuses_legacy_invitation<S: Environment>(
         &mut self,
         groups: &Groups,
         context: &mut ShardContext<S>,
@@ -240,7 +241,7 @@ impl OtherHistories {
             .any(|it| it.node == node);
         let is_outsider = !is_member && group.routing().leader_node() != Some(node);
         if is_outsider && replica.configuration().is_voter(replica.number()) {
-            let rival = (node, context.now_ns + RIVAL_NS);
+            let rival = (node, context.now_ns + RIVAL_TTL_NS);
             if self.rivals.insert(id, rival).is_none() {
                 context.notices.push(rival_notice(id, node));
             }
@@ -309,9 +310,9 @@ impl LocalHistory {
     fn classify(&self, remote: &HistoryWord) -> Option<ConflictOutcome> {
         let Some(since) = remote.history.recoveries_since(self.number) else {
             let is_prefix = self.history.recoveries_since(remote.number).is_some();
-            let are_known =
+            let are_both_complete =
                 self.history.number() == self.number && remote.history.number() == remote.number;
-            return (are_known && !is_prefix).then_some(ConflictOutcome::Fork);
+            return (are_both_complete && !is_prefix).then_some(ConflictOutcome::Fork);
         };
         let end_of = |it: &Recovery| LogEnd {
             term: it.term,
@@ -320,12 +321,12 @@ impl LocalHistory {
         let kept = since.iter().map(end_of).min_by_key(|it| it.index)?;
         // Compare the whole local log, including uncommitted entries. The nodes that were lost may have committed those
         // entries without this replica learning of it.
-        let winner = Lineage::decode(&remote.lineage).unwrap_or_default();
-        let is_lacking = self.last.index > kept.index
+        let remote_lineage = Lineage::decode(&remote.lineage).unwrap_or_default();
+        let lacks_local_entries = self.last.index > kept.index
             || self.last.term > kept.term
-            || winner.find_divergence(&self.lineage).is_some();
-        Some(match is_lacking {
-            true => ConflictOutcome::SetAside(kept.index),
+            || remote_lineage.find_divergence(&self.lineage).is_some();
+        Some(match lacks_local_entries {
+            true => ConflictOutcome::LacksEntries(kept.index),
             false => ConflictOutcome::Replaceable,
         })
     }
@@ -342,7 +343,7 @@ fn local_history<S: Environment>(
             number: group.history_number(),
             history: group.history().clone(),
             lineage: group.replica.lineage(),
-            last: group.entry_at(group.replica.last_index()),
+            last: group.position_at(group.replica.last_index()),
         });
     }
     let damaged = survivor_of_damaged(context, repairs, id)?;
@@ -380,7 +381,7 @@ fn is_split_and_abandoned<S: Environment>(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Succession {
     /// Both replicas belong to the same history, so their replica numbers decide.
-    Same,
+    SameHistory,
     /// The new replica belongs to a descendant, and may replace the existing one. Replica numbers of different
     /// histories are not comparable.
     Descendant,
@@ -391,7 +392,7 @@ pub(crate) enum Succession {
     /// The history of the inviting node is not known yet, and must be requested. That node then repeats its invitation.
     Unknown,
     /// The new replica must not replace the existing one.
-    Barred,
+    Forbidden,
 }
 
 fn rival_notice(group: GroupId, node: NodeId) -> Notice {
@@ -407,7 +408,7 @@ impl HistoryConflict {
         let Self { node, history, .. } = self;
         let (code, text) = match self.outcome {
             ConflictOutcome::Replaceable => return None,
-            ConflictOutcome::SetAside(kept) => (
+            ConflictOutcome::LacksEntries(kept) => (
                 Code::EntriesSetAside,
                 format!(
                     "the group was recovered with a log up to entry {kept}, which lacks entries of this replica; it \

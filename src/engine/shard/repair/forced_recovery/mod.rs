@@ -40,7 +40,7 @@ pub(crate) struct Replicas<'a, S: Environment> {
 }
 
 impl<'a, S: Environment> Replicas<'a, S> {
-    pub(crate) fn of(
+    pub(crate) fn new(
         groups: &'a mut Groups,
         context: &'a mut ShardContext<S>,
         repairs: &'a mut Repairs,

@@ -47,8 +47,8 @@ pub(crate) fn survivor_of_damaged<S: Environment>(
     let damaged = repairs.find(group)?;
     let damage = repairs.damage_of(group);
     let end = damage.map(|damage| damage.intact_end()).unwrap_or_default();
-    let unknown = Configuration::default();
-    let members = damaged.members.as_ref().unwrap_or(&unknown);
+    let empty_configuration = Configuration::default();
+    let members = damaged.members.as_ref().unwrap_or(&empty_configuration);
     let mut survivor = Survivor::from(Remains {
         node: context.node,
         replica: damaged.replica,
@@ -57,7 +57,9 @@ pub(crate) fn survivor_of_damaged<S: Environment>(
             term: end.term,
             index: end.index,
         },
-        committed: damage.map(|damage| damage.committed()).unwrap_or_default(),
+        committed: damage
+            .map(|damage| damage.committed_index())
+            .unwrap_or_default(),
         leader: None,
         voters: member_nodes(&members.voters),
         outgoing: member_nodes(&members.outgoing_voters),
@@ -85,7 +87,7 @@ fn greatest_number(configuration: &Configuration, own: ReplicaNumber) -> Replica
 
 fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
     let (replica, configuration) = (&group.replica, group.replica.configuration());
-    let last = group.entry_at(replica.last_index());
+    let last = group.position_at(replica.last_index());
     let mut survivor = Survivor::from(Remains {
         node,
         replica: Some(replica.number()),
@@ -100,7 +102,7 @@ fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
         voters: member_nodes(&configuration.voters),
         outgoing: member_nodes(&configuration.outgoing_voters),
         greatest: greatest_number(configuration, replica.number()),
-        reason: Notice::of_standing(group.id(), replica, None).map(|notice| notice.text),
+        reason: Notice::of_fenced_or_split(group.id(), replica, None).map(|notice| notice.text),
     });
     if replica.lacks_first_snapshot()
         && group
@@ -112,7 +114,7 @@ fn survivor_of_running(group: &Group, node: NodeId) -> Survivor {
     }
     survivor.stamp = Some(group.stamps.stamp());
     survivor.history = group.full_history();
-    survivor.committed = group.entry_at(replica.commit_index());
+    survivor.committed = group.position_at(replica.commit_index());
     survivor.lineage = replica.lineage().encode();
     survivor.committed_lineage = replica.committed_lineage().encode();
     survivor.is_filled = configuration.is_member(replica.number());

@@ -38,7 +38,7 @@ const DONE: RecoveryAnswer = RecoveryAnswer::Step(ReplicaRecovered::Done);
 #[derive(Debug, Default)]
 pub(crate) struct TakeOvers {
     /// The damaged replicas that are being read from disk, and that take over as soon as they start.
-    taking_over: BTreeMap<GroupId, TakeOver>,
+    pending: BTreeMap<GroupId, TakeOver>,
     /// The last take-over that each replica has accepted, so that a repeated request is recognised.
     accepted: BTreeMap<GroupId, TakeOver>,
     /// The groups whose replicas were deleted at an operator's request. A group stays here until the operator's next
@@ -63,16 +63,16 @@ pub(crate) struct TakeOver {
     /// The last entry of the replica, as it was reported to the operator.
     last: LogEnd,
     /// The greatest replica number in use, according to the operator's command. New replicas get greater numbers.
-    greatest: ReplicaNumber,
+    greatest_number: ReplicaNumber,
     /// The first kept entry that all members have lost, if the recovery gives up such entries.
-    lost: Option<Index>,
+    lost_entry: Option<Index>,
 }
 
 impl TakeOvers {
     /// Forgets the take-over of a replica. Called when the replica is deleted or replaced, and when a repaired replica
     /// has been read from disk or could not be read.
     pub(crate) fn forget(&mut self, group: GroupId) {
-        self.taking_over.remove(&group);
+        self.pending.remove(&group);
         self.accepted.remove(&group);
     }
 
@@ -83,7 +83,7 @@ impl TakeOvers {
 
     /// Returns whether a replica's decision to stand aside is durable. The first call remembers `batch`, the newest log
     /// batch at that time. Each call compares the remembered batch with `durable`, the newest durable batch.
-    fn on_standing_aside(&mut self, group: GroupId, batch: Sequence, durable: Sequence) -> bool {
+    fn poll_stand_aside(&mut self, group: GroupId, batch: Sequence, durable: Sequence) -> bool {
         let is_durable = *self.standing_aside.entry(group).or_insert(batch) <= durable;
         if is_durable {
             self.standing_aside.remove(&group);
@@ -93,13 +93,13 @@ impl TakeOvers {
 
     /// Returns the take-over that a damaged replica will carry out once it has been read from disk.
     pub(crate) fn pending_take_over(&self, group: GroupId) -> Option<TakeOver> {
-        self.taking_over.get(&group).copied()
+        self.pending.get(&group).copied()
     }
 
     /// Handles one step of a recovery that has a ballot. Depending on the request, the replica is described, stands
     /// aside, takes over, or is dropped.
     ///
-    /// If this node has promised to obey a run with a greater ballot, `greater` is that ballot. The replica then
+    /// If this node has promised to obey a run with a greater ballot, `greater_ballot` is that ballot. The replica then
     /// neither stands aside nor takes over.
     ///
     /// # Errors
@@ -110,7 +110,7 @@ impl TakeOvers {
         replicas: &mut Replicas<'_, S>,
         histories: &OtherHistories,
         request: RecoveryStep,
-        greater: Option<Ballot>,
+        greater_ballot: Option<Ballot>,
     ) -> Result<StepOutcome, Refusal> {
         use StepOutcome::Answer;
         let id = request.group;
@@ -132,15 +132,15 @@ impl TakeOvers {
         if let Some(answer) = self.answer_repeated(replicas, id, ballot, request.action) {
             return answer.map(Answer);
         }
-        let answer = match (request.action, greater) {
+        let answer = match (request.action, greater_ballot) {
             (RecoveryAction::Drop, _) if !survivor.is_aside => RecoveryAnswer::InUse,
             (RecoveryAction::Drop, _) => return Ok(StepOutcome::Discard),
-            (_, Some(greater)) => RecoveryAnswer::Outvoted(greater),
+            (_, Some(greater_ballot)) => RecoveryAnswer::Outvoted(greater_ballot),
             (RecoveryAction::Step(step), None) => {
-                self.take_recover_step(replicas, id, &survivor, step, ballot, None)?
+                self.run_step(replicas, id, &survivor, step, ballot, None)?
             }
-            (RecoveryAction::StepWithout(lost, step), None) => {
-                self.take_recover_step(replicas, id, &survivor, step, ballot, Some(lost))?
+            (RecoveryAction::StepWithout(lost_entry, step), None) => {
+                self.run_step(replicas, id, &survivor, step, ballot, Some(lost_entry))?
             }
             (_, None) => return Err(Refusal::BadRequest),
         };
@@ -168,8 +168,8 @@ impl TakeOvers {
             return Ok(ReplicaRecovered::NoReplica);
         };
         let repeated = self.answer_repeated(replicas, id, None, RecoveryAction::Step(step));
-        let answer = repeated
-            .unwrap_or_else(|| self.take_recover_step(replicas, id, &survivor, step, None, None))?;
+        let answer =
+            repeated.unwrap_or_else(|| self.run_step(replicas, id, &survivor, step, None, None))?;
         let RecoveryAnswer::Step(answer) = answer else {
             // The group's history cannot hold another recovery. `TooDamaged` is the closest answer that the older
             // protocol has.
@@ -194,20 +194,21 @@ impl TakeOvers {
             return None;
         };
         let accepted = self.accepted.get(&id);
-        let lost = accepted
+        let lost_entry = accepted
             .filter(|it| (it.ballot, it.last) == (ballot, last))?
-            .lost;
+            .lost_entry;
         let group = replicas.groups.get_mut(&id)?;
         let replica = &group.replica;
         // The new leader appends two entries after `last`: the first entry of its term, and then the configuration.
         let configuration = last.index.next().next();
-        let is_led = replica.leader().is_some() && !replica.is_leader();
+        let follows_leader = replica.leader().is_some() && !replica.is_leader();
         Some(if replica.is_taking_over() {
             Err(NOT_READY)
-        } else if is_led && !group.was_recovered_at(last) {
+        } else if follows_leader && !group.was_recovered_at(last) {
             Ok(RecoveryAnswer::Step(ReplicaRecovered::Led))
         } else if replica.commit_index() < configuration
-            || lost.is_some_and(|entry| !group.continue_without_entry(replicas.context, entry))
+            || lost_entry
+                .is_some_and(|entry| !group.continue_without_entry(replicas.context, entry))
         {
             Err(NOT_READY)
         } else {
@@ -215,21 +216,21 @@ impl TakeOvers {
         })
     }
 
-    /// Carries out `step` if the replica's state allows it, and otherwise answers with the obstacle. `lost` is the
-    /// first kept entry to give up, if any. The answer `Led` means that the group has a leader.
-    fn take_recover_step<S: Environment>(
+    /// Carries out `step` if the replica's state allows it, and otherwise answers with the obstacle. `lost_entry` is
+    /// the first kept entry to give up, if any. The answer `Led` means that the group has a leader.
+    fn run_step<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
         id: GroupId,
         survivor: &Survivor,
         step: RecoverStep,
         ballot: Option<Ballot>,
-        lost: Option<Index>,
+        lost_entry: Option<Index>,
     ) -> Result<RecoveryAnswer, Refusal> {
         let remains = &survivor.remains;
-        let is_alone = remains.voters == [(remains.replica.unwrap_or_default(), remains.node)]
+        let is_only_voter = remains.voters == [(remains.replica.unwrap_or_default(), remains.node)]
             && remains.outgoing.is_empty();
-        let to_give_up = lost.zip(replicas.groups.get(&id));
+        let to_give_up = lost_entry.zip(replicas.groups.get(&id));
         // A leader normally rules out a recovery, but not one that gives up kept entries. Even then, a replica that
         // follows another leader may only stand aside, and must not take over.
         let may_ignore_leader = to_give_up.is_some_and(|(_, group)| {
@@ -244,7 +245,7 @@ impl TakeOvers {
             _ if survivor.is_taking_over => return Err(NOT_READY),
             // The replica is already the only voter, so it took over before the process restarted.
             RecoverStep::TakeOver { .. }
-                if is_alone && remains.state == RemainsState::Whole && ballot.is_none() =>
+                if is_only_voter && remains.state == RemainsState::Whole && ballot.is_none() =>
             {
                 ReplicaRecovered::Done
             }
@@ -255,21 +256,24 @@ impl TakeOvers {
                 return Ok(RecoveryAnswer::NotLost);
             }
             _ if !may_ignore_leader && remains.leader.is_some() => ReplicaRecovered::Led,
-            _ if !may_ignore_leader && may_back_lease(replicas.groups, replicas.context, id) => {
+            _ if !may_ignore_leader && may_support_lease(replicas.groups, replicas.context, id) => {
                 return Err(NOT_READY);
             }
-            RecoverStep::StandAside { kept } => {
-                return self.stand_aside_durably(replicas, id, kept);
+            RecoverStep::StandAside { kept: chosen } => {
+                return self.stand_aside_durably(replicas, id, chosen);
             }
             RecoverStep::TakeOver { last, .. } if last != remains.last => {
                 ReplicaRecovered::Changed(remains.clone())
             }
-            RecoverStep::TakeOver { last, greatest } => {
+            RecoverStep::TakeOver {
+                last,
+                greatest: greatest_number,
+            } => {
                 let take_over = TakeOver {
                     ballot,
                     last,
-                    greatest,
-                    lost: to_give_up.map(|(entry, _)| entry),
+                    greatest_number,
+                    lost_entry: to_give_up.map(|(entry, _)| entry),
                 };
                 return match replicas.groups.contains_key(&id) {
                     true => self.take_over(replicas.groups, replicas.context, id, take_over),
@@ -282,22 +286,22 @@ impl TakeOvers {
         Ok(RecoveryAnswer::Step(answer))
     }
 
-    /// Makes the replica stand aside, and answers `DONE` only once that is durable. The chosen replica, `kept`, takes
+    /// Makes the replica stand aside, and answers `DONE` only once that is durable. The chosen replica, `chosen`, takes
     /// over after this answer, so a crash must not give this replica its vote back.
     fn stand_aside_durably<S: Environment>(
         &mut self,
         replicas: &mut Replicas<'_, S>,
         id: GroupId,
-        kept: ReplicaNumber,
+        chosen: ReplicaNumber,
     ) -> Result<RecoveryAnswer, Refusal> {
-        if !stand_aside(replicas, id, kept) {
+        if !stand_aside(replicas, id, chosen) {
             return Err(NOT_READY);
         }
         let (newest, durable) = (
             replicas.context.log.newest(),
             replicas.context.log.durable(),
         );
-        let is_durable = self.on_standing_aside(id, newest, durable);
+        let is_durable = self.poll_stand_aside(id, newest, durable);
         is_durable.then_some(DONE).ok_or(NOT_READY)
     }
 
@@ -320,11 +324,11 @@ impl TakeOvers {
         // A new replica must not take over before it has the configuration that names it, because until then it may
         // lack any part of the log.
         let (configuration, own) = (group.replica.configuration(), group.replica.number());
-        let is_named =
+        let is_eligible =
             configuration.is_voter(own) || request.ballot.is_some() && configuration.is_member(own);
         // While a group is being restored from a backup, a replica cannot campaign until it has its first snapshot.
         // Without that snapshot, its take-over would never finish.
-        if !is_named || group.replica.lacks_first_snapshot() {
+        if !is_eligible || group.replica.lacks_first_snapshot() {
             return Ok(RecoveryAnswer::Step(ReplicaRecovered::NoVote));
         }
         if !context
@@ -334,7 +338,7 @@ impl TakeOvers {
             return Err(NOT_READY);
         }
         let mut history = group.full_history();
-        let last = group.entry_at(group.replica.last_index());
+        let last = group.position_at(group.replica.last_index());
         if context.format.covers(Rules::MEMBERS) {
             let random = Random::new(context.facts.seed ^ context.now_ns).next_number();
             let ballot = request.ballot.unwrap_or(Ballot::default().next(random));
@@ -344,14 +348,14 @@ impl TakeOvers {
             history = longer;
         } else {
             let number = group.recovery_number() + 1;
-            let written = context.log.recover_group(id, number);
+            let written = context.log.record_forced_recovery(id, number);
             context.fail_on_error(written);
             group.identity.on_recovered(number);
         }
         group.evict_listeners(context, &Refusal::UnknownAttachment, |_| true);
         context.attachments.on_replica_ended(id);
         context.notices.push(Notice::of_forced_recovery(id));
-        let learners = new_learners(group, context.node, request.greatest);
+        let learners = new_learners(group, context.node, request.greatest_number);
         group.step(context, |core, effects| {
             core.take_over(learners, history, effects)
         });
@@ -377,7 +381,7 @@ impl TakeOvers {
         };
         match damage.accept_losses(&mut context.log) {
             Ok(found) if found.status == GroupStatus::Serves => {
-                self.taking_over.insert(group, request);
+                self.pending.insert(group, request);
                 repairs.read_repaired(context, &found);
                 Err(NOT_READY)
             }
@@ -391,7 +395,7 @@ impl TakeOvers {
 
     /// Asserts that each recorded take-over belongs to a replica that still exists or is being read.
     pub(crate) fn check_invariants(&self, groups: &Groups, repairs: &Repairs) {
-        for id in self.taking_over.keys() {
+        for id in self.pending.keys() {
             assert!(
                 repairs.is_reading(*id),
                 "group {id} takes over when it is read, but nobody reads it"
@@ -408,7 +412,11 @@ impl TakeOvers {
 
 /// Returns whether the old leader could still hold a read lease that relies on the local replica. The operator believes
 /// that leader lost, but it may still be running.
-fn may_back_lease<S: Environment>(groups: &Groups, context: &ShardContext<S>, id: GroupId) -> bool {
+fn may_support_lease<S: Environment>(
+    groups: &Groups,
+    context: &ShardContext<S>,
+    id: GroupId,
+) -> bool {
     match groups.get(&id).filter(|group| !group.is_set_aside()) {
         // The replica may not have counted the latest ticks yet. That only lengthens the wait.
         Some(group) => group.replica.may_support_lease(),
@@ -417,7 +425,7 @@ fn may_back_lease<S: Environment>(groups: &Groups, context: &ShardContext<S>, id
     }
 }
 
-/// Ensures that a replica never votes again, even if it is damaged and other members repair it later. `kept` is the
+/// Ensures that a replica never votes again, even if it is damaged and other members repair it later. `chosen` is the
 /// replica with which the group continues. Returns `false` if the change cannot be written to the log now.
 ///
 /// Writes nothing, and returns `true`, in these cases:
@@ -428,12 +436,12 @@ fn may_back_lease<S: Environment>(groups: &Groups, context: &ShardContext<S>, id
 pub(crate) fn stand_aside<S: Environment>(
     replicas: &mut Replicas<'_, S>,
     id: GroupId,
-    kept: ReplicaNumber,
+    chosen: ReplicaNumber,
 ) -> bool {
     if let Some(group) = replicas.groups.get_mut(&id) {
         if group.replica.standing() != Standing::Split && !group.is_set_aside() {
             let context = &mut *replicas.context;
-            group.step(context, |core, effects| core.stand_aside(kept, effects));
+            group.step(context, |core, effects| core.stand_aside(chosen, effects));
         }
         return true;
     }
@@ -449,17 +457,17 @@ pub(crate) fn stand_aside<S: Environment>(
 }
 
 /// Returns a new member, with an unused replica number, for each other node that has a member of the group.
-fn new_learners(group: &Group, own: NodeId, greatest: ReplicaNumber) -> Vec<Member> {
+fn new_learners(group: &Group, own: NodeId, greatest_number: ReplicaNumber) -> Vec<Member> {
     let members: Vec<Member> = group.replica.configuration().members().collect();
     let mut nodes: Vec<NodeId> = members.iter().map(|member| member.node).collect();
     nodes.sort_unstable();
     nodes.dedup();
     nodes.retain(|node| *node != own);
-    let free = greatest
+    let unused = greatest_number
         .max(group.replica.configuration().greatest_number())
         .number();
-    let free = free.saturating_add(1)..;
-    let new = free.zip(nodes).map(|(number, node)| Member {
+    let unused = unused.saturating_add(1)..;
+    let new = unused.zip(nodes).map(|(number, node)| Member {
         number: ReplicaNumber::new(number),
         node,
     });

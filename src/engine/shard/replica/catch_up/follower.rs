@@ -18,12 +18,12 @@ pub(super) struct CatchUp {
     /// The entries that are still to be sent: those after `remaining.previous`, up to `remaining.last`.
     pub(super) remaining: AppendEntries,
     /// The index after which the Raft core's newest request begins.
-    requested: Index,
+    request_start: Index,
     /// The last entry that the Raft core counts as in flight. The core does not request such entries again while it
     /// waits for their acknowledgement.
     in_flight_last: Index,
-    /// The last index of each piece that was sent beyond both `requested` and `in_flight_last`. The Raft core does not
-    /// know that these pieces are in flight, so the catch-up itself limits them to `CATCH_UP_PIECES_MAX`.
+    /// The last index of each piece that was sent beyond both `request_start` and `in_flight_last`. The Raft core does
+    /// not know that these pieces are in flight, so the catch-up itself limits them to `CATCH_UP_PIECES_MAX`.
     sent_ahead: VecDeque<Index>,
     /// Whether the catch-up is waiting for a disk read, for its turn to read, or for the rate limiter (`pacer`).
     pub(super) is_waiting: bool,
@@ -38,7 +38,7 @@ impl CatchUp {
         Self {
             to,
             remaining: append,
-            requested: append.previous.index,
+            request_start: append.previous.index,
             in_flight_last: last_in_flight(&append),
             sent_ahead: VecDeque::new(),
             is_waiting: false,
@@ -49,7 +49,7 @@ impl CatchUp {
 
     /// Returns whether `append` has to go through this catch-up to keep the entries in order. That is the case if the
     /// catch-up is waiting, or has already sent entries that the request covers.
-    pub(super) fn must_send(&self, append: &AppendEntries) -> bool {
+    pub(super) fn must_handle(&self, append: &AppendEntries) -> bool {
         self.is_waiting || append.previous.index < self.remaining.previous.index
     }
 
@@ -60,7 +60,7 @@ impl CatchUp {
     /// as lost, and the catch-up starts over. It also starts over if the request begins beyond the remaining range.
     pub(crate) fn on_request(&mut self, append: AppendEntries) {
         let begin = append.previous.index;
-        if begin <= self.requested || begin > self.remaining.last {
+        if begin <= self.request_start || begin > self.remaining.last {
             *self = Self {
                 is_waiting: self.is_waiting,
                 permit: self.permit,
@@ -68,10 +68,14 @@ impl CatchUp {
             };
             return;
         }
-        self.requested = begin;
+        self.request_start = begin;
         self.in_flight_last = self.in_flight_last.max(last_in_flight(&append));
-        let known = self.requested.max(self.in_flight_last);
-        while self.sent_ahead.front().is_some_and(|last| *last <= known) {
+        let known_to_core = self.request_start.max(self.in_flight_last);
+        while self
+            .sent_ahead
+            .front()
+            .is_some_and(|last| *last <= known_to_core)
+        {
             self.sent_ahead.pop_front();
         }
         let mut previous = self.remaining.previous;
@@ -90,7 +94,7 @@ impl CatchUp {
 
     /// Returns the whole remaining range if a piece may be sent. The caller takes the piece from the start of that
     /// range. Returns `None` if nothing remains, if the catch-up is waiting, or if too many pieces are in flight.
-    pub(crate) fn next_piece(&self) -> Option<AppendEntries> {
+    pub(crate) fn sendable_range(&self) -> Option<AppendEntries> {
         let has_more = self.remaining.previous.index < self.remaining.last;
         let may_send = !self.is_waiting && self.sent_ahead.len() < CATCH_UP_PIECES_MAX;
         (has_more && may_send).then_some(self.remaining)
@@ -104,7 +108,7 @@ impl CatchUp {
             self.remaining.previous
         );
         self.remaining.previous = last;
-        if last.index > self.requested.max(self.in_flight_last) {
+        if last.index > self.request_start.max(self.in_flight_last) {
             self.sent_ahead.push_back(last.index);
         }
     }

@@ -39,20 +39,20 @@ fn in_flight() -> CatchUp {
 }
 
 fn next_of(catch_up: &CatchUp) -> Option<(u64, u64)> {
-    let next = catch_up.next_piece()?;
+    let next = catch_up.sendable_range()?;
     Some((next.previous.index.number(), next.last.number()))
 }
 
 #[test]
 fn what_is_under_way_is_not_sent_again() {
     let mut catch_up = in_flight();
-    assert!(catch_up.must_send(&request(20, 110)));
+    assert!(catch_up.must_handle(&request(20, 110)));
     catch_up.on_request(request(20, 110));
     assert_eq!(next_of(&catch_up), Some((30, 110)));
     catch_up.on_request(request(30, 120));
     assert_eq!(next_of(&catch_up), Some((30, 120)));
     assert!(
-        !catch_up.must_send(&request(30, 120)),
+        !catch_up.must_handle(&request(30, 120)),
         "the catch-up has nothing to add"
     );
 }
@@ -86,7 +86,7 @@ fn requests_in_a_row_are_fed_as_one() {
     };
     let mut catch_up = feed_of(sized(10, 40));
     catch_up.is_waiting = true;
-    assert!(catch_up.must_send(&sized(40, 70)));
+    assert!(catch_up.must_handle(&sized(40, 70)));
     catch_up.on_request(sized(40, 70));
     assert_eq!(next_of(&catch_up), None, "one read at a time");
     catch_up.is_waiting = false;

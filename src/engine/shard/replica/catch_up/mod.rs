@@ -60,7 +60,7 @@ impl Group {
             .into_iter()
             .flat_map(|state| &state.catch_ups.0);
         match catch_ups.find(|catch_up| catch_up.to == to) {
-            Some(catch_up) => lacking > CATCH_UP_END_ENTRIES || catch_up.must_send(append),
+            Some(catch_up) => lacking > CATCH_UP_END_ENTRIES || catch_up.must_handle(append),
             None => lacking > CATCH_UP_START_ENTRIES,
         }
     }
@@ -141,7 +141,7 @@ impl Leader<'_> {
     ) {
         while let Some(append) = self
             .catch_up_of(to)
-            .and_then(|catch_up| catch_up.next_piece())
+            .and_then(|catch_up| catch_up.sendable_range())
         {
             let first = append.previous.index.next();
             if first <= self.replica.log_floor().index {
@@ -183,21 +183,23 @@ impl Leader<'_> {
         to: ReplicaNumber,
     ) -> bool {
         let (id, now_ns) = (self.catch_up_id(to), context.now_ns);
-        let reason = self.update_growth(now_ns, to);
+        let bypass_permit = self.update_growth(now_ns, to);
         let catch_up = self.catch_up_of(to).expect("it has more to send");
         if catch_up.permit.is_none() {
             // Pacing is skipped while the log is short of space (any level above `SpaceLevel::Free`), because entries
             // can be freed once the follower has them. It is also skipped while the log is idle.
-            context.pacer.on_durable(context.log.durable(), now_ns);
-            let is_free = reason == Some(SendPermit::Unpaced)
+            context
+                .catch_up_pacer
+                .track_log_activity(context.log.durable(), now_ns);
+            let is_unpaced = bypass_permit == Some(SendPermit::Unpaced)
                 || context.log.space_level() > SpaceLevel::Free
-                || context.pacer.is_idle(now_ns);
-            catch_up.permit = if is_free {
+                || context.catch_up_pacer.is_idle(now_ns);
+            catch_up.permit = if is_unpaced {
                 Some(SendPermit::Unpaced)
-            } else if context.pacer.try_take(now_ns) {
+            } else if context.catch_up_pacer.try_take(now_ns) {
                 Some(SendPermit::Paced)
             } else {
-                reason
+                bypass_permit
             };
         }
         catch_up.is_waiting = catch_up.permit.is_none();
@@ -211,13 +213,13 @@ impl Leader<'_> {
     fn update_growth(&mut self, now_ns: u64, to: ReplicaNumber) -> Option<SendPermit> {
         let (last, commit_index) = (self.replica.last_index(), self.replica.commit_index());
         let catch_up = self.catch_up_of(to)?;
-        let reason = catch_up.growth.update(last, commit_index, now_ns);
+        let bypass_permit = catch_up.growth.update(last, commit_index, now_ns);
         // If the next piece consists of uncommitted entries, the group may need this follower to commit them.
-        let is_newer = catch_up.remaining.previous.index >= commit_index;
-        if is_newer {
+        let is_uncommitted = catch_up.remaining.previous.index >= commit_index;
+        if is_uncommitted {
             Some(SendPermit::Unpaced)
         } else {
-            reason
+            bypass_permit
         }
     }
 
@@ -229,7 +231,7 @@ impl Leader<'_> {
         last: Index,
         bytes: usize,
     ) {
-        context.pacer.on_piece_sent();
+        context.catch_up_pacer.on_piece_sent();
         match (self.replica.term_at(last), self.catch_up_of(to)) {
             (Some(term), Some(catch_up)) => {
                 let entries = last.number() - catch_up.remaining.previous.index.number();
@@ -297,7 +299,7 @@ impl Leader<'_> {
             catch_up.is_waiting = false;
             self.continue_catch_up(context, id.to);
         }
-        self.on_stream_slot(context, id.to);
+        self.resume_stream(context, id.to);
     }
 
     /// Called when the node of these followers is reachable again. Resets the measured growth of the log, so that
@@ -353,7 +355,7 @@ fn resume_catch_up<S: Environment>(
 }
 
 /// Called when a disk read has ended. Resumes catch-ups that wait for a read slot, as long as slots are free.
-pub(crate) fn give_slots_to_followers<S: Environment>(
+pub(crate) fn assign_read_slots<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
 ) {
@@ -366,12 +368,12 @@ pub(crate) fn give_slots_to_followers<S: Environment>(
 /// timer again for the others.
 pub(crate) fn on_catch_ups_due<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     let now_ns = context.now_ns;
-    context.pacer.is_timer_set = false;
-    while context.pacer.is_due(now_ns)
-        && let Some(catch_up) = context.pacer.waiting.pop_front()
+    context.catch_up_pacer.is_timer_set = false;
+    while context.catch_up_pacer.is_due(now_ns)
+        && let Some(catch_up) = context.catch_up_pacer.waiting.pop_front()
     {
         resume_catch_up(groups, context, catch_up);
     }
-    let pause = context.pacer.timer_to_set(now_ns);
+    let pause = context.catch_up_pacer.next_delay(now_ns);
     context.set_timer(pause);
 }

@@ -77,11 +77,11 @@ impl LogGrowth {
         commit_index: Index,
         now_ns: u64,
     ) -> Option<SendPermit> {
-        let had_to_commit = self.commit_index < self.last;
+        let had_uncommitted = self.commit_index < self.last;
         let grown = last.number().saturating_sub(self.last.number());
         self.last = last;
         self.spare_entries = self.spare_entries.saturating_add_unsigned(2 * grown);
-        if !had_to_commit || commit_index != self.commit_index {
+        if !had_uncommitted || commit_index != self.commit_index {
             self.commit_index = commit_index;
             self.stalled_since_ns = now_ns;
         }
@@ -105,9 +105,9 @@ impl LogGrowth {
 pub(crate) struct CatchUpPacer {
     rate: CatchUpRate,
     /// The newest durable batch of the shard's log that the pacer has seen.
-    written: Sequence,
-    /// The time at which the pacer first saw `written`.
-    written_ns: u64,
+    last_durable: Sequence,
+    /// The time at which the pacer first saw `last_durable`.
+    last_durable_ns: u64,
     /// The time from which the next piece may be sent.
     due_ns: u64,
     /// The catch-ups that wait for a time slot, in the order of their arrival.
@@ -134,16 +134,16 @@ impl CatchUpPacer {
     }
 
     /// Records the newest durable batch of the log. `is_idle` measures the time since this value last changed.
-    pub(crate) fn on_durable(&mut self, written: Sequence, now_ns: u64) {
-        if written != self.written {
-            self.written = written;
-            self.written_ns = now_ns;
+    pub(crate) fn track_log_activity(&mut self, last_durable: Sequence, now_ns: u64) {
+        if last_durable != self.last_durable {
+            self.last_durable = last_durable;
+            self.last_durable_ns = now_ns;
         }
     }
 
     /// Returns whether the log has written nothing for a while, so that there is no foreground work to protect.
     pub(crate) const fn is_idle(&self, now_ns: u64) -> bool {
-        now_ns - self.written_ns > CATCH_UP_IDLE_TIMEOUT_NS
+        now_ns - self.last_durable_ns > CATCH_UP_IDLE_TIMEOUT_NS
     }
 
     pub(crate) const fn is_due(&self, now_ns: u64) -> bool {
@@ -182,15 +182,15 @@ impl CatchUpPacer {
     /// `None` if a timer is already set.
     pub(crate) fn enqueue(&mut self, now_ns: u64, catch_up: CatchUpId) -> Option<Duration> {
         self.waiting.push_back(catch_up);
-        self.timer_to_set(now_ns)
+        self.next_delay(now_ns)
     }
 
     /// Returns the duration of the timer that the caller must set, and marks the timer as set. Returns `None` if no
     /// catch-up waits, or a timer is set already.
-    pub(crate) fn timer_to_set(&mut self, now_ns: u64) -> Option<Duration> {
-        let is_begun = !self.is_timer_set && !self.waiting.is_empty();
-        self.is_timer_set |= is_begun;
-        is_begun.then(|| Duration::from_nanos(self.due_ns.saturating_sub(now_ns)))
+    pub(crate) fn next_delay(&mut self, now_ns: u64) -> Option<Duration> {
+        let needs_timer = !self.is_timer_set && !self.waiting.is_empty();
+        self.is_timer_set |= needs_timer;
+        needs_timer.then(|| Duration::from_nanos(self.due_ns.saturating_sub(now_ns)))
     }
 }
 
@@ -198,14 +198,17 @@ impl<S: Environment> ShardContext<S> {
     /// Charges a piece that was sent with a time slot to this shard's pacer and to the node's shared schedule.
     pub(crate) fn on_paced_piece(&mut self, bytes: usize) {
         if self.log.disk().budget().is_some() {
-            let usual_ns = self.pacer.rate.cost_ns(bytes);
-            self.pacer.due_ns =
+            let usual_ns = self.catch_up_pacer.rate.cost_ns(bytes);
+            self.catch_up_pacer.due_ns =
                 self.now_ns + self.book_pause_ns(BackgroundIo::CatchUp, bytes, usual_ns);
             return;
         }
-        self.pacer.on_sent(bytes);
-        let wait_ns = self.book_ns(BackgroundIo::CatchUp, self.pacer.rate.cost_ns(bytes));
-        self.pacer.on_booked(bytes, wait_ns, self.now_ns);
+        self.catch_up_pacer.on_sent(bytes);
+        let wait_ns = self.book_ns(
+            BackgroundIo::CatchUp,
+            self.catch_up_pacer.rate.cost_ns(bytes),
+        );
+        self.catch_up_pacer.on_booked(bytes, wait_ns, self.now_ns);
     }
 
     /// Books a slot for `bytes` of background I/O in the node's shared schedule, and returns the time until that slot
@@ -232,7 +235,7 @@ impl<S: Environment> ShardContext<S> {
 
     /// Queues a catch-up until its time slot is due, and sets the pacer's timer if necessary.
     pub(crate) fn queue_catch_up(&mut self, catch_up: CatchUpId) {
-        let timer_to_set = self.pacer.enqueue(self.now_ns, catch_up);
+        let timer_to_set = self.catch_up_pacer.enqueue(self.now_ns, catch_up);
         self.set_timer(timer_to_set);
     }
 
@@ -247,14 +250,14 @@ impl<S: Environment> ShardContext<S> {
 mod tests {
     use super::*;
     use crate::limits::CATCH_UP_BYTES_PER_SECOND_MIN;
-    use crate::storage::BackgroundIoBudgets;
+    use crate::storage::BackgroundIoTimelines;
 
-    /// Polls the pacer every `turn_ns` for one second, and sends as much as it allows. Returns the bytes sent.
-    fn fed_in_a_second(turn_ns: usize, piece_bytes: usize) -> u64 {
-        let (mut pace, mut bytes) = (CatchUpPacer::default(), 0);
-        for now_ns in (1_000_000_000..2_000_000_000).step_by(turn_ns) {
-            while pace.try_take(now_ns) {
-                pace.on_sent(piece_bytes);
+    /// Polls the pacer every `poll_ns` for one second, and sends as much as it allows. Returns the bytes sent.
+    fn bytes_sent_in_a_second(poll_ns: usize, piece_bytes: usize) -> u64 {
+        let (mut pacer, mut bytes) = (CatchUpPacer::default(), 0);
+        for now_ns in (1_000_000_000..2_000_000_000).step_by(poll_ns) {
+            while pacer.try_take(now_ns) {
+                pacer.on_sent(piece_bytes);
                 bytes += piece_bytes as u64;
             }
         }
@@ -262,13 +265,13 @@ mod tests {
     }
 
     #[test]
-    fn catch_ups_keep_to_the_pace_however_late_turns_come() {
-        let few = 5 * CATCH_UP_PIECE_BYTES as u64;
-        for turn_ns in [100_000, 3_000_000, 9_000_000] {
+    fn the_speed_is_independent_of_the_poll_interval() {
+        let tolerance = 5 * CATCH_UP_PIECE_BYTES as u64;
+        for poll_ns in [100_000, 3_000_000, 9_000_000] {
             for piece_bytes in [CATCH_UP_PIECE_BYTES, CATCH_UP_PIECE_BYTES / 9] {
-                let bytes = fed_in_a_second(turn_ns, piece_bytes);
+                let bytes = bytes_sent_in_a_second(poll_ns, piece_bytes);
                 assert!(
-                    bytes.abs_diff(CATCH_UP_BYTES_PER_SECOND_MIN) < few,
+                    bytes.abs_diff(CATCH_UP_BYTES_PER_SECOND_MIN) < tolerance,
                     "{bytes}"
                 );
             }
@@ -278,14 +281,14 @@ mod tests {
     #[test]
     fn the_catch_ups_of_all_shards_keep_to_one_budget() {
         for count in [1, 2, 32] {
-            let budgets = BackgroundIoBudgets::default();
+            let budgets = BackgroundIoTimelines::default();
             let mut shards: Vec<_> = (0..count).map(|_| (CatchUpPacer::default(), 0)).collect();
             for now_ns in (1_000_000_000..11_000_000_000).step_by(3_000_000) {
-                for (pace, bytes) in &mut shards {
-                    while pace.try_take(now_ns) {
-                        let cost_ns = pace.rate.cost_ns(CATCH_UP_PIECE_BYTES);
+                for (pacer, bytes) in &mut shards {
+                    while pacer.try_take(now_ns) {
+                        let cost_ns = pacer.rate.cost_ns(CATCH_UP_PIECE_BYTES);
                         let wait_ns = budgets.book(BackgroundIo::CatchUp, cost_ns, now_ns);
-                        pace.on_booked(CATCH_UP_PIECE_BYTES, wait_ns, now_ns);
+                        pacer.on_booked(CATCH_UP_PIECE_BYTES, wait_ns, now_ns);
                         *bytes += CATCH_UP_PIECE_BYTES as u64;
                     }
                 }
@@ -298,33 +301,33 @@ mod tests {
     }
 
     #[test]
-    fn one_pause_is_under_way_for_all_that_wait() {
-        let mut pace = CatchUpPacer::default();
-        assert!(pace.try_take(CATCH_UP_BURST_NS));
-        pace.on_sent(10 * CATCH_UP_PIECE_BYTES);
+    fn waiting_catch_ups_share_one_timer() {
+        let mut pacer = CatchUpPacer::default();
+        assert!(pacer.try_take(CATCH_UP_BURST_NS));
+        pacer.on_sent(10 * CATCH_UP_PIECE_BYTES);
         let catch_up = CatchUpId {
             group: GroupId::new(1),
             to: ReplicaNumber::new(2),
             term: Term::new(1),
         };
-        let timer_to_set = pace.enqueue(CATCH_UP_BURST_NS, catch_up);
+        let timer_to_set = pacer.enqueue(CATCH_UP_BURST_NS, catch_up);
         assert_eq!(timer_to_set, Some(Duration::from_nanos(22_768_000)));
-        assert_eq!(pace.enqueue(CATCH_UP_BURST_NS, catch_up), None);
+        assert_eq!(pacer.enqueue(CATCH_UP_BURST_NS, catch_up), None);
     }
 
     /// Updates `growth` with a log that ends at `last`, and whose entries are all committed.
-    fn turn_at(growth: &mut LogGrowth, last: u64) -> Option<SendPermit> {
+    fn permit_at(growth: &mut LogGrowth, last: u64) -> Option<SendPermit> {
         growth.update(Index::new(last), Index::new(last), 0)
     }
 
     #[test]
-    fn two_entries_leave_for_each_new_one() {
+    fn two_entries_are_sent_for_each_new_one() {
         let mut growth = LogGrowth::new(Index::new(100), 0);
-        assert_eq!(turn_at(&mut growth, 100), None);
-        assert_eq!(turn_at(&mut growth, 101), Some(SendPermit::KeepUp));
+        assert_eq!(permit_at(&mut growth, 100), None);
+        assert_eq!(permit_at(&mut growth, 101), Some(SendPermit::KeepUp));
         growth.on_sent(10);
-        assert_eq!(turn_at(&mut growth, 105), None);
-        assert_eq!(turn_at(&mut growth, 106), Some(SendPermit::KeepUp));
+        assert_eq!(permit_at(&mut growth, 105), None);
+        assert_eq!(permit_at(&mut growth, 106), Some(SendPermit::KeepUp));
     }
 
     #[test]
@@ -337,15 +340,15 @@ mod tests {
             None
         );
         let later_ns = CATCH_UP_IDLE_TIMEOUT_NS + 1;
-        let turn = growth.update(last, committed, later_ns);
-        assert_eq!(turn, Some(SendPermit::Unpaced));
-        let turn = growth.update(last, committed.next(), later_ns);
-        assert_eq!(turn, None);
+        let permit = growth.update(last, committed, later_ns);
+        assert_eq!(permit, Some(SendPermit::Unpaced));
+        let permit = growth.update(last, committed.next(), later_ns);
+        assert_eq!(permit, None);
     }
 
     /// Commits do not count as stalled if all entries were committed at the previous `update`, however long ago.
     #[test]
-    fn a_log_with_nothing_to_commit_does_not_stand_still() {
+    fn a_fully_committed_log_is_not_stalled() {
         let last = Index::new(100);
         let mut growth = LogGrowth::new(last, 0);
         assert_eq!(growth.update(last, last, 1), None);

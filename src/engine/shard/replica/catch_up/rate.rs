@@ -21,7 +21,7 @@ const WRITES_MIN: u64 = 8;
 struct WriteSample {
     since_ns: u64,
     writes: u64,
-    took_ns: u64,
+    duration_ns: u64,
     /// Whether a catch-up has sent anything during this sample.
     is_catching_up: bool,
 }
@@ -73,7 +73,7 @@ impl CatchUpRate {
             return;
         };
         self.sample.writes += 1;
-        self.sample.took_ns += now_ns - began_ns;
+        self.sample.duration_ns += now_ns - began_ns;
         if self.sample.writes >= WRITES_MIN && now_ns - self.sample.since_ns >= SAMPLE_NS {
             self.adjust();
             self.sample = WriteSample {
@@ -86,7 +86,7 @@ impl CatchUpRate {
     /// Evaluates a complete sample. If a catch-up was active, raises or lowers the speed by a quarter. Otherwise moves
     /// the baseline a quarter of the way towards the sample's mean.
     fn adjust(&mut self) {
-        let mean_ns = self.sample.took_ns / self.sample.writes;
+        let mean_ns = self.sample.duration_ns / self.sample.writes;
         let baseline_ns = *self.baseline_ns.get_or_insert(mean_ns);
         if !self.sample.is_catching_up {
             self.baseline_ns = Some((3 * baseline_ns + mean_ns) / 4);
@@ -95,12 +95,12 @@ impl CatchUpRate {
         // The goal is that the slowest commands take at most 50 % longer. Catch-ups delay the slowest writes more than
         // the average write, so the limit for the mean is lower: a third.
         let are_writes_slowed = mean_ns > baseline_ns + baseline_ns / 3;
-        let wanted = match are_writes_slowed {
+        let new_speed = match are_writes_slowed {
             true => self.bytes_per_second / 4 * 3,
             false => self.bytes_per_second / 4 * 5,
         };
         self.bytes_per_second =
-            wanted.clamp(CATCH_UP_BYTES_PER_SECOND_MIN, CATCH_UP_BYTES_PER_SECOND_MAX);
+            new_speed.clamp(CATCH_UP_BYTES_PER_SECOND_MIN, CATCH_UP_BYTES_PER_SECOND_MAX);
     }
 }
 
@@ -108,8 +108,13 @@ impl CatchUpRate {
 mod tests {
     use super::*;
 
-    /// Simulates one second of consecutive writes, each of which takes `took_ns`.
-    fn write(rate: &mut CatchUpRate, now_ns: &mut u64, took_ns: u64, is_catching_up: bool) {
+    /// Simulates one second of consecutive writes, each of which takes `duration_ns`.
+    fn simulate_writes(
+        rate: &mut CatchUpRate,
+        now_ns: &mut u64,
+        duration_ns: u64,
+        is_catching_up: bool,
+    ) {
         let end_ns = *now_ns + 1_000_000_000;
         while *now_ns < end_ns {
             let sequence = Sequence(*now_ns);
@@ -117,7 +122,7 @@ mod tests {
             if is_catching_up {
                 rate.on_piece_sent();
             }
-            *now_ns += took_ns;
+            *now_ns += duration_ns;
             rate.on_durable(sequence, *now_ns);
         }
     }
@@ -125,14 +130,14 @@ mod tests {
     #[test]
     fn catch_ups_go_faster_until_writes_take_longer() {
         let (mut rate, mut now_ns) = (CatchUpRate::default(), 0);
-        let least_ns = rate.cost_ns(1 << 20);
-        write(&mut rate, &mut now_ns, 300_000, false);
-        assert_eq!(rate.cost_ns(1 << 20), least_ns, "nobody catches up");
-        write(&mut rate, &mut now_ns, 350_000, true);
-        assert!(rate.cost_ns(1 << 20) < least_ns / 10);
-        write(&mut rate, &mut now_ns, 900_000, true);
-        assert!(rate.cost_ns(1 << 20) > least_ns / 2);
-        write(&mut rate, &mut now_ns, 900_000, true);
-        assert_eq!(rate.cost_ns(1 << 20), least_ns, "never slower");
+        let slowest_ns = rate.cost_ns(1 << 20);
+        simulate_writes(&mut rate, &mut now_ns, 300_000, false);
+        assert_eq!(rate.cost_ns(1 << 20), slowest_ns, "nobody catches up");
+        simulate_writes(&mut rate, &mut now_ns, 350_000, true);
+        assert!(rate.cost_ns(1 << 20) < slowest_ns / 10);
+        simulate_writes(&mut rate, &mut now_ns, 900_000, true);
+        assert!(rate.cost_ns(1 << 20) > slowest_ns / 2);
+        simulate_writes(&mut rate, &mut now_ns, 900_000, true);
+        assert_eq!(rate.cost_ns(1 << 20), slowest_ns, "never slower");
     }
 }

@@ -32,7 +32,7 @@ pub(crate) struct MachineBuilds {
     /// reports the pending build to its leader.
     waiting: BTreeMap<(u64, GroupId), u64>,
     /// Whether a checkpoint is being read and decoded.
-    is_reading: bool,
+    is_decoding: bool,
     /// The replicas that were recovered from disk, and may still be starting (see `Group::is_starting`).
     starting: Vec<GroupId>,
 }
@@ -66,7 +66,7 @@ impl MachineBuilds {
         context: &mut ShardContext<S>,
     ) {
         self.starting.retain(|id| is_starting(groups, *id));
-        let is_reading = &mut self.is_reading;
+        let is_decoding = &mut self.is_decoding;
         self.waiting.retain(|(_, id), report_ns| {
             let Some(group) = groups.get(id).filter(|it| it.is_being_built()) else {
                 return false;
@@ -78,13 +78,13 @@ impl MachineBuilds {
                 *report_ns = context.now_ns + STREAM_REPEAT_NS;
                 group.send_kept(context, leader, &KeptSays::Rebuilds(0));
             }
-            if !*is_reading
+            if !*is_decoding
                 && !group.is_receiving_state()
                 && let Some(chunks) = context.log.read_newest_checkpoint(*id)
             {
-                *is_reading = true;
+                *is_decoding = true;
                 let group = *id;
-                context.decode_checkpoint(group, chunks, move |result| ColdResult::Built {
+                context.decode_checkpoint(group, chunks, move |result| ColdResult::Decoded {
                     group,
                     result,
                 });
@@ -95,14 +95,14 @@ impl MachineBuilds {
 
     /// Finishes a build after its checkpoint was decoded, and starts the next build. The result is discarded if the
     /// replica was removed in the meantime, or has received its leader's state.
-    pub(crate) fn on_read<S: Environment>(
+    pub(crate) fn on_decoded<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
         id: GroupId,
         result: Result<Box<DecodedState>, DecodeFailure>,
     ) {
-        self.is_reading = false;
+        self.is_decoding = false;
         // A build is cancelled if no thread was available, or the shard is stopping. Leave the retry to the next
         // periodic call of `maintain`.
         let is_cancelled = matches!(result, Err(DecodeFailure::Cancelled));
@@ -141,32 +141,37 @@ fn finish_build<S: Environment>(
     result: Result<Box<DecodedState>, DecodeFailure>,
 ) {
     let applied = group.machine.host.applied_index();
-    let (machine, members) = (
+    let (machine, configuration) = (
         &group.identity.created().machine,
         &group.machine.applied_configuration,
     );
-    let refused = |error: &HostError| (Host::refused(machine, applied, error), members.clone());
+    let placeholder = |error: &HostError| {
+        (
+            Host::refused(machine, applied, error),
+            configuration.clone(),
+        )
+    };
     let unreadable = |why: &str| Stopped {
         index: applied.next(),
         operation: None,
         reason: StopReason::Unreadable,
         message: format!("its checkpoint cannot be read: {why}"),
     };
-    let ((host, members), damage) = match result {
+    let ((host, configuration), damage) = match result {
         Ok(state) if state.is_at(applied) => (
             state
                 .restore(&context.registry)
-                .unwrap_or_else(|it| refused(&it)),
+                .unwrap_or_else(|it| placeholder(&it)),
             None,
         ),
         Ok(_) => (
-            refused(&HostError::Checkpoint),
+            placeholder(&HostError::Checkpoint),
             Some(unreadable("it has another index")),
         ),
         Err(DecodeFailure::Unreadable(why)) => {
-            (refused(&HostError::Checkpoint), Some(unreadable(&why)))
+            (placeholder(&HostError::Checkpoint), Some(unreadable(&why)))
         }
-        Err(DecodeFailure::Unsupported(error)) => (refused(&error), None),
+        Err(DecodeFailure::Unsupported(error)) => (placeholder(&error), None),
         Err(DecodeFailure::NoMemory) => {
             group.unload(context);
             return context
@@ -176,9 +181,9 @@ fn finish_build<S: Environment>(
         Err(DecodeFailure::Cancelled) => return,
     };
     let Some(stopped) = damage.or_else(|| host.stopped().cloned()) else {
-        return group.load_host(context, Some((host, members)));
+        return group.load_host(context, Some((host, configuration)));
     };
-    group.replace_host(context, host, members);
+    group.replace_host(context, host, configuration);
     group.on_stopped(context, stopped);
     group.mark_ready(context);
 }

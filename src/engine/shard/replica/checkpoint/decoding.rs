@@ -7,7 +7,7 @@
 use crate::shard::parts::Environment;
 use crate::shard::replica::{ColdResult, ShardContext};
 use crate::shard::stored::checkpoint_format::CheckpointHeader;
-use crate::storage::{ChunkReader, Disk, memory_left_for_states};
+use crate::storage::{ChunkReader, Disk, memory_left_for_group};
 use crossbeam::channel::{self, TryRecvError, TrySendError};
 use margay_machine::{Host, HostError, Registry, Stream, ThawedHost};
 use margay_raft::Configuration;
@@ -39,7 +39,7 @@ impl DecodedState {
 
     /// Returns the cluster version (`Rules`) that a binary must support to read this checkpoint. A Raft configuration
     /// that does not fit the first configuration format needs at least `Rules::MEMBERS`.
-    pub(super) fn rules(&self) -> Rules {
+    pub(super) fn required_version(&self) -> Rules {
         match self.header.configuration.1.fits_version_1() {
             true => self.host.rules(),
             false => self.host.rules().max(Rules::MEMBERS),
@@ -76,7 +76,7 @@ pub(crate) enum DecodeFailure {
 }
 
 /// Reads and decodes all chunks of a checkpoint. Decodes on another thread if the `Disk` implementation has threads.
-pub(crate) async fn read<D: Disk>(
+pub(crate) async fn read_and_decode<D: Disk>(
     disk: &D,
     registry: Registry,
     group: GroupId,
@@ -89,10 +89,10 @@ pub(crate) async fn read<D: Disk>(
         }
         return decode(&registry, all.into_iter());
     }
-    let (to_read, waiting) = channel::bounded(CHUNKS_WAITING_MAX);
+    let (chunk_sender, chunk_receiver) = channel::bounded(CHUNKS_WAITING_MAX);
     let (done, result) = channel::bounded(1);
     let work = Box::new(move || {
-        let decoded = decode(&registry, waiting.into_iter());
+        let decoded = decode(&registry, chunk_receiver.into_iter());
         // The receiver is gone if the reading task has failed, or the shard has stopped.
         let _ = done.send(decoded);
     });
@@ -100,16 +100,16 @@ pub(crate) async fn read<D: Disk>(
         .await
         .map_err(|_| DecodeFailure::Cancelled)?;
     while let Some(chunk) = next_chunk(disk, group, &mut chunks).await? {
-        let mut offered = to_read.try_send(chunk);
-        while let Err(TrySendError::Full(chunk)) = offered {
+        let mut send_result = chunk_sender.try_send(chunk);
+        while let Err(TrySendError::Full(chunk)) = send_result {
             pause(disk).await?;
-            offered = to_read.try_send(chunk);
+            send_result = chunk_sender.try_send(chunk);
         }
-        if offered.is_err() {
+        if send_result.is_err() {
             break;
         }
     }
-    drop(to_read);
+    drop(chunk_sender);
     loop {
         match result.try_recv() {
             Ok(decoded) => return decoded,
@@ -134,7 +134,7 @@ async fn next_chunk<D: Disk>(
     group: GroupId,
     chunks: &mut ChunkReader<D>,
 ) -> Result<Option<Vec<u8>>, DecodeFailure> {
-    if memory_left_for_states(disk, group) == 0 {
+    if memory_left_for_group(disk, group) == 0 {
         return Err(DecodeFailure::NoMemory);
     }
     let chunk = chunks.next().await.transpose();
@@ -149,9 +149,9 @@ fn decode(
     mut chunks: impl Iterator<Item = Vec<u8>> + 'static,
 ) -> Result<DecodedState, DecodeFailure> {
     let header = CheckpointHeader::read(&mut chunks);
-    let (header, head) = header
+    let (header, state_start) = header
         .ok_or_else(|| DecodeFailure::Unreadable("its beginning cannot be read".to_owned()))?;
-    let mut state = Stream::new(std::iter::once(head).chain(chunks));
+    let mut state = Stream::new(std::iter::once(state_start).chain(chunks));
     let host = ThawedHost::read(registry, &mut state);
     let host = host.map_err(DecodeFailure::Unsupported)?;
     Ok(DecodedState { header, host })
@@ -167,12 +167,12 @@ impl<S: Environment> ShardContext<S> {
         done: impl FnOnce(Result<Box<DecodedState>, DecodeFailure>) -> ColdResult<S::Disk> + 'static,
     ) {
         let (disk, inbox) = (self.log.disk().clone(), self.cold.clone());
-        let (registry, readers) = (self.registry.clone(), self.workers.decoders.clone());
+        let (registry, decoders) = (self.registry.clone(), self.workers.decoders.clone());
         self.log.disk().spawn(Box::pin(async move {
-            let result = match readers.acquire(&disk).await {
+            let result = match decoders.acquire(&disk).await {
                 Ok(()) => {
-                    let result = read(&disk, registry, group, chunks).await;
-                    readers.release();
+                    let result = read_and_decode(&disk, registry, group, chunks).await;
+                    decoders.release();
                     result
                 }
                 Err(_) => Err(DecodeFailure::Cancelled),

@@ -77,8 +77,8 @@ struct Cancellation;
 
 /// The reason why encoding did not produce a valid checkpoint.
 enum EncodeFailure {
-    NotEncoded(String),
-    NotDecoded(HostError),
+    Encoding(String),
+    Decoding(HostError),
     /// The receiver of the chunks was dropped.
     Cancelled,
 }
@@ -86,8 +86,8 @@ enum EncodeFailure {
 impl fmt::Display for EncodeFailure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotEncoded(message) => write!(formatter, "cannot encode the state: {message}"),
-            Self::NotDecoded(error) => {
+            Self::Encoding(message) => write!(formatter, "cannot encode the state: {message}"),
+            Self::Decoding(error) => {
                 write!(formatter, "cannot decode the encoded state: {error}")
             }
             Self::Cancelled => formatter.write_str("the checkpoint is no longer needed"),
@@ -113,15 +113,15 @@ impl EncodeJob {
             bytes_max,
             is_too_large: false,
         };
-        let host_from = buffer.bytes.len();
+        let preamble_len = buffer.bytes.len();
         let encoded = guard::catch(&mut || self.frozen.encode_to(&mut buffer));
         if buffer.is_too_large {
             return None;
         }
         let stream = buffer.bytes;
-        let tried = encoded.map_err(EncodeFailure::NotEncoded).and_then(|()| {
-            let mut bytes = Stream::of(stream[host_from..].to_vec());
-            restore(&self.registry, &mut bytes).map_err(EncodeFailure::NotDecoded)
+        let tried = encoded.map_err(EncodeFailure::Encoding).and_then(|()| {
+            let mut bytes = Stream::of(stream[preamble_len..].to_vec());
+            restore(&self.registry, &mut bytes).map_err(EncodeFailure::Decoding)
         });
         let mut pieces = Vec::new();
         if tried.is_ok() {
@@ -147,13 +147,13 @@ impl EncodeJob {
     /// That trial may reject a valid checkpoint. So after a rejection, the state is encoded again for a full trial with
     /// `restore`.
     fn run_on_thread(self, pieces: &Sender<EncodedPiece>) {
-        let ended = match self.encode(Some(pieces), Host::try_checkpoint) {
-            Err(EncodeFailure::NotDecoded(_)) => self.encode(None, restore),
-            ended => ended,
+        let outcome = match self.encode(Some(pieces), Host::try_checkpoint) {
+            Err(EncodeFailure::Decoding(_)) => self.encode(None, restore),
+            outcome => outcome,
         };
         // The receiver may be gone.
         let _ = pieces.send(EncodedPiece::End(
-            ended.map_err(|failure| failure.to_string()),
+            outcome.map_err(|failure| failure.to_string()),
         ));
     }
 
@@ -163,12 +163,12 @@ impl EncodeJob {
         pieces: Option<&Sender<EncodedPiece>>,
         trial: TrialDecode,
     ) -> Result<(), EncodeFailure> {
-        let (to_try, tried) = channel::bounded(PIECES_WAITING_MAX);
-        let (host_from, registry) = (self.preamble.len(), &self.registry);
+        let (trial_sender, tried) = channel::bounded(PIECES_WAITING_MAX);
+        let (preamble_len, registry) = (self.preamble.len(), &self.registry);
         thread::scope(|scope| {
             let trial = scope.spawn(move || {
                 let mut bytes = Stream::new(tried.into_iter());
-                let preamble = bytes.take(host_from).map(|_| ());
+                let preamble = bytes.take(preamble_len).map(|_| ());
                 let result = preamble
                     .map_err(|DecodeError| HostError::Checkpoint)
                     .and_then(|()| trial(registry, &mut bytes));
@@ -179,7 +179,7 @@ impl EncodeJob {
             let mut chunks = ChunkSink {
                 chunk: Vec::with_capacity(CHECKPOINT_CHUNK_BYTES),
                 pieces,
-                to_try,
+                trial_sender,
                 is_cancelled: false,
             };
             let encoded = guard::catch(&mut || {
@@ -196,8 +196,8 @@ impl EncodeJob {
             });
             match encoded {
                 Err(_) if is_cancelled => Err(EncodeFailure::Cancelled),
-                Err(message) => Err(EncodeFailure::NotEncoded(message)),
-                Ok(()) => tried.map_err(EncodeFailure::NotDecoded),
+                Err(message) => Err(EncodeFailure::Encoding(message)),
+                Ok(()) => tried.map_err(EncodeFailure::Decoding),
             }
         })
     }
@@ -224,7 +224,7 @@ impl Sink for BoundedBuffer {
 struct ChunkSink<'a> {
     chunk: Vec<u8>,
     pieces: Option<&'a Sender<EncodedPiece>>,
-    to_try: Sender<Vec<u8>>,
+    trial_sender: Sender<Vec<u8>>,
     /// Whether the encoder was aborted, because the receiver of either queue was dropped.
     is_cancelled: bool,
 }
@@ -233,11 +233,11 @@ impl ChunkSink<'_> {
     fn send_chunk(&mut self) {
         let next = Vec::with_capacity(CHECKPOINT_CHUNK_BYTES);
         let chunk = std::mem::replace(&mut self.chunk, next);
-        let is_taken = match self.pieces {
+        let is_sent = match self.pieces {
             Some(pieces) => pieces.send(EncodedPiece::Bytes(chunk.clone())).is_ok(),
             None => true,
         };
-        if !is_taken || self.to_try.send(chunk).is_err() {
+        if !is_sent || self.trial_sender.send(chunk).is_err() {
             self.is_cancelled = true;
             // Abort the encoder. `resume_unwind` prints no panic message, which would wrongly blame the machine.
             std::panic::resume_unwind(Box::new(Cancellation));
@@ -334,14 +334,14 @@ async fn deliver_pieces<D: Disk>(
                 Err(TryRecvError::Disconnected) => EncodedPiece::Cancelled,
             }
         };
-        let is_over = !matches!(piece, EncodedPiece::Bytes(_));
+        let is_last = !matches!(piece, EncodedPiece::Bytes(_));
         flow.is_piece_pending.set(true);
         inbox.push(ColdResult::Encoded {
             group,
             replica,
             piece,
         });
-        if is_over {
+        if is_last {
             return Ok(());
         }
         disk.wait_for_booked_pause(BackgroundIo::Checkpoint, pause, || flow.is_urgent.get())
@@ -364,7 +364,7 @@ mod tests {
 
     /// Writes a field that it does not read, so decoding fails: the format has no field names.
     #[derive(Clone, Serialize, Deserialize)]
-    struct Skips {
+    struct SkipsField {
         #[serde(skip_deserializing)]
         note: Option<String>,
         numbers: shared::Map<u64, [u64; 4]>,
@@ -434,11 +434,11 @@ mod tests {
     }
 
     /// A machine of which this binary implements version 2, while the cluster still runs version 1.
-    struct Raised(shared::Map<u64, [u64; 4]>);
+    struct Upgraded(shared::Map<u64, [u64; 4]>);
 
-    operations! { Raised { command 1 Nothing; residual } }
+    operations! { Upgraded { command 1 Nothing; residual } }
 
-    impl Machine for Raised {
+    impl Machine for Upgraded {
         type Options = ();
         type Event = Never;
         const VERSION: u32 = 2;
@@ -448,12 +448,12 @@ mod tests {
         }
     }
 
-    impl Apply<Nothing> for Raised {
+    impl Apply<Nothing> for Upgraded {
         type Output = ();
         fn apply(&mut self, _: Commit<Nothing>, _: &mut Context<Self>) {}
     }
 
-    impl Residual for Raised {
+    impl Residual for Upgraded {
         type Frozen = shared::Map<u64, [u64; 4]>;
         fn freeze(&self) -> Self::Frozen {
             self.0.clone()
@@ -470,7 +470,7 @@ mod tests {
     }
 
     machine! { Good holds shared::Map<u64, [u64; 4]> = numbers() }
-    machine! { Skipping holds Skips = Skips { note: None, numbers: numbers() } }
+    machine! { Skipping holds SkipsField = SkipsField { note: None, numbers: numbers() } }
     machine! { Counting holds Counted = Counted { numbers: numbers(), count: ENTRIES } }
     machine! { Flattened holds Flat = Flat { rest: std::collections::BTreeMap::new() } }
 
@@ -479,7 +479,7 @@ mod tests {
             .machine::<Good>("good")
             .machine::<Skipping>("skipping")
             .machine::<Counting>("counting")
-            .machine::<Raised>("raised")
+            .machine::<Upgraded>("raised")
             .machine::<Flattened>("flattened");
         let mut host = Host::of_version(&registry, (name, 1), &[], Limits::default()).unwrap();
         let (index, term) = (Index::new(1), Term::new(1));
@@ -517,33 +517,33 @@ mod tests {
         bytes
     }
 
-    fn demand_the_same_bytes(name: &str) {
-        let (here, aside) = (run_inline(name), run_on_thread(name));
-        assert!(here.len() > 10, "{} pieces", here.len());
-        for pieces in [&here, &aside] {
+    fn assert_same_bytes(name: &str) {
+        let (inline, threaded) = (run_inline(name), run_on_thread(name));
+        assert!(inline.len() > 10, "{} pieces", inline.len());
+        for pieces in [&inline, &threaded] {
             assert!(matches!(pieces.last(), Some(EncodedPiece::End(Ok(())))));
         }
-        assert!(bytes_of(&here) == bytes_of(&aside), "{name} differs");
+        assert!(bytes_of(&inline) == bytes_of(&threaded), "{name} differs");
     }
 
     #[test]
-    fn both_ways_write_the_same_bytes() {
-        demand_the_same_bytes("good");
+    fn inline_and_threaded_encoding_match() {
+        assert_same_bytes("good");
     }
 
     #[test]
-    fn a_state_whose_reader_looks_at_it_is_a_checkpoint() {
-        demand_the_same_bytes("counting");
+    fn a_state_that_validates_itself_passes_the_trial() {
+        assert_same_bytes("counting");
     }
 
     /// While the nodes receive a new binary one by one, the old version of the machine stays in force.
     #[test]
     fn a_state_of_an_older_version_is_written_whole() {
-        demand_the_same_bytes("raised");
+        assert_same_bytes("raised");
     }
 
     #[test]
-    fn a_state_that_cannot_be_read_again_is_no_checkpoint() {
+    fn an_undecodable_state_fails_the_checkpoint() {
         for pieces in [run_inline("skipping"), run_on_thread("skipping")] {
             let Some(EncodedPiece::End(Err(reason))) = pieces.last() else {
                 panic!("it was taken for good");
@@ -553,7 +553,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_cannot_be_written_is_no_checkpoint() {
+    fn an_unencodable_state_fails_the_checkpoint() {
         for pieces in [run_inline("flattened"), run_on_thread("flattened")] {
             let Some(EncodedPiece::End(Err(reason))) = pieces.last() else {
                 panic!("it was taken for good");
@@ -563,12 +563,12 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_is_large_is_not_written_at_once() {
+    fn a_large_state_is_not_encoded_inline() {
         assert!(job("good").run_inline(64 << 10).is_none());
     }
 
     #[test]
-    fn each_piece_waits_for_the_budget_of_the_node_unless_it_is_hurried() {
+    fn each_piece_waits_for_the_io_budget_unless_urgent() {
         for is_urgent in [false, true] {
             let mut disk = TestDisk::new();
             disk.is_concurrent = true;

@@ -65,17 +65,17 @@ pub(super) struct EntryFetch {
     /// The number of unanswered requests. It is reset to 0 when the latest request times out.
     in_flight: usize,
     /// The time of the latest request.
-    asked_ns: u64,
+    requested_ns: u64,
     /// The time of the latest progress, from which a stalled fetch is detected. Progress means that entries were
     /// stored. While only the leader is asked, a scan step that finds nothing missing also counts.
     pub(super) progress_ns: u64,
     /// The log batch that contains the most recently written copies.
-    pub(super) stored: Sequence,
+    pub(super) last_batch: Sequence,
 }
 
 impl EntryFetch {
     /// Starts a fetch for the entries in `live`. Returns `None` if the set is empty.
-    pub(super) fn of(live: &LiveSet, now_ns: u64) -> Option<Self> {
+    pub(super) fn start(live: &LiveSet, now_ns: u64) -> Option<Self> {
         if mutant::is(Mutant::StreamWithoutEntries) {
             return None;
         }
@@ -84,9 +84,9 @@ impl EntryFetch {
             pass: FetchPass::BEGINNING,
             asks_all_members: false,
             in_flight: 0,
-            asked_ns: now_ns,
+            requested_ns: now_ns,
             progress_ns: now_ns,
-            stored: Sequence(0),
+            last_batch: Sequence(0),
         })
     }
 
@@ -99,35 +99,40 @@ impl EntryFetch {
     /// being asked.
     pub(super) fn on_all_sent(&mut self, now_ns: u64) {
         self.pass = FetchPass::Waiting { has_received: true };
-        (self.asked_ns, self.progress_ns) = (now_ns, now_ns);
+        (self.requested_ns, self.progress_ns) = (now_ns, now_ns);
     }
 
     /// Scans the next part of the live set, from index `first` on, and advances the pass. Returns the missing entries
     /// of that part, which fit into one request.
-    fn take_wanted<D: Disk>(&mut self, log: &Log<D>, group: GroupId, first: Index) -> Vec<EntryId> {
-        let (mut wanted, mut bytes, mut next) = (Vec::new(), 0, None);
+    fn take_missing<D: Disk>(
+        &mut self,
+        log: &Log<D>,
+        group: GroupId,
+        first: Index,
+    ) -> Vec<EntryId> {
+        let (mut missing, mut bytes, mut next) = (Vec::new(), 0, None);
         for (count, entry) in self.live.from(first).enumerate() {
             let is_full = bytes > 0 && bytes + entry.bytes as usize > log.kept_piece_bytes();
             if is_full || count == KEPT_IDS_MAX {
                 next = Some(entry.index);
                 break;
             }
-            if log.kept_bytes(group, id_of(entry)).is_none() {
-                wanted.push(id_of(entry));
+            if log.kept_entry_bytes(group, id_of(entry)).is_none() {
+                missing.push(id_of(entry));
                 bytes += entry.bytes as usize;
             }
         }
-        let has_any_arrived = self
+        let has_received_if_asked = self
             .pass
             .has_received()
-            .or((!wanted.is_empty()).then_some(false));
-        self.pass = match (next, has_any_arrived) {
+            .or((!missing.is_empty()).then_some(false));
+        self.pass = match (next, has_received_if_asked) {
             (Some(next), None) => FetchPass::Checking { next },
             (Some(next), Some(has_received)) => FetchPass::Requesting { next, has_received },
             (None, Some(has_received)) => FetchPass::Waiting { has_received },
             (None, None) => FetchPass::Complete,
         };
-        wanted
+        missing
     }
 }
 
@@ -150,34 +155,36 @@ impl Group {
         if now_ns - fetch.progress_ns > STREAM_TIMEOUT_NS {
             // The fetch has stalled. Ignore the leader's offers of a checkpoint until the transfer has timed out on the
             // leader too. The leader then starts over with its newest checkpoint.
-            self.checkpoints.refill_after_ns = now_ns + STREAM_TIMEOUT_NS + 2 * STREAM_REPEAT_NS;
+            self.checkpoints.ignore_offers_until_ns =
+                now_ns + STREAM_TIMEOUT_NS + 2 * STREAM_REPEAT_NS;
             self.drop_incoming(context);
             return StepTiming::Never;
         }
-        let is_late = now_ns - fetch.asked_ns > STREAM_REPEAT_NS;
-        fetch.in_flight = if is_late { 0 } else { fetch.in_flight };
+        let has_timed_out = now_ns - fetch.requested_ns > STREAM_REPEAT_NS;
+        fetch.in_flight = if has_timed_out { 0 } else { fetch.in_flight };
         // Older binaries must not open a log that contains the fetched entries. So wait until the node's on-disk format
         // version has been raised, which locks those binaries out. Also wait if too many requests are in flight.
-        if !context.format.request(decoded.rules()) || fetch.in_flight >= KEPT_READS_MAX {
+        if !context.format.request(decoded.required_version()) || fetch.in_flight >= KEPT_READS_MAX
+        {
             return StepTiming::Later;
         }
         match fetch.pass {
             FetchPass::Checking { next } | FetchPass::Requesting { next, .. } => {
-                let wanted = fetch.take_wanted(&context.log, group, next);
-                if !wanted.is_empty() {
-                    fetch.asked_ns = now_ns;
+                let missing = fetch.take_missing(&context.log, group, next);
+                if !missing.is_empty() {
+                    fetch.requested_ns = now_ns;
                     fetch.in_flight += 1;
                     let member = self.replica.leader().filter(|_| !fetch.asks_all_members);
-                    self.ask_for_kept(context, member, &wanted);
+                    self.ask_for_kept(context, member, &missing);
                 } else if !fetch.asks_all_members {
                     fetch.progress_ns = now_ns;
                 }
             }
             FetchPass::Waiting { has_received } => {
-                if fetch.in_flight > 0 || !(has_received || is_late) {
+                if fetch.in_flight > 0 || !(has_received || has_timed_out) {
                     return StepTiming::Later;
                 }
-                if fetch.stored <= context.log.covered() {
+                if fetch.last_batch <= context.log.covered() {
                     (fetch.pass, fetch.asks_all_members) = (FetchPass::BEGINNING, !has_received);
                 }
             }
@@ -220,7 +227,11 @@ impl Group {
         };
         fetch.in_flight = fetch.in_flight.saturating_sub(1);
         entries.retain(|entry| {
-            fetch.contains(entry) && context.log.kept_bytes(group, EntryId::of(entry)).is_none()
+            fetch.contains(entry)
+                && context
+                    .log
+                    .kept_entry_bytes(group, EntryId::of(entry))
+                    .is_none()
         });
         let written = context.log.write_relocated(group, &entries, reason);
         let count = *written.as_ref().unwrap_or(&0);
@@ -228,7 +239,7 @@ impl Group {
         if count > 0 {
             fetch.pass.on_received();
             fetch.progress_ns = now_ns;
-            fetch.stored = context.log.newest();
+            fetch.last_batch = context.log.newest();
             incoming.without_space_ns = None;
         }
         if count < entries.len() {

@@ -68,7 +68,7 @@ impl BackupHold {
     }
 
     /// Returns whether the leader is holding or preparing to hold. After a timeout, this stays true until
-    /// `forget_if_over` is called.
+    /// `clear_if_expired` is called.
     pub(crate) fn is_active(&self) -> bool {
         self.end_ns() > 0
     }
@@ -78,7 +78,7 @@ impl BackupHold {
         self.until_ns.max(self.prepare_until_ns)
     }
 
-    pub(super) fn forget_if_over(&mut self, now_ns: u64) {
+    pub(super) fn clear_if_expired(&mut self, now_ns: u64) {
         if self.end_ns() <= now_ns {
             *self = Self::default();
         }
@@ -150,10 +150,10 @@ fn measure_space<S: Environment>(
         .map(|id| groups.get(id).map_or(0, |it| bytes_of(it)));
     let mut space = Box::<CheckpointRoom>::default();
     (space.checkpoint_bytes, space.pins_left) = (sizes.collect(), pins_left(context));
-    let (free, inbox) = (context.log.bytes_before_soft_mark(), context.cold.clone());
+    let (free_space, inbox) = (context.log.bytes_before_soft_mark(), context.cold.clone());
     let key = (request.group, request.run);
     context.log.disk().spawn(Box::pin(async move {
-        (space.log_bytes, space.disk_bytes) = free.await;
+        (space.log_bytes, space.disk_bytes) = free_space.await;
         let read = BackupRead::Space(space);
         inbox.push(ColdResult::BackupRead { key, to, read });
     }));
@@ -168,7 +168,7 @@ fn drop_run<S: Environment>(
     for id in &request.groups {
         context.unpin((*id, request.run));
         if let Some(leader) = groups.get_mut(id).and_then(|it| it.as_leader()) {
-            leader.state.hold.end(request.run);
+            leader.state.backup_hold.end(request.run);
         }
     }
 }
@@ -177,7 +177,7 @@ impl Group {
     /// Returns whether this replica is the leader, and a hold forbids it to append.
     pub(crate) fn is_holding<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let state = self.leader_state();
-        state.is_some_and(|it| it.hold.blocks_appends(context.now_ns))
+        state.is_some_and(|it| it.backup_hold.blocks_appends(context.now_ns))
     }
 
     /// Returns whether the leader must postpone its own checkpoints for a backup. It must while it prepares or holds,
@@ -189,13 +189,13 @@ impl Group {
         &self,
         context: &ShardContext<S>,
     ) -> bool {
-        let until_ns = self.leader_state().map(|it| it.hold.end_ns());
+        let until_ns = self.leader_state().map(|it| it.backup_hold.end_ns());
         until_ns > Some(context.now_ns) && context.log.space_level() == SpaceLevel::Free
     }
 
     fn prepare_hold<S: Environment>(&mut self, context: &mut ShardContext<S>) -> HoldStage {
         if let Some(leader) = self.as_leader() {
-            leader.state.hold.prepare_until_ns = context.now_ns + BACKUP_QUIET_NS;
+            leader.state.backup_hold.prepare_until_ns = context.now_ns + BACKUP_QUIET_NS;
             self.schedule_visit(context);
         }
         self.hold_readiness(context)
@@ -209,7 +209,7 @@ impl Group {
         if self.awaits_backup() {
             return HoldStage::BeingRestored;
         }
-        let is_free = self.is_steady() && self.can_take_checkpoint(u64::MAX);
+        let is_idle = self.is_steady() && self.can_take_checkpoint(u64::MAX);
         let is_writing = self.is_writing_checkpoint();
         let Some(leader) = self.as_leader() else {
             return HoldStage::NotLeader;
@@ -224,9 +224,9 @@ impl Group {
         } else if is_writing {
             let progress = context.workers.written_bytes;
             HoldStage::Writing { progress }
-        } else if !is_free
+        } else if !is_idle
             || leader.has_pending_housekeeping()
-            || context.now_ns < leader.state.hold.until_ns
+            || context.now_ns < leader.state.backup_hold.until_ns
         {
             HoldStage::Busy
         } else {
@@ -257,13 +257,13 @@ impl Group {
             term: leader.replica.term(),
             index: leader.replica.last_index(),
         };
-        leader.state.hold = BackupHold {
+        leader.state.backup_hold = BackupHold {
             until_ns: context.now_ns + BACKUP_HOLD_NS,
             run,
             prepare_until_ns: 0,
         };
-        let (replica, claim) = (self.replica.number(), PinTarget::At(at, HoldProof::Held));
-        context.pins.reserve(key, replica, claim, context.now_ns);
+        let (replica, target) = (self.replica.number(), PinTarget::At(at, HoldProof::Held));
+        context.pins.reserve(key, replica, target, context.now_ns);
         self.schedule_visit(context);
         HoldStage::Appended
     }
@@ -275,10 +275,10 @@ impl Group {
 
     /// Returns the stage of an unreleased hold whose checkpoint entry is at `at`.
     fn stage_of_hold(&self, at: Position) -> HoldStage {
-        let is_last = self.replica.last_index() == at.index;
+        let is_last_entry = self.replica.last_index() == at.index;
         if !self.leads_in_term_of(at) {
             lost_stage(NOT_LEADING)
-        } else if !is_last && !mutant::is(Mutant::HoldLetsEntryThrough) {
+        } else if !is_last_entry && !mutant::is(Mutant::HoldLetsEntryThrough) {
             lost_stage("it could not wait for the other groups any longer")
         } else if self.replica.commit_index() < at.index {
             HoldStage::Appended
@@ -296,7 +296,7 @@ impl Group {
     ) -> HoldStage {
         let key = (self.id(), run);
         if let Some(leader) = self.as_leader() {
-            leader.state.hold.end(run);
+            leader.state.backup_hold.end(run);
         }
         let Some(PinTarget::At(at, proof)) = context.pins.get(key).map(|it| it.target) else {
             return lost_stage(PIN_GONE);
@@ -359,7 +359,7 @@ impl Group {
             return HoldStage::Pinned(Box::new(pinned.state.clone()));
         }
         if let (PinTarget::At(at, _), None) = (pin.target, &pin.pinned) {
-            let is_written = self
+            let is_being_written = self
                 .checkpoints
                 .writing
                 .as_ref()
@@ -367,7 +367,7 @@ impl Group {
             if !self.machine.state.is_running() {
                 return lost_stage("its machine has stopped");
             }
-            if self.machine.host.applied_index() >= at.index && !is_written {
+            if self.machine.host.applied_index() >= at.index && !is_being_written {
                 return lost_stage("its checkpoint was given up");
             }
         }

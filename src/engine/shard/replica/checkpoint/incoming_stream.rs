@@ -60,20 +60,20 @@ pub(super) struct IncomingStream {
     /// checkpoint only lists. `None` before decoding, and when none of them is left to fetch.
     pub(super) fetch: Option<EntryFetch>,
     /// The number of the next chunk to store.
-    pub(super) next: u32,
+    pub(super) next_chunk: u32,
     /// The number of the first chunk that has not been requested.
-    requested: u32,
+    requested_end: u32,
     /// The hash of the chunks that were stored so far.
     hash: Xxh3,
     /// The hash of the chunks that an operator has sent. Chunk 0 is excluded, because this replica creates that chunk
     /// itself in a restore.
-    sent_hash: Xxh3,
+    upload_hash: Xxh3,
     /// The total size of the chunks that were stored so far.
     stored_bytes: u64,
     /// The time at which the latest chunk was stored.
     stored_ns: u64,
     /// The time of the latest retry, or of the start of the stream.
-    asked_ns: u64,
+    retried_ns: u64,
     /// The time since which the stream has been blocked by a lack of space.
     pub(super) without_space_ns: Option<u64>,
     /// The memory that was available for the state when decoding began.
@@ -89,55 +89,55 @@ impl IncomingStream {
             stage: ReceiveStage::Receiving,
             source: StreamSource::Leader,
             fetch: None,
-            next: 0,
-            requested: 0,
+            next_chunk: 0,
+            requested_end: 0,
             hash: Xxh3::new(),
-            sent_hash: Xxh3::new(),
+            upload_hash: Xxh3::new(),
             stored_bytes: 0,
             stored_ns: now_ns,
-            asked_ns: now_ns,
+            retried_ns: now_ns,
             without_space_ns: None,
             free_memory_bytes: u64::MAX,
         }
     }
 
     /// Returns whether this stream transfers the offered checkpoint, with identical bytes.
-    pub(super) fn transfers(&self, at: Position, offer: &StreamOffer) -> bool {
+    pub(super) fn matches_offer(&self, at: Position, offer: &StreamOffer) -> bool {
         self.at == at && self.offer == *offer
     }
 
     /// Returns whether the operator's chunks have the hash `hash`, and the stored chunks add up to the announced size.
     pub(super) fn matches_upload(&self, hash: u128) -> bool {
-        self.sent_hash.digest128() == hash && self.stored_bytes == self.offer.bytes
+        self.upload_hash.digest128() == hash && self.stored_bytes == self.offer.bytes
     }
 
     /// Chooses the next chunks to request, marks them as requested, and returns `(first, count)`. Returns `None` if no
     /// chunk is left to request, or if more than half of `STREAM_CHUNKS_MAX` are still in flight.
-    pub(crate) fn take_wanted(&mut self) -> Option<(u32, u32)> {
+    pub(crate) fn take_next_request(&mut self) -> Option<(u32, u32)> {
         let ReceiveStage::Receiving = self.stage else {
             return None;
         };
-        let in_flight = self.requested - self.next;
-        let end = self.offer.chunks.min(self.next + STREAM_CHUNKS_MAX);
-        let is_worth_it = in_flight <= STREAM_CHUNKS_MAX / 2;
-        let first = self.requested;
-        if !is_worth_it || first >= end {
+        let in_flight = self.requested_end - self.next_chunk;
+        let end = self.offer.chunks.min(self.next_chunk + STREAM_CHUNKS_MAX);
+        let is_window_half_empty = in_flight <= STREAM_CHUNKS_MAX / 2;
+        let first = self.requested_end;
+        if !is_window_half_empty || first >= end {
             return None;
         }
-        self.requested = end;
+        self.requested_end = end;
         Some((first, end - first))
     }
 
-    /// Treats the chunks in flight as lost, so that `take_wanted` returns them again.
+    /// Treats the chunks in flight as lost, so that `take_next_request` returns them again.
     pub(super) fn reset_requests(&mut self, now_ns: u64) {
-        self.requested = self.next;
-        self.asked_ns = now_ns;
+        self.requested_end = self.next_chunk;
+        self.retried_ns = now_ns;
     }
 
     /// Returns whether the latest request should be repeated, because `STREAM_REPEAT_NS` have passed without a stored
     /// chunk or a retry.
-    pub(super) fn is_late(&self, now_ns: u64) -> bool {
-        let since_ns = self.stored_ns.max(self.asked_ns);
+    pub(super) fn is_retry_due(&self, now_ns: u64) -> bool {
+        let since_ns = self.stored_ns.max(self.retried_ns);
         now_ns.saturating_sub(since_ns) > STREAM_REPEAT_NS
     }
 
@@ -146,7 +146,7 @@ impl IncomingStream {
     pub(super) fn is_replaceable(&self, now_ns: u64) -> bool {
         let is_stuck = now_ns.saturating_sub(self.stored_ns) > STREAM_REPEAT_NS;
         let is_fetch_stuck = |it: &EntryFetch| now_ns - it.progress_ns > 2 * STREAM_REPEAT_NS;
-        matches!(self.stage, ReceiveStage::Receiving) && (self.next == 0 || is_stuck)
+        matches!(self.stage, ReceiveStage::Receiving) && (self.next_chunk == 0 || is_stuck)
             || self.fetch.as_ref().is_some_and(is_fetch_stuck)
     }
 
@@ -157,21 +157,21 @@ impl IncomingStream {
     pub(super) fn on_stored(&mut self, chunk: &[u8], batch: Sequence, now_ns: u64) -> bool {
         self.hash.update(chunk);
         self.stored_bytes += chunk.len() as u64;
-        if self.source != StreamSource::Leader && self.next > 0 {
-            self.sent_hash.update(chunk);
+        if self.source != StreamSource::Leader && self.next_chunk > 0 {
+            self.upload_hash.update(chunk);
         }
-        self.next += 1;
-        self.requested = self.requested.max(self.next);
+        self.next_chunk += 1;
+        self.requested_end = self.requested_end.max(self.next_chunk);
         self.stored_ns = now_ns;
         self.without_space_ns = None;
-        if mutant::is(Mutant::StreamEndsEarly) && self.next + 1 == self.offer.chunks {
+        if mutant::is(Mutant::StreamEndsEarly) && self.next_chunk + 1 == self.offer.chunks {
             self.stage = ReceiveStage::Stored(batch);
         }
         let batch = match mutant::is(Mutant::ChunksNotAwaited) {
             true => Sequence(0),
             false => batch,
         };
-        if self.next < self.offer.chunks {
+        if self.next_chunk < self.offer.chunks {
             return true;
         }
         self.stage = ReceiveStage::Stored(batch);

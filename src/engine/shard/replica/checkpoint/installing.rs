@@ -27,7 +27,8 @@ impl Group {
         // Older binaries may be unable to read the received checkpoint. If so, wait until the node's on-disk format
         // version has been raised, which locks those binaries out.
         let stage = self.checkpoints.incoming.as_ref().map(|it| &it.stage);
-        if matches!(stage, Some(ReceiveStage::Decoded(it)) if !context.format.request(it.rules())) {
+        if matches!(stage, Some(ReceiveStage::Decoded(it)) if !context.format.request(it.required_version()))
+        {
             return;
         }
         let Some((mut incoming, decoded)) = self.take_decoded(context) else {
@@ -36,7 +37,7 @@ impl Group {
         let (host, configuration) = match decoded.restore(&context.registry) {
             Ok(restored) => restored,
             Err(error) => {
-                context.log.drop_chunks(self.id());
+                context.log.discard_unfinished(self.id());
                 return self.on_unusable_state(context, &error.to_string());
             }
         };
@@ -55,7 +56,7 @@ impl Group {
         self.replace_host(context, host, configuration);
         self.checkpoints
             .on_restored(incoming.at.index, incoming.offer.bytes);
-        self.checkpoints.is_versioned = self.machine.host.rules() > Rules::FIRST;
+        self.checkpoints.are_versions_stored = self.machine.host.rules() > Rules::FIRST;
         self.mark_ready(context);
     }
 
@@ -70,26 +71,29 @@ impl Group {
     ) {
         let (group, at) = (self.id(), incoming.at);
         let members = configuration.clone();
-        let install = self.call_core(context, |core, effects| core.install(at, members, effects));
-        let (refill, write) = install;
+        let outcome =
+            self.step_and_mark_ready(context, |core, effects| core.install(at, members, effects));
+        let (log_mode, write) = outcome;
         let pointer = CheckpointPointer {
             at,
             floor: at,
             stream_epoch: context.log.stream_epoch(group) + 1,
-            first_origin: 0,
+            install_sequence: 0,
             stream_bytes: incoming.offer.bytes,
-            chunks: incoming.offer.chunks,
+            chunk_count: incoming.offer.chunks,
             replica: self.identity.created().replica,
-            tail: match refill {
+            tail_action: match log_mode {
                 RefillMode::KeepsLog => TailAction::Keep,
-                RefillMode::ReplacesLog => TailAction::Cut,
+                RefillMode::ReplacesLog => TailAction::Remove,
             },
             stream_hash: incoming.offer.hash,
             live_hash: [0; 16],
             effect_chain: incoming.offer.effect_chain,
         };
-        let in_force = configuration.0;
-        let written = context.log.write_refill(group, &pointer, in_force, write);
+        let configuration_index = configuration.0;
+        let written = context
+            .log
+            .write_refill(group, &pointer, configuration_index, write);
         context.fail_on_error(written);
         self.on_log_replaced();
     }

@@ -70,7 +70,7 @@ pub(crate) use holds::{BackupHold, on_hold_step};
 pub(crate) use incoming_stream::StreamNumber;
 pub(crate) use pins::{Pins, expire_pins};
 pub(crate) use reading::on_read_for_backup;
-pub(crate) use release::mark_segment_holders;
+pub(crate) use release::flag_groups_for_checkpoint;
 pub use replay::{Replay, StoredReplica};
 pub(crate) use sending::lacks_replicating_quorum;
 
@@ -94,7 +94,7 @@ pub(crate) struct Checkpoints {
     /// Whether the group's current machine version and cluster version are recorded on disk, where a restart would find
     /// them. The record is in the newest checkpoint, or else in the record of the replica's creation. Under the first
     /// cluster version (`Rules::FIRST`), no versions are recorded.
-    is_versioned: bool,
+    are_versions_stored: bool,
     /// Whether a checkpoint is wanted although none is due, usually because this group prevents the log from freeing a
     /// segment. The next run of the housekeeping task clears the flag.
     is_checkpoint_requested: bool,
@@ -104,7 +104,7 @@ pub(crate) struct Checkpoints {
     incoming: Option<Box<IncomingStream>>,
     /// The time until which offers of a checkpoint are ignored, for example because the last stream ran out of disk
     /// space.
-    refill_after_ns: u64,
+    ignore_offers_until_ns: u64,
     /// The reason why the last received checkpoint could not be used.
     unusable_reason: Option<Box<str>>,
 }
@@ -116,7 +116,7 @@ pub(crate) struct CheckpointTriggers {
     appended_bytes: u64,
     /// Whether a skip entry was applied since the last checkpoint began. With such an entry, an operator makes the
     /// machine omit a failing callback.
-    has_skip: bool,
+    has_applied_skip: bool,
     /// The largest state size that the machine has reported since the last checkpoint began.
     peak_bytes: u64,
     /// Whether the state is much smaller than `peak_bytes` (see `on_size`).
@@ -134,14 +134,14 @@ impl CheckpointTriggers {
 
     /// Records that a skip entry was applied, which makes a checkpoint due.
     pub(crate) fn on_skip(&mut self) {
-        self.has_skip = true;
+        self.has_applied_skip = true;
     }
 
     /// Records the state size that the machine reports. A checkpoint is due if the state has shrunk from its peak by at
-    /// least a quarter, and by at least `worth_bytes`.
-    pub(crate) fn on_size(&mut self, state_bytes: u64, worth_bytes: u64) {
+    /// least a quarter, and by at least `min_drop_bytes`.
+    pub(crate) fn on_size(&mut self, state_bytes: u64, min_drop_bytes: u64) {
         self.peak_bytes = self.peak_bytes.max(state_bytes);
-        self.has_shrunk = self.peak_bytes - state_bytes >= worth_bytes.max(self.peak_bytes / 4);
+        self.has_shrunk = self.peak_bytes - state_bytes >= min_drop_bytes.max(self.peak_bytes / 4);
     }
 }
 
@@ -157,7 +157,7 @@ pub(crate) struct OutgoingStreams {
     ///
     /// A member responds to this round before it applies the entry, so its response may still ask for a checkpoint. The
     /// leader ignores such requests up to and including this round, if the member's machine is running.
-    served_round: Option<Round>,
+    announcing_round: Option<Round>,
 }
 
 /// The checkpoint bookkeeping that all groups of a shard share.
@@ -182,14 +182,16 @@ impl Task for Checkpoints {
             || group.replica.wants_checkpoint()
             || group.needs_versioned_checkpoint()
             || group.checkpoints.incoming.is_some()
-            || group.oldest_streamed_index().is_some()
-            || group.leader_state().is_some_and(|it| it.hold.is_active())
+            || group.log_needed_by_streams().is_some()
+            || group
+                .leader_state()
+                .is_some_and(|it| it.backup_hold.is_active())
             || (group.is_leading() && group.wants_checkpoint(false))
     }
 
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         if let Some(mut leader) = group.as_leader() {
-            leader.state.hold.forget_if_over(context.now_ns);
+            leader.state.backup_hold.clear_if_expired(context.now_ns);
             leader.run_streams(context);
         }
         group.run_incoming(context);
@@ -197,15 +199,15 @@ impl Task for Checkpoints {
         group.schedule_next_piece(context);
         let is_checkpoint_requested =
             std::mem::take(&mut group.checkpoints.is_checkpoint_requested)
-                && !group.delay_checkpoint(context);
+                && !group.should_delay_checkpoint(context);
         if is_checkpoint_requested {
-            group.force_local_checkpoint(context);
+            group.checkpoint_locally_if_stuck(context);
         }
         if !group.postpones_checkpoints_for_backup(context) {
             let take_request =
                 |leader: Leader<'_>| std::mem::take(&mut leader.state.streams.is_checkpoint_wanted);
-            let is_requested = group.as_leader().is_some_and(take_request);
-            if group.wants_checkpoint(is_checkpoint_requested || is_requested)
+            let is_wanted_by_member = group.as_leader().is_some_and(take_request);
+            if group.wants_checkpoint(is_checkpoint_requested || is_wanted_by_member)
                 && let Some(mut leader) = group.as_leader()
             {
                 leader.propose_checkpoint(context);
@@ -236,9 +238,9 @@ impl Checkpoints {
     }
 
     /// Creates the bookkeeping for a replica that has no checkpoint.
-    pub(crate) fn new(is_versioned: bool) -> Self {
+    pub(crate) fn new(are_versions_stored: bool) -> Self {
         Self {
-            is_versioned,
+            are_versions_stored,
             ..Self::default()
         }
     }
@@ -246,7 +248,7 @@ impl Checkpoints {
     /// Records that the group's cluster version or machine version may have been raised. The versions on disk are then
     /// out of date until the next checkpoint, so a restart needs a binary that still supports the old versions.
     pub(crate) fn on_versions_raised(&mut self) {
-        self.is_versioned = false;
+        self.are_versions_stored = false;
         if let Some(writing) = &mut self.writing {
             writing.is_versioned = false;
         }
@@ -284,7 +286,7 @@ impl Group {
     /// Requests a checkpoint although none is due, and schedules the group's housekeeping task to act on the request.
     pub(crate) fn request_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.checkpoints.is_checkpoint_requested = true;
-        context.housekeeping.add(self.id());
+        context.housekeeping.add_periodic(self.id());
     }
 
     /// Estimates the current size of the state, assuming that all bytes appended since the last checkpoint were added
@@ -305,8 +307,8 @@ impl Group {
 
     /// Ignores offers of a checkpoint for `STREAM_UNREADABLE_RETRY_NS`. Called after a failure that another stream
     /// would only repeat.
-    pub(crate) fn delay_refill<S: Environment>(&mut self, context: &ShardContext<S>) {
-        self.checkpoints.refill_after_ns = context.now_ns + STREAM_UNREADABLE_RETRY_NS;
+    pub(crate) fn ignore_offers<S: Environment>(&mut self, context: &ShardContext<S>) {
+        self.checkpoints.ignore_offers_until_ns = context.now_ns + STREAM_UNREADABLE_RETRY_NS;
     }
 
     /// Returns the index and the live set of each checkpoint that is retained for a stream or a backup.

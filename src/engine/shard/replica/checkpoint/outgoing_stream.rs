@@ -28,7 +28,7 @@ pub(super) struct OutgoingStream {
     /// The number of the next chunk to send.
     next_chunk: u32,
     /// The exclusive end of the range of chunks that the member last requested.
-    end: u32,
+    requested_end: u32,
     /// Whether a chunk is being read from disk, or the stream is waiting for the rate limiter or for a free read slot.
     pub(super) is_waiting: bool,
     /// Whether the chunk that is being read counts against the rate limit for catch-up traffic.
@@ -43,9 +43,9 @@ pub(super) struct OutgoingStream {
     /// The time of the member's latest request. Once the member has all chunks, it sends empty requests as keep-alives
     /// until it has installed the checkpoint.
     pub(super) asked_ns: u64,
-    /// The highest value of `end` so far. An empty request resets it to the current `end`.
-    furthest: u32,
-    /// The time at which the member last requested chunks beyond `furthest`, or sent an empty request.
+    /// The highest value of `requested_end` so far. An empty request resets it to the current `requested_end`.
+    requested_end_max: u32,
+    /// The time at which the member last requested chunks beyond `requested_end_max`, or sent an empty request.
     advanced_ns: u64,
     /// The time at which the member's match index last advanced.
     matched_ns: u64,
@@ -53,7 +53,7 @@ pub(super) struct OutgoingStream {
     match_index: Index,
     /// The leader's commit index at the previous call of `note_progress`. Before the first call it is the maximum
     /// index, which no member can have reached.
-    committed: Index,
+    commit_index: Index,
     lag_trend: LagTrend,
 }
 
@@ -61,7 +61,7 @@ pub(super) struct OutgoingStream {
 #[derive(Debug, Default)]
 struct LagTrend {
     /// The time of the latest sample.
-    compared_ns: u64,
+    sampled_ns: u64,
     /// The number of committed entries that the member lacked at the latest sample.
     lag_entries: u64,
     is_not_shrinking: bool,
@@ -71,11 +71,11 @@ impl LagTrend {
     /// Samples the lag, if a sample is due, and compares it with the previous sample. Called when the member's match
     /// index advances. `was_silent` means that the member had made no progress for a while. The sample is then taken at
     /// once, and is not compared.
-    fn compare(&mut self, lag_entries: u64, was_silent: bool, now_ns: u64) {
-        let is_time = now_ns - self.compared_ns >= LAG_SAMPLE_NS;
-        if was_silent || is_time {
+    fn sample(&mut self, lag_entries: u64, was_silent: bool, now_ns: u64) {
+        let is_sample_due = now_ns - self.sampled_ns >= LAG_SAMPLE_NS;
+        if was_silent || is_sample_due {
             *self = Self {
-                compared_ns: now_ns,
+                sampled_ns: now_ns,
                 lag_entries,
                 is_not_shrinking: !was_silent && lag_entries >= self.lag_entries,
             };
@@ -96,24 +96,24 @@ impl OutgoingStream {
             checkpoint: Some(checkpoint),
             live,
             next_chunk: 0,
-            end: 0,
+            requested_end: 0,
             is_waiting: false,
             is_paced: false,
             is_accepted: false,
             begun_ns: now_ns,
             offered_ns: None,
             asked_ns: now_ns,
-            furthest: 0,
+            requested_end_max: 0,
             advanced_ns: now_ns,
             matched_ns: now_ns,
             match_index: Index::ZERO,
-            committed: Index::new(u64::MAX),
+            commit_index: Index::new(u64::MAX),
             lag_trend: LagTrend::default(),
         }
     }
 
     /// Returns whether the checkpoint at `index` was offered long enough ago for the member to have responded.
-    pub(super) fn has_offered(&self, index: Index, now_ns: u64) -> bool {
+    pub(super) fn had_time_to_accept(&self, index: Index, now_ns: u64) -> bool {
         self.at.index == index
             && self
                 .offered_ns
@@ -138,19 +138,19 @@ impl OutgoingStream {
     /// * The member has stopped requesting, and the checkpoint has kept entries. Starting over is then cheap, because
     ///   the member retains the kept entries that it has received. A newer state may also need less space.
     pub(super) fn is_replaceable(&self, now_ns: u64) -> bool {
-        let has_broken_off = now_ns - self.asked_ns >= STREAM_NO_SPACE_TIMEOUT_NS;
-        !self.is_accepted || (has_broken_off && self.live.count() > 0)
+        let has_stopped_asking = now_ns - self.asked_ns >= STREAM_NO_SPACE_TIMEOUT_NS;
+        !self.is_accepted || (has_stopped_asking && self.live.count() > 0)
     }
 
     /// Records the member's request for `count` chunks from `first` on. A request normally begins where the previous
     /// request ended. If it does not, a message was lost, and sending restarts at `first`.
     pub(crate) fn on_request(&mut self, first: u32, count: u32, now_ns: u64) {
-        if first != self.end {
+        if first != self.requested_end {
             self.next_chunk = first;
         }
-        self.end = first.saturating_add(count);
-        if self.end > self.furthest || count == 0 {
-            (self.furthest, self.advanced_ns) = (self.end, now_ns);
+        self.requested_end = first.saturating_add(count);
+        if self.requested_end > self.requested_end_max || count == 0 {
+            (self.requested_end_max, self.advanced_ns) = (self.requested_end, now_ns);
         }
         self.is_accepted = true;
         self.asked_ns = now_ns;
@@ -159,16 +159,16 @@ impl OutgoingStream {
     /// Returns the number of the next chunk to read and send. Returns `None` if no requested chunk is left, or the
     /// stream is waiting.
     pub(crate) fn next_chunk(&self) -> Option<u32> {
-        let chunks = self.checkpoint.as_ref()?.pointer.chunks;
-        let has_more = self.next_chunk < self.end.min(chunks);
+        let chunks = self.checkpoint.as_ref()?.pointer.chunk_count;
+        let has_more = self.next_chunk < self.requested_end.min(chunks);
         (has_more && !self.is_waiting).then_some(self.next_chunk)
     }
 
     /// Returns about how many bytes of the checkpoint were sent, or `None` once the member has installed it.
     pub(super) fn sent_bytes(&self) -> Option<u64> {
         let pointer = &self.checkpoint.as_ref()?.pointer;
-        let chunk_bytes = pointer.stream_bytes / u64::from(pointer.chunks.max(1));
-        Some(chunk_bytes * u64::from(self.next_chunk.min(pointer.chunks)))
+        let chunk_bytes = pointer.stream_bytes / u64::from(pointer.chunk_count.max(1));
+        Some(chunk_bytes * u64::from(self.next_chunk.min(pointer.chunk_count)))
     }
 
     /// Records that chunk `number` was sent.
@@ -183,18 +183,18 @@ impl OutgoingStream {
     pub(crate) fn note_progress(
         &mut self,
         match_index: Index,
-        committed: Index,
+        commit_index: Index,
         now_ns: u64,
     ) -> bool {
         if match_index > self.match_index {
-            let lag_entries = committed.number().saturating_sub(match_index.number());
+            let lag_entries = commit_index.number().saturating_sub(match_index.number());
             let was_silent = now_ns - self.matched_ns >= LAG_SAMPLE_NS / 2;
-            self.lag_trend.compare(lag_entries, was_silent, now_ns);
+            self.lag_trend.sample(lag_entries, was_silent, now_ns);
             self.match_index = match_index;
             self.matched_ns = now_ns;
         }
-        let before = std::mem::replace(&mut self.committed, committed);
-        match_index >= before
+        let previous_commit = std::mem::replace(&mut self.commit_index, commit_index);
+        match_index >= previous_commit
     }
 
     /// Returns whether the transfer has not advanced for `STREAM_TIMEOUT_NS`, even if requests still arrive. For
@@ -244,9 +244,9 @@ struct StreamBackoff {
 impl StreamBackoffs {
     /// Starts a backoff for `member`, twice as long as its previous backoff, up to `STREAM_BACKOFF_NS_MAX`.
     pub(crate) fn add(&mut self, member: ReplicaNumber, now_ns: u64) {
-        let at = self.0.iter().position(|known| known.member == member);
-        let before_ns = at.map(|at| self.0.swap_remove(at).pause_ns);
-        let pause_ns = before_ns.map_or(STREAM_BACKOFF_NS_MIN, |it| 2 * it);
+        let at = self.0.iter().position(|backoff| backoff.member == member);
+        let previous_ns = at.map(|at| self.0.swap_remove(at).pause_ns);
+        let pause_ns = previous_ns.map_or(STREAM_BACKOFF_NS_MIN, |it| 2 * it);
         let pause_ns = pause_ns.min(STREAM_BACKOFF_NS_MAX);
         self.0.push(StreamBackoff {
             member,
@@ -257,8 +257,8 @@ impl StreamBackoffs {
 
     /// Returns whether `member` must still wait before it is offered another checkpoint.
     pub(super) fn must_wait(&self, member: ReplicaNumber, now_ns: u64) -> bool {
-        let mut known = self.0.iter();
-        known.any(|known| known.member == member && now_ns < known.until_ns)
+        let mut backoff = self.0.iter();
+        backoff.any(|backoff| backoff.member == member && now_ns < backoff.until_ns)
     }
 }
 
@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_does_not_keep_up_waits_longer_each_time() {
+    fn the_backoff_of_a_slow_member_grows_each_time() {
         let (slow, other) = (ReplicaNumber::new(3), ReplicaNumber::new(2));
         let mut latecomers = StreamBackoffs::default();
         latecomers.add(slow, 0);

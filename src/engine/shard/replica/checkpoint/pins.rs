@@ -78,7 +78,7 @@ pub(super) struct PinnedData {
     pub(super) live: LiveSet,
     pub(super) state: PinnedState,
     /// The log batch that contains the checkpoint's pointer.
-    written: Sequence,
+    pointer_batch: Sequence,
 }
 
 impl Pin {
@@ -86,14 +86,16 @@ impl Pin {
     fn awaits(&self, at: Position) -> bool {
         let is_target = match self.target {
             PinTarget::After(end) => at.term == end.term && at.index > end.index,
-            PinTarget::At(own, _) => at == own,
+            PinTarget::At(matching, _) => at == matching,
         };
         is_target && self.pinned.is_none()
     }
 
     /// Returns the pinned checkpoint if it can be read from disk. `durable` is the log's last durable batch.
     pub(super) fn readable(&self, durable: Sequence) -> Option<&PinnedData> {
-        self.pinned.as_ref().filter(|it| it.written <= durable)
+        self.pinned
+            .as_ref()
+            .filter(|it| it.pointer_batch <= durable)
     }
 }
 
@@ -131,14 +133,14 @@ impl Pins {
             last_request_ns: now_ns,
             reader: PinReader::default(),
         };
-        let before = self.0.insert(key, pin);
-        assert!(before.is_none(), "{key:?} had a pin already");
+        let previous = self.0.insert(key, pin);
+        assert!(previous.is_none(), "{key:?} had a pin already");
     }
 
     /// Restarts the timeout of all pins of `run`.
     pub(super) fn refresh(&mut self, run: u64, now_ns: u64) {
-        let own = self.0.iter_mut().filter(|((_, of), _)| *of == run);
-        own.for_each(|(_, pin)| pin.last_request_ns = now_ns);
+        let matching = self.0.iter_mut().filter(|((_, of), _)| *of == run);
+        matching.for_each(|(_, pin)| pin.last_request_ns = now_ns);
     }
 
     /// Returns whether any pin is waiting for the checkpoint of `group` at `at`.
@@ -160,17 +162,17 @@ impl Pins {
 /// Removes the pins that have timed out, or whose replica was removed or set aside. If disk space is short, also
 /// removes the pins of checkpoints that are no longer their group's newest. Called periodically.
 pub(crate) fn expire_pins<S: Environment>(groups: &Groups, context: &mut ShardContext<S>) {
-    let is_short = context.log.space_level() > SpaceLevel::Free;
-    let over = context.pins.0.iter().filter(|((id, _), pin)| {
+    let is_space_short = context.log.space_level() > SpaceLevel::Free;
+    let expired = context.pins.0.iter().filter(|((id, _), pin)| {
         let group = groups.get(id).filter(|it| !it.is_set_aside());
         let Some(group) = group.filter(|it| it.replica.number() == pin.replica) else {
             return true;
         };
-        let is_old = |it: &PinnedData| it.state.index < group.checkpoints.newest;
-        let is_costly = is_short && pin.pinned.as_ref().is_some_and(is_old);
-        is_costly || context.now_ns - pin.last_request_ns > BACKUP_PIN_TIMEOUT_NS
+        let is_outdated = |it: &PinnedData| it.state.index < group.checkpoints.newest;
+        let wastes_space = is_space_short && pin.pinned.as_ref().is_some_and(is_outdated);
+        wastes_space || context.now_ns - pin.last_request_ns > BACKUP_PIN_TIMEOUT_NS
     });
-    for key in over.map(|(key, _)| *key).collect::<Vec<_>>() {
+    for key in expired.map(|(key, _)| *key).collect::<Vec<_>>() {
         context.unpin(key);
     }
 }
@@ -252,7 +254,7 @@ impl Group {
         };
         if let Some(pin) = context.pins.get_mut(key) {
             pin.last_request_ns = context.now_ns;
-            if matches!(pin.target, PinTarget::After(before) if before.term != end.term) {
+            if matches!(pin.target, PinTarget::After(previous) if previous.term != end.term) {
                 pin.target = PinTarget::After(end);
             }
             return Ok(());
@@ -296,19 +298,19 @@ impl Group {
         state: PinnedState,
     ) {
         // If the log has failed, the pointer was not written.
-        let is_there = context
+        let is_in_log = context
             .log
             .checkpoint(key.0)
             .is_some_and(|it| it.at.index == state.index);
-        if let Some(pin) = context.pins.get_mut(key).filter(|_| is_there) {
+        if let Some(pin) = context.pins.get_mut(key).filter(|_| is_in_log) {
             pin.pinned = context
                 .log
-                .pin_written_checkpoint(key.0)
+                .pin_appended_checkpoint(key.0)
                 .map(|checkpoint| PinnedData {
                     checkpoint,
                     live: self.kept.live_at_checkpoint().clone(),
                     state,
-                    written: context.log.pointer_sequence(key.0),
+                    pointer_batch: context.log.pointer_sequence(key.0),
                 });
         }
     }
@@ -316,7 +318,7 @@ impl Group {
 
 fn pinned_answer(pinned: &PinnedData) -> BackupAnswer {
     BackupAnswer::Pinned {
-        chunks: pinned.checkpoint.pointer.chunks,
+        chunks: pinned.checkpoint.pointer.chunk_count,
         bytes: pinned.checkpoint.pointer.stream_bytes + pinned.live.bytes(),
     }
 }

@@ -31,7 +31,7 @@ pub(super) struct PinReader {
     awaited: Option<(EntryId, u64)>,
     /// The log batch that must be *covered* before the read is retried. A batch is covered when it is durable, and a
     /// later durable batch records that fact. `None` until a copy of `awaited` has arrived from another member.
-    relocated: Option<Sequence>,
+    awaited_batch: Option<Sequence>,
 }
 
 /// The part of a pinned checkpoint that one request reads.
@@ -50,7 +50,7 @@ impl PinReader {
         if self.awaited.map(|(id, _)| id) != first {
             self.awaited = first.map(|id| (id, now_ns));
         }
-        (self.unreadable, self.relocated) = (unreadable.to_vec(), None);
+        (self.unreadable, self.awaited_batch) = (unreadable.to_vec(), None);
     }
 }
 
@@ -77,7 +77,7 @@ impl Group {
         }
         if let (BackupPiece::Entries(..), Some((id, since_ns))) = (piece, pin.reader.awaited) {
             let unreadable = std::mem::take(&mut pin.reader.unreadable);
-            let is_missing = !unreadable.is_empty() || self.lacks_kept(id);
+            let is_missing = !unreadable.is_empty() || self.is_kept_missing(id);
             if is_missing && now_ns - since_ns > BACKUP_REPAIR_TIMEOUT_NS {
                 context.unpin(key);
                 let reason = format!(
@@ -90,11 +90,11 @@ impl Group {
                 self.fetch_unreadable(context, unreadable);
                 return Err(NOT_READY);
             }
-            let relocated = pin
+            let awaited_batch = pin
                 .reader
-                .relocated
-                .get_or_insert(context.log.batch_awaited_by_kept(key.0));
-            if *relocated > context.log.covered() {
+                .awaited_batch
+                .get_or_insert(context.log.kept_barrier_batch(key.0));
+            if *awaited_batch > context.log.covered() {
                 return Err(NOT_READY);
             }
         }
@@ -112,15 +112,15 @@ fn begin_read<S: Environment>(
     let (inbox, log) = (context.cold.clone(), &context.log);
     let pin = context.pins.get_mut(key).ok_or(NOT_READY)?;
     let pinned = pin.readable(log.durable()).ok_or(NOT_READY)?;
-    let done = move |read| inbox.push(ColdResult::BackupRead { key, to, read });
+    let deliver = move |read| inbox.push(ColdResult::BackupRead { key, to, read });
     match piece {
-        BackupPiece::Chunk(number) if number >= pinned.checkpoint.pointer.chunks => {
+        BackupPiece::Chunk(number) if number >= pinned.checkpoint.pointer.chunk_count => {
             return Err(Refusal::BadRequest);
         }
         BackupPiece::Chunk(number) => {
             let load = log.load_pinned(&pinned.checkpoint, number);
             log.disk().spawn(Box::pin(async move {
-                done(BackupRead::Chunk(number, load.await))
+                deliver(BackupRead::Chunk(number, load.await))
             }));
         }
         BackupPiece::Entries(operation, index) => {
@@ -136,7 +136,7 @@ fn begin_read<S: Environment>(
             });
             let load = log.load_kept(key.0, &fitting.map(id_of).collect::<Vec<_>>());
             log.disk().spawn(Box::pin(
-                async move { done(BackupRead::Entries(load.await)) },
+                async move { deliver(BackupRead::Entries(load.await)) },
             ));
         }
     }

@@ -19,7 +19,7 @@ use crate::shard::replica::checkpoint::incoming_stream::{
 };
 use crate::shard::replica::{ColdResult, Group, ShardContext};
 use crate::storage::payload::{CHUNK_HEADER_BYTES, ChunkHeader};
-use crate::storage::{SpaceLevel, memory_left_for_states, record};
+use crate::storage::{SpaceLevel, memory_left_for_group, record};
 use margay_machine::StopReason;
 use margay_raft::{Position, RefillMode};
 use margay_types::{GroupId, Index, ReplicaNumber, Rules};
@@ -52,18 +52,19 @@ impl Group {
     ///
     /// If the log lacks the entry at `at`, the checkpoint is normally needed. If the log has that entry, the checkpoint
     /// only helps a machine that has stopped at or before `at`.
-    fn can_use_state_at(&self, at: Position) -> bool {
+    fn should_install(&self, at: Position) -> bool {
         let stopped = self.machine.state.stopped();
         // If this binary does not support the machine, another state would not help. A new replica is an exception,
         // because its machine may only be waiting for its first state.
-        let is_refused = self.machine.state.is_unsupported_by_binary() && !self.awaits_state();
-        let is_refused = is_refused || self.has_mixed_histories();
+        let is_refused =
+            self.machine.state.is_unsupported_by_binary() && !self.needs_first_checkpoint();
+        let is_refused = is_refused || self.is_log_mixed();
         match self.replica.refill_mode_at(at) {
             Some(RefillMode::ReplacesLog) => !is_refused,
             Some(RefillMode::KeepsLog) => {
-                let includes_stop = stopped.is_some_and(|stopped| at.index >= stopped.index);
+                let covers_stop_entry = stopped.is_some_and(|stopped| at.index >= stopped.index);
                 !is_refused
-                    && includes_stop
+                    && covers_stop_entry
                     && !self.is_being_built()
                     && at.index >= self.checkpoints.newest
             }
@@ -73,10 +74,10 @@ impl Group {
 
     /// Returns whether this replica needs a checkpoint to get started. That is the case if it has applied nothing, and
     /// cannot replay the log from the first entry because it was created without the necessary information.
-    fn awaits_state(&self) -> bool {
+    fn needs_first_checkpoint(&self) -> bool {
         let own = self.replica.number();
-        let has_all = self.identity.description().can_replay_from_start(own);
-        self.machine.host.applied_index() == Index::ZERO && !has_all
+        let can_replay = self.identity.description().can_replay_from_start(own);
+        self.machine.host.applied_index() == Index::ZERO && !can_replay
     }
 
     /// Handles the leader's offer of the checkpoint at `at`. Starts or resumes a stream, if this replica can use the
@@ -94,8 +95,8 @@ impl Group {
         if !context.format.request(Rules::HEALING) {
             return;
         }
-        let is_time = context.now_ns >= self.checkpoints.refill_after_ns;
-        if self.replica.leader() != Some(from) || offer.chunks == 0 || !is_time {
+        let accepts_offers = context.now_ns >= self.checkpoints.ignore_offers_until_ns;
+        if self.replica.leader() != Some(from) || offer.chunks == 0 || !accepts_offers {
             return;
         }
         if !self.replica.may_install_snapshot() {
@@ -103,35 +104,39 @@ impl Group {
         }
         self.replica.on_snapshot_offered(at);
         let stopped = self.machine.state.stopped();
-        let is_old = stopped.is_some_and(|it| {
+        let is_offer_too_old = stopped.is_some_and(|it| {
             it.index > at.index && (it.reason != StopReason::Refused || self.is_unloaded())
         });
-        if std::mem::replace(&mut self.machine.triggers.needs_newer_state, is_old) && !is_old {
+        if std::mem::replace(
+            &mut self.machine.triggers.needs_newer_state,
+            is_offer_too_old,
+        ) && !is_offer_too_old
+        {
             self.replica.set_wants_checkpoint(false);
         }
-        if is_old {
+        if is_offer_too_old {
             // Run the housekeeping task, which asks the leader for a newer checkpoint. In an idle group, nothing else
             // would trigger it.
-            context.housekeeping.add(self.id());
+            context.housekeeping.add_periodic(self.id());
         }
-        if !self.can_use_state_at(at) {
+        if !self.should_install(at) {
             return;
         }
         let now_ns = context.now_ns;
         // Start no stream on a full disk. No chunk would fit, and the stream would block a local checkpoint that may be
         // about to free space.
-        let is_full = context.log.space_level() >= SpaceLevel::Hard
+        let is_disk_full = context.log.space_level() >= SpaceLevel::Hard
             && !self.may_use_reserve_for(context, offer.bytes);
         let is_refused = match &self.checkpoints.incoming {
-            Some(it) if it.transfers(at, &offer) || !it.is_replaceable(now_ns) => false,
-            None if is_full => true,
-            Some(_) | None => !self.make_memory_for(context, at, offer.bytes),
+            Some(it) if it.matches_offer(at, &offer) || !it.is_replaceable(now_ns) => false,
+            None if is_disk_full => true,
+            Some(_) | None => !self.free_memory_for(context, at, offer.bytes),
         };
         if is_refused {
             return;
         }
         match &mut self.checkpoints.incoming {
-            Some(incoming) if incoming.transfers(at, &offer) => incoming.reset_requests(now_ns),
+            Some(incoming) if incoming.matches_offer(at, &offer) => incoming.reset_requests(now_ns),
             Some(incoming) if !incoming.is_replaceable(now_ns) => return,
             Some(_) | None => {
                 self.drop_incoming(context);
@@ -146,23 +151,23 @@ impl Group {
             }
         }
         self.ask_for_chunks(context);
-        context.housekeeping.add(self.id());
+        context.housekeeping.add_periodic(self.id());
     }
 
     /// Tries to free memory for an offered state of `bytes` bytes, and returns whether the stream may start. Unloads
     /// the current state if it is large or memory is short, so that the node need not hold both states.
-    fn make_memory_for<S: Environment>(
+    fn free_memory_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         at: Position,
         bytes: u64,
     ) -> bool {
-        let is_short = memory_left_for_states(context.log.disk(), self.id()) / 2 <= bytes;
+        let is_memory_short = memory_left_for_group(context.log.disk(), self.id()) / 2 <= bytes;
         // When disk space is short, do not unload the machine, and do not prevent it from loading. The chunks need
         // space, and only a running machine can take a checkpoint to free some.
         if context.log.space_level() > SpaceLevel::Free {
             if self.machine.state.is_running() {
-                return !is_short;
+                return !is_memory_short;
             }
             if self.is_being_built() || (self.is_unloaded() && self.may_own_state_fit(context)) {
                 return false;
@@ -170,7 +175,7 @@ impl Group {
         }
         let is_large =
             self.memory_bytes() >= UNLOADED_FOR_REFILL_BYTES && self.id() != GroupId::SYSTEM;
-        let must_unload = (is_short || is_large) && self.machine.state.is_running();
+        let must_unload = (is_memory_short || is_large) && self.machine.state.is_running();
         if must_unload && !self.unload(context) {
             return false;
         }
@@ -180,11 +185,11 @@ impl Group {
         let may_fit = self.may_offered_state_fit(context, bytes);
         if must_unload {
             context.notices.push(match may_fit {
-                true => Notice::of_refill(self.id()),
+                true => Notice::of_state_dropped(self.id()),
                 false => Notice::of_state_not_fitting(self.id()),
             });
         }
-        if !may_fit && !self.reload_state.has_begun() {
+        if !may_fit && !self.reload_state.has_attempts() {
             // A new replica has no state to unload. Mark it as unloaded anyway, so that its status shows that it is
             // waiting for memory.
             self.on_unloaded(context);
@@ -210,15 +215,15 @@ impl Group {
         let kept_bytes = self.kept.live_at_checkpoint().bytes();
         let cannot_apply =
             self.is_unloaded() || self.replica.last_index() > self.replica.commit_index();
-        let is_small =
+        let is_justified =
             kept_bytes > segment_bytes + bytes || (cannot_apply && bytes <= segment_bytes / 2);
-        is_small && context.log.space_level() >= SpaceLevel::Hard
+        is_justified && context.log.space_level() >= SpaceLevel::Hard
     }
 
     /// Abandons the incoming stream, if any, and discards its chunks.
     pub(super) fn drop_incoming<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.checkpoints.incoming.take().is_some() {
-            context.log.drop_chunks(self.id());
+            context.log.discard_unfinished(self.id());
         }
     }
 
@@ -227,7 +232,7 @@ impl Group {
             return;
         };
         if let Some(incoming) = &mut self.checkpoints.incoming
-            && let Some((first, count)) = incoming.take_wanted()
+            && let Some((first, count)) = incoming.take_next_request()
         {
             let at = incoming.at;
             self.routing()
@@ -251,7 +256,7 @@ impl Group {
         let Some(incoming) = &mut self.checkpoints.incoming else {
             return;
         };
-        let is_next = incoming.at == at && incoming.next == number;
+        let is_next = incoming.at == at && incoming.next_chunk == number;
         let is_expected = is_next && matches!(incoming.stage, ReceiveStage::Receiving);
         if !is_expected || bytes.len() > CHECKPOINT_CHUNK_BYTES {
             return;
@@ -296,10 +301,10 @@ impl Group {
         let without_space_ns = incoming.without_space_ns;
         if without_space_ns.is_some_and(|since| now_ns - since > STREAM_NO_SPACE_TIMEOUT_NS) {
             // Drop the stream, because it blocks local checkpoints, which may free space.
-            self.checkpoints.refill_after_ns = now_ns + STREAM_NO_SPACE_TIMEOUT_NS;
+            self.checkpoints.ignore_offers_until_ns = now_ns + STREAM_NO_SPACE_TIMEOUT_NS;
             return self.drop_incoming(context);
         }
-        if !matches!(incoming.stage, ReceiveStage::Receiving) && incoming.is_late(now_ns) {
+        if !matches!(incoming.stage, ReceiveStage::Receiving) && incoming.is_retry_due(now_ns) {
             // Send an empty request as a keep-alive, so that the leader retains the entries after the checkpoint.
             let first = incoming.offer.chunks;
             incoming.reset_requests(now_ns);
@@ -316,9 +321,9 @@ impl Group {
             return;
         };
         match incoming.stage {
-            ReceiveStage::Receiving if incoming.is_late(now_ns) => {
+            ReceiveStage::Receiving if incoming.is_retry_due(now_ns) => {
                 incoming.reset_requests(now_ns);
-                if self.can_use_state_at(at) {
+                if self.should_install(at) {
                     self.ask_for_chunks(context);
                 } else {
                     self.drop_incoming(context);
@@ -327,7 +332,7 @@ impl Group {
             ReceiveStage::Stored(batch) if batch <= context.log.durable() => {
                 incoming.stage = ReceiveStage::Decoding;
                 let stream = incoming.number;
-                incoming.free_memory_bytes = memory_left_for_states(context.log.disk(), group);
+                incoming.free_memory_bytes = memory_left_for_group(context.log.disk(), group);
                 let chunks = context.log.read_unfinished(group);
                 let replica = self.replica.number();
                 context.decode_checkpoint(group, chunks, move |result| ColdResult::StreamDecoded {
@@ -356,7 +361,7 @@ impl Group {
         };
         match result {
             Ok(decoded) if decoded.is_at(incoming.at.index) => {
-                incoming.fetch = EntryFetch::of(decoded.host.live(), context.now_ns);
+                incoming.fetch = EntryFetch::start(decoded.host.live(), context.now_ns);
                 incoming.stage = ReceiveStage::Decoded(decoded);
                 self.try_install(context);
             }
@@ -417,7 +422,7 @@ impl Group {
         // `try_install`.
         let incoming = self.checkpoints.incoming.as_ref();
         if incoming.is_none_or(|it| it.source == StreamSource::Leader) {
-            self.delay_refill(context);
+            self.ignore_offers(context);
         }
     }
 
@@ -432,7 +437,7 @@ impl Group {
         let at = incoming
             .filter(|it| it.source != StreamSource::Operator)?
             .at;
-        if !self.can_use_state_at(at) {
+        if !self.should_install(at) {
             self.drop_incoming(context);
             return None;
         }

@@ -41,24 +41,25 @@ impl Group {
     /// Releases the entries that a checkpoint has replaced, except those that are retained for other members.
     pub(super) fn release_entries<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
-        let covered = context.log.checkpoint_covered(group);
-        let (stable, floor) = (self.replica.stable_index(), self.replica.log_floor());
-        if covered <= floor.index {
+        let checkpoint_index = context.log.checkpoint_covered(group);
+        let (stored_by_members, floor) = (self.replica.stable_index(), self.replica.log_floor());
+        if checkpoint_index <= floor.index {
             return;
         }
-        let waited_for = match covered > stable && self.stops_waiting_for_members(context) {
-            true => covered,
-            false => stable,
-        };
-        // A member that was added recently may lack entries even below `stable`. Retain those that it needs while it
-        // receives a checkpoint, or catches up after one.
-        let streamed = self.oldest_streamed_index().unwrap_or(covered);
-        let to = covered.min(waited_for).min(streamed);
-        let to = to.min(self.machine.host.applied_index());
-        if to <= floor.index {
+        let member_limit =
+            match checkpoint_index > stored_by_members && self.stops_waiting_for_members(context) {
+                true => checkpoint_index,
+                false => stored_by_members,
+            };
+        // A member that was added recently may lack entries even below `stored_by_members`. Retain those that it needs
+        // while it receives a checkpoint, or catches up after one.
+        let stream_limit = self.log_needed_by_streams().unwrap_or(checkpoint_index);
+        let release_to = checkpoint_index.min(member_limit).min(stream_limit);
+        let release_to = release_to.min(self.machine.host.applied_index());
+        if release_to <= floor.index {
             return;
         }
-        let released = context.log.release(group, to);
+        let released = context.log.release(group, release_to);
         if let Some(term) = self.replica.term_at(released) {
             self.replica.on_log_floor(Position {
                 term,
@@ -77,12 +78,14 @@ impl Group {
         if context.versions.rules() < Rules::HEALING {
             return false;
         }
-        let held = context.log.segments_for_laggards(self.id());
-        let is_short =
-            context.log.space_level() > SpaceLevel::Free || context.log.segments_left() < 2 * held;
-        let is_needed = is_short || context.log.uses_damaged_segment(self.id());
-        self.checkpoints.classify_lag(context, &self.kept, held) > Lag::Normal
-            || (held > 0 && is_needed)
+        let lag_segments = context.log.segments_for_laggards(self.id());
+        let is_space_short = context.log.space_level() > SpaceLevel::Free
+            || context.log.segments_left() < 2 * lag_segments;
+        let must_free_segments = is_space_short || context.log.uses_damaged_segment(self.id());
+        self.checkpoints
+            .classify_lag(context, &self.kept, lag_segments)
+            > Lag::Normal
+            || (lag_segments > 0 && must_free_segments)
     }
 }
 
@@ -90,7 +93,7 @@ impl Group {
 /// next housekeeping run.
 ///
 /// `has_tombstone` returns whether a group has a *tombstone*: a record that this node's replica of it was removed.
-pub(crate) fn mark_segment_holders<S: Environment>(
+pub(crate) fn flag_groups_for_checkpoint<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
     (space, headroom): (&SpaceStatus, &Headroom),
@@ -152,23 +155,25 @@ impl Leader<'_> {
 }
 
 impl Checkpoints {
-    /// Classifies the lag, given that `held` log segments are retained for members that are behind.
+    /// Classifies the lag, given that `lag_segments` log segments are retained for members that are behind.
     fn classify_lag<S: Environment>(
         &self,
         context: &ShardContext<S>,
         kept: &KeptEntries,
-        held: usize,
+        lag_segments: usize,
     ) -> Lag {
         let segment_bytes = context.log.segment_bytes();
         // The allowance grows with the cost of sending the state instead. Log entries that the machine keeps as part of
         // its state count only in part, because a lagging member already has most of them. They still have a cost:
         // after installing a checkpoint, the member must pass them all to its machine again.
         let kept_bytes = kept.live_at_checkpoint().bytes() / LAG_KEPT_DIVISOR;
-        let state = (self.newest_bytes * LAG_CHECKPOINT_FACTOR + kept_bytes) / segment_bytes;
-        let usual = LAG_SEGMENTS_MIN.saturating_add(usize::try_from(state).unwrap_or(usize::MAX));
-        match held {
-            _ if held <= usual => Lag::Normal,
-            _ if held <= usual.saturating_mul(LAG_STREAMED_FACTOR) => Lag::Long,
+        let state_segments =
+            (self.newest_bytes * LAG_CHECKPOINT_FACTOR + kept_bytes) / segment_bytes;
+        let allowance =
+            LAG_SEGMENTS_MIN.saturating_add(usize::try_from(state_segments).unwrap_or(usize::MAX));
+        match lag_segments {
+            _ if lag_segments <= allowance => Lag::Normal,
+            _ if lag_segments <= allowance.saturating_mul(LAG_STREAMED_FACTOR) => Lag::Long,
             _ => Lag::TooLong,
         }
     }

@@ -3,7 +3,7 @@
 //! `StoredReplica` holds the starting point, which is the replica's checkpoint (a snapshot) or the record of its
 //! creation. `Replay` applies the later log entries to that state.
 
-use crate::shard::replica::group::applying::keeping_entry;
+use crate::shard::replica::group::applying::decode_keeping_entry;
 use crate::shard::stored::identity::is_tombstone;
 use crate::shard::stored::recovery::{BaseState, ReplicaError};
 use crate::storage::payload::CreatedRecord;
@@ -71,7 +71,7 @@ impl StoredReplica {
         let description = &self.base.description;
         let mut host = match self.state() {
             Some(mut state) => Host::restore_from(registry, &mut state)?,
-            None => description.host_of(registry, &self.base.created)?,
+            None => description.host_for_replica(registry, &self.base.created)?,
         };
         if let Some(seed) = description.seed() {
             host.close_until(seed.era);
@@ -105,7 +105,7 @@ impl Replay {
     /// Gives the machine `record`, which must be the next *kept entry* that it needs. Kept entries are log entries that
     /// are part of the machine's state. A checkpoint only lists them, so the machine must be given them again.
     pub fn reinstate(&mut self, record: &RecordView<'_>) -> Result<(), Stopped> {
-        match keeping_entry(record) {
+        match decode_keeping_entry(record) {
             Ok(entry) => self.host.reinstate(&entry),
             Err(_) => Err(self.host.stop_unfit(record.index())),
         }
@@ -134,18 +134,20 @@ impl Replay {
         };
         match (
             Input::decode(entry.kind.number(), entry.payload),
-            keeping_entry(record),
+            decode_keeping_entry(record),
         ) {
             (Ok(input), _) => host.apply(index, time, record.term(), input, answers)?,
             (Err(_), Ok(kept)) => host.apply_keeping(&kept, answers)?,
             (Err(_), Err(_)) => return Err(host.stop_unfit(index)),
         }
         if entry.kind == EntryKind::Configuration {
-            let members =
+            let configuration =
                 Configuration::decode(entry.payload).map_err(|_| host.stop_unfit(index))?;
-            let before = std::mem::replace(&mut self.history, members.history);
-            let count = |history: &History| history.recoveries().len();
-            host.on_recovered(count(&self.history).saturating_sub(count(&before)));
+            let old_history = std::mem::replace(&mut self.history, configuration.history);
+            let recovery_count = |history: &History| history.recoveries().len();
+            host.on_recovered(
+                recovery_count(&self.history).saturating_sub(recovery_count(&old_history)),
+            );
         }
         Ok(())
     }

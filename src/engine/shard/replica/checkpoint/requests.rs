@@ -17,7 +17,7 @@ impl Group {
     /// binary.
     pub(crate) fn needs_versioned_checkpoint(&self) -> bool {
         self.machine.host.rules() > Rules::FIRST
-            && !self.checkpoints.is_versioned
+            && !self.checkpoints.are_versions_stored
             && self.id() != GroupId::SYSTEM
     }
 
@@ -27,34 +27,34 @@ impl Group {
     /// * The log has grown enough, or the state has shrunk.
     /// * The machine has applied an operator's instruction to skip a failing callback.
     /// * `needs_versioned_checkpoint` is true.
-    /// * `holds_space` is set, typically because this group prevents a log from freeing space. A checkpoint then helps
+    /// * `is_requested` is set, typically because this group prevents a log from freeing space. A checkpoint then helps
     ///   even without new entries, because the old checkpoint itself may occupy the space.
-    pub(crate) fn wants_checkpoint(&self, holds_space: bool) -> bool {
+    pub(crate) fn wants_checkpoint(&self, is_requested: bool) -> bool {
         let trigger_bytes = self
             .checkpoints
             .trigger_bytes(self.machine.host.session_count());
         let is_due = self.machine.triggers.appended_bytes >= trigger_bytes
-            || self.machine.triggers.has_skip
+            || self.machine.triggers.has_applied_skip
             || self.machine.triggers.has_shrunk
             || self.needs_versioned_checkpoint();
-        self.checkpoints.writing.is_none() && (holds_space || is_due)
+        self.checkpoints.writing.is_none() && (is_requested || is_due)
     }
 
     /// Sets whether this follower asks its leader for a checkpoint. It asks in two cases:
     ///
-    /// * `holds_space` is set, and the follower could take a checkpoint now. For that, it must be up to date, have a
+    /// * `is_requested` is set, and the follower could take a checkpoint now. For that, it must be up to date, have a
     ///   running machine, and not be writing a checkpoint already.
     /// * The follower's machine has stopped, and it needs a checkpoint that includes the entry that stopped it.
     ///
-    /// `holds_space` is typically set because this group prevents the local log from freeing space. The follower has to
-    /// ask, because the leader's own log may have plenty of space.
-    pub(super) fn update_checkpoint_request(&mut self, holds_space: bool) {
-        let is_current = self.machine.host.applied_index() == self.replica.commit_index()
+    /// `is_requested` is typically set because this group prevents the local log from freeing space. The follower has
+    /// to ask, because the leader's own log may have plenty of space.
+    pub(super) fn update_checkpoint_request(&mut self, is_requested: bool) {
+        let is_up_to_date = self.machine.host.applied_index() == self.replica.commit_index()
             && !self.is_rebuilding();
-        let would_take_it =
-            is_current && self.machine.state.is_running() && !self.is_writing_checkpoint();
+        let could_take_one =
+            is_up_to_date && self.machine.state.is_running() && !self.is_writing_checkpoint();
         self.machine.triggers.needs_newer_state &= !self.machine.state.is_running();
-        let is_wanted = (holds_space && would_take_it) || self.machine.triggers.needs_newer_state;
+        let is_wanted = (is_requested && could_take_one) || self.machine.triggers.needs_newer_state;
         self.replica.set_wants_checkpoint(is_wanted);
     }
 
@@ -64,19 +64,22 @@ impl Group {
     /// * The log is full. It has no space for the entry, but it has a reserve for the checkpoint itself.
     /// * The group uses a damaged log segment, and the entry would be delayed. The causes of a delay are an election, a
     ///   leadership transfer, and another entry that the leader must apply first.
-    pub(super) fn force_local_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(super) fn checkpoint_locally_if_stuck<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+    ) {
         let applied = self.machine.host.applied_index();
-        let waits = self.as_leader().is_some_and(|leader| {
+        let is_entry_delayed = self.as_leader().is_some_and(|leader| {
             leader.has_pending_housekeeping() || leader.replica.is_transferring()
         });
-        let helps = applied > self.checkpoints.newest || applied == self.replica.last_index();
-        let waits = waits || (helps && self.replica.leader().is_none());
+        let would_help = applied > self.checkpoints.newest || applied == self.replica.last_index();
+        let is_entry_delayed = is_entry_delayed || (would_help && self.replica.leader().is_none());
         let is_stuck = context.log.space_level() >= SpaceLevel::Hard
-            || (waits && context.log.uses_damaged_segment(self.id()));
-        let has_applied =
+            || (is_entry_delayed && context.log.uses_damaged_segment(self.id()));
+        let has_complete_state =
             applied > Index::ZERO && !self.is_rebuilding() && !self.machine.host.is_paused();
         if is_stuck
-            && has_applied
+            && has_complete_state
             && self.machine.state.is_running()
             && !self.is_writing_checkpoint()
         {
@@ -99,7 +102,7 @@ impl Group {
         self.replica.set_wants_checkpoint(false);
         if let Some(leader) = self.as_leader() {
             leader.state.streams.is_checkpoint_wanted = false;
-            leader.state.streams.served_round = leader.replica.next_round();
+            leader.state.streams.announcing_round = leader.replica.next_round();
         }
         self.begin_checkpoint(context, at);
     }
@@ -110,14 +113,17 @@ impl Group {
     /// The checkpoint would write data that the timers are about to delete. It would also slow the timers down when the
     /// CPU core is busiest: the state is copy-on-write during a checkpoint, so each timer must copy the part that it
     /// changes.
-    pub(super) fn delay_checkpoint<S: Environment>(&mut self, context: &ShardContext<S>) -> bool {
+    pub(super) fn should_delay_checkpoint<S: Environment>(
+        &mut self,
+        context: &ShardContext<S>,
+    ) -> bool {
         let now = self.machine.host.log_time();
         let has_backlog = self.machine.host.tick_due().is_some_and(|due| due <= now);
         let log = &context.log;
-        let may_grow = log.space_level() == SpaceLevel::Free
+        let log_may_grow = log.space_level() == SpaceLevel::Free
             && log.entry_bytes() < CHECKPOINT_DELAY_BYTES_MAX
             && log.used_segments() < log.segments_left();
-        if !has_backlog || !may_grow || log.uses_damaged_segment(self.id()) {
+        if !has_backlog || !log_may_grow || log.uses_damaged_segment(self.id()) {
             return false;
         }
         let since_ns = self
@@ -158,22 +164,22 @@ impl Leader<'_> {
         round: Round,
     ) {
         let newest = self.checkpoints.newest;
-        let is_served = Some(round) <= self.state.streams.served_round;
+        let is_request_stale = Some(round) <= self.state.streams.announcing_round;
         let mut streams = self.state.streams.outgoing.iter();
         let awaits_offer = self.has_pending_housekeeping()
             || self.checkpoints.writing.is_some()
-            || streams.any(|it| it.to == member && !it.has_offered(newest, context.now_ns));
-        let lacks_newest = |it: MemberProgress| {
+            || streams.any(|it| it.to == member && !it.had_time_to_accept(newest, context.now_ns));
+        let has_one_coming = |it: MemberProgress| {
             it.number == member
                 && if it.applies {
-                    it.match_index < newest || is_served
+                    it.match_index < newest || is_request_stale
                 } else {
                     awaits_offer
                 }
         };
-        if !self.replica.progress().any(lacks_newest) {
+        if !self.replica.progress().any(has_one_coming) {
             self.state.streams.is_checkpoint_wanted = true;
-            context.housekeeping.add(self.id());
+            context.housekeeping.add_periodic(self.id());
         }
     }
 }

@@ -45,7 +45,7 @@ impl Group {
             return Err(Refusal::BadRequest);
         }
         let stage = self.restore_stage();
-        let is_empty = self.replica.lacks_first_snapshot()
+        let can_begin = self.replica.lacks_first_snapshot()
             && matches!(stage, RestoreStage::Empty | RestoreStage::Failed(_));
         match request.action {
             RestoreAction::Begin {
@@ -53,7 +53,7 @@ impl Group {
                 term,
                 chunks,
                 bytes,
-            } if is_empty => {
+            } if can_begin => {
                 self.begin_restore(context, Position { term, index }, chunks, bytes)?;
             }
             RestoreAction::Chunk(number, chunk) if stage == RestoreStage::WantsChunk(number) => {
@@ -146,7 +146,7 @@ impl Group {
         }
         let incoming = self.checkpoints.incoming.as_deref();
         match (
-            incoming.map(|it| (it.source, &it.stage, it.next)),
+            incoming.map(|it| (it.source, &it.stage, it.next_chunk)),
             &self.checkpoints.unusable_reason,
         ) {
             (None, Some(reason)) => RestoreStage::Failed(reason.to_string()),
@@ -207,7 +207,7 @@ impl Group {
         incoming.source = StreamSource::Operator;
         self.checkpoints.incoming = Some(Box::new(incoming));
         self.checkpoints.unusable_reason = None;
-        context.housekeeping.add(self.id());
+        context.housekeeping.add_periodic(self.id());
         self.store_restored_chunk(context, &preamble)
             .inspect_err(|_| self.drop_incoming(context))
     }
@@ -219,16 +219,16 @@ impl Group {
         chunk: &[u8],
     ) -> Result<(), Refusal> {
         self.require_space(context)?;
-        let position = |group: &Self| {
+        let next_chunk_of = |group: &Self| {
             group
                 .checkpoints
                 .incoming
                 .as_ref()
-                .map(|it| (it.at, it.next))
+                .map(|it| (it.at, it.next_chunk))
         };
-        let (at, number) = position(self).ok_or(NOT_READY)?;
+        let (at, number) = next_chunk_of(self).ok_or(NOT_READY)?;
         self.on_chunk(context, at, number, chunk);
-        (position(self) != Some((at, number)))
+        (next_chunk_of(self) != Some((at, number)))
             .then_some(())
             .ok_or(NOT_READY)
     }
@@ -252,7 +252,7 @@ impl Group {
         entries.retain(|it| {
             context
                 .log
-                .kept_bytes(group, crate::storage::EntryId::of(it))
+                .kept_entry_bytes(group, crate::storage::EntryId::of(it))
                 .is_none()
         });
         let written = context
@@ -261,7 +261,7 @@ impl Group {
         let count = *written.as_ref().unwrap_or(&0);
         context.fail_on_error(written);
         if count > 0 {
-            fetch.stored = context.log.newest();
+            fetch.last_batch = context.log.newest();
             // If the restore is abandoned, these copies become garbage. Request the cleanup that would reclaim them.
             self.request_sweep(context);
         }
@@ -305,10 +305,10 @@ impl Group {
         &mut self,
         context: &mut ShardContext<S>,
     ) -> Result<(), Refusal> {
-        // `may_maintain` is false while an entry that the leader appended on its own initiative is unapplied. Such an
-        // entry may change the settings. The opening entry is built from the current settings, so it would undo that
-        // change.
-        if self.may_maintain() && context.format.request(Rules::RESTORING) {
+        // `may_append_housekeeping` is false while an entry that the leader appended on its own initiative is
+        // unapplied. Such an entry may change the settings. The opening entry is built from the current settings, so it
+        // would undo that change.
+        if self.may_append_housekeeping() && context.format.request(Rules::RESTORING) {
             let settings = self
                 .machine
                 .host

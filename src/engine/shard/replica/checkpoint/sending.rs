@@ -25,7 +25,7 @@ use margay_wire::peer::{StreamOffer, StreamSays, StreamWord};
 impl Group {
     /// Returns the index after which the log must be retained for members that are receiving a checkpoint, or catching
     /// up after one. Returns `None` if there is no stream.
-    pub(super) fn oldest_streamed_index(&self) -> Option<Index> {
+    pub(super) fn log_needed_by_streams(&self) -> Option<Index> {
         if mutant::is(Mutant::StreamedLogReleased) {
             return None;
         }
@@ -70,9 +70,9 @@ impl Leader<'_> {
         if self
             .replica
             .progress()
-            .any(|it| it.number == member && needs_state(&it))
+            .any(|it| it.number == member && needs_checkpoint(&it))
         {
-            context.housekeeping.add(self.id());
+            context.housekeeping.add_periodic(self.id());
         }
     }
 
@@ -100,25 +100,26 @@ impl Leader<'_> {
         } else {
             Lag::Normal
         };
-        let mut late = Vec::new();
+        let mut slow_members = Vec::new();
         self.end_streams(context, |stream, context| {
             // When disk space is short, an outdated checkpoint must not stay pinned.
-            let is_costly =
+            let wastes_space =
                 stream.at.index < newest && context.log.space_level() > SpaceLevel::Free;
             let member = members.iter().find(|member| member.number == stream.to);
             let is_over =
                 member.is_none_or(|member| update_and_check_end(stream, member, commit, context));
             let is_stuck = lag > Lag::Normal && stream.is_stuck(context.now_ns);
-            let is_late = !is_over && (is_stuck || (lag > Lag::Long && stream.is_falling_behind()));
-            if is_late {
-                late.push(stream.to);
+            let is_too_slow =
+                !is_over && (is_stuck || (lag > Lag::Long && stream.is_falling_behind()));
+            if is_too_slow {
+                slow_members.push(stream.to);
             }
-            is_costly || is_over || is_late
+            wastes_space || is_over || is_too_slow
         });
-        for member in late {
+        for member in slow_members {
             self.state.streams.backoffs.add(member, context.now_ns);
         }
-        for member in members.iter().filter(|member| needs_state(member)) {
+        for member in members.iter().filter(|member| needs_checkpoint(member)) {
             self.offer_checkpoint(context, member.number);
         }
     }
@@ -157,12 +158,12 @@ impl Leader<'_> {
         let newest = self.checkpoints.newest;
         let mut begun_ns = now_ns;
         self.end_streams(context, |stream, _| {
-            let is_old =
+            let is_outdated =
                 stream.to == to && stream.is_replaceable(now_ns) && stream.at.index < newest;
-            if is_old {
+            if is_outdated {
                 begun_ns = stream.begun_ns;
             }
-            is_old
+            is_outdated
         });
 
         if self
@@ -210,7 +211,7 @@ impl Leader<'_> {
         };
         let pointer = &checkpoint.pointer;
         let offer = StreamSays::Offer(StreamOffer {
-            chunks: pointer.chunks,
+            chunks: pointer.chunk_count,
             bytes: pointer.stream_bytes,
             hash: pointer.stream_hash,
             effect_chain: pointer.effect_chain,
@@ -255,7 +256,7 @@ impl Leader<'_> {
 
     /// Resumes a stream that was waiting for the rate limiter, or for a free slot among the shard's concurrent disk
     /// reads.
-    pub(crate) fn on_stream_slot<S: Environment>(
+    pub(crate) fn resume_stream<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
@@ -276,7 +277,7 @@ impl Leader<'_> {
         let id = self.catch_up_id(to);
         // Send nothing if the member is unreachable, or its connection is congested. The member will repeat its
         // request.
-        let is_reached = self.routing().route_for_append(context, to).is_some();
+        let is_reachable = self.routing().route_for_append(context, to).is_some();
         let group = self.id();
         // Bypass the rate limit in three cases. Disk space is short, or the log that is retained for lagging members is
         // already long: both get worse while the stream lasts. Or the group cannot commit until a voter has its
@@ -284,7 +285,7 @@ impl Leader<'_> {
         let is_urgent = context.log.space_level() > SpaceLevel::Free
             || self.lag(context) > Lag::Normal
             || lacks_replicating_quorum(&self.replica);
-        let Some(stream) = self.stream_to(to).filter(|_| is_reached) else {
+        let Some(stream) = self.stream_to(to).filter(|_| is_reachable) else {
             return;
         };
         let Some(number) = stream.next_chunk() else {
@@ -294,11 +295,13 @@ impl Leader<'_> {
             return;
         };
         let now_ns = context.now_ns;
-        context.pacer.on_durable(context.log.durable(), now_ns);
-        let is_free = is_urgent || context.pacer.is_idle(now_ns);
+        context
+            .catch_up_pacer
+            .track_log_activity(context.log.durable(), now_ns);
+        let is_unpaced = is_urgent || context.catch_up_pacer.is_idle(now_ns);
         stream.is_waiting = true;
-        stream.is_paced = !is_free;
-        if !is_free && !context.pacer.try_take(now_ns) {
+        stream.is_paced = !is_unpaced;
+        if !is_unpaced && !context.catch_up_pacer.try_take(now_ns) {
             context.queue_catch_up(id);
             return;
         }
@@ -335,7 +338,7 @@ impl Leader<'_> {
         let at = stream.at;
         if loaded.last == at.index && stream.next_chunk() == Some(number) {
             stream.on_sent(number);
-            context.pacer.on_piece_sent();
+            context.catch_up_pacer.on_piece_sent();
             if stream.is_paced {
                 context.on_paced_piece(loaded.bytes.len());
             }
@@ -353,7 +356,7 @@ impl Leader<'_> {
 /// A voter does not count if it needs a checkpoint, is silent, or is *fenced* (excluded from quorums after a data
 /// loss).
 pub(crate) fn lacks_replicating_quorum(replica: &Replica) -> bool {
-    let takes_entries = |voter: &&Member| {
+    let can_acknowledge = |voter: &&Member| {
         let progress = replica.progress().find(|it| it.number == voter.number);
         // The leader has no progress record for itself, so `None` stands for the leader.
         progress.is_none_or(|it| {
@@ -362,17 +365,18 @@ pub(crate) fn lacks_replicating_quorum(replica: &Replica) -> bool {
                 && it.silent < replica.election_timeout()
         })
     };
-    let is_short = |voters: &[Member]| {
-        !voters.is_empty() && 2 * voters.iter().filter(takes_entries).count() <= voters.len()
+    let lacks_majority = |voters: &[Member]| {
+        !voters.is_empty() && 2 * voters.iter().filter(can_acknowledge).count() <= voters.len()
     };
     let members = replica.configuration();
-    replica.is_leader() && (is_short(&members.voters) || is_short(&members.outgoing_voters))
+    replica.is_leader()
+        && (lacks_majority(&members.voters) || lacks_majority(&members.outgoing_voters))
 }
 
 /// Returns whether a member needs a checkpoint. It does if the leader's log lacks its next entries, or if it has
 /// reported that its machine is not applying entries. `sticky_ticks` serves as a sign that the member has reported at
 /// all.
-fn needs_state(member: &MemberProgress) -> bool {
+fn needs_checkpoint(member: &MemberProgress) -> bool {
     member.mode == ReplicationMode::Stream || (!member.applies && member.sticky_ticks.is_some())
 }
 
@@ -386,18 +390,19 @@ fn update_and_check_end<S: Environment>(
     commit: Index,
     context: &mut ShardContext<S>,
 ) -> bool {
-    if stream.checkpoint.is_none() && member.match_index == Index::ZERO && !needs_state(member) {
+    if stream.checkpoint.is_none() && member.match_index == Index::ZERO && !needs_checkpoint(member)
+    {
         // The member has reconnected, and its match index is unknown until it responds.
         return stream.has_timed_out(context.now_ns);
     }
     let is_up_to_date = stream.note_progress(member.match_index, commit, context.now_ns);
-    let has_state = member.match_index >= stream.at.index && !needs_state(member);
+    let has_installed = member.match_index >= stream.at.index && !needs_checkpoint(member);
     // The member had installed this checkpoint, but needs a checkpoint again.
-    let needs_state_again = stream.checkpoint.is_none() && !has_state;
-    if has_state && let Some(checkpoint) = stream.checkpoint.take() {
+    let needs_another = stream.checkpoint.is_none() && !has_installed;
+    if has_installed && let Some(checkpoint) = stream.checkpoint.take() {
         context.log.unpin_checkpoint(checkpoint);
     }
-    (has_state && is_up_to_date) || needs_state_again || stream.has_timed_out(context.now_ns)
+    (has_installed && is_up_to_date) || needs_another || stream.has_timed_out(context.now_ns)
 }
 
 impl Routing<'_> {
@@ -418,7 +423,7 @@ impl Routing<'_> {
         if let Some(node) = self.node_of(to) {
             context
                 .peers
-                .send_stream(node, &message, &mut context.outbox);
+                .send_checkpoint(node, &message, &mut context.outbox);
         }
     }
 }

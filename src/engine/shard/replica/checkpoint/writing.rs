@@ -40,7 +40,7 @@ use xxhash_rust::xxh3::Xxh3;
 const INLINE_ENCODE_BYTES_MAX: u64 = 64 << 10;
 
 /// How long a checkpoint waits for space on a full disk before it is abandoned.
-const WITHOUT_SPACE_NS_MAX: u64 = 5_000_000_000;
+const SPACE_WAIT_NS_MAX: u64 = 5_000_000_000;
 
 /// A checkpoint that is being written to the log.
 pub(super) struct CheckpointWrite {
@@ -66,7 +66,7 @@ pub(super) struct CheckpointWrite {
     /// keeping by then.
     kept: (LiveSet, u64),
     /// The time since which the log has had no space for the next piece.
-    pub(super) without_space_ns: Option<u64>,
+    pub(super) no_space_since_ns: Option<u64>,
     /// Whether the checkpoint records the group's machine version and cluster version. It is copied to
     /// [`Checkpoints::is_versioned`] when the checkpoint is complete.
     pub(super) is_versioned: bool,
@@ -84,8 +84,8 @@ impl Group {
     /// checkpoint nor writing a large one.
     pub(crate) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
         let bytes = self.checkpoints.bytes();
-        let is_writing_much = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
-        let is_busy = is_writing_much || self.is_receiving_state() || self.is_rebuilding();
+        let is_writing_large = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
+        let is_busy = is_writing_large || self.is_receiving_state() || self.is_rebuilding();
         self.machine.state.is_running()
             && !is_busy
             && (bytes <= bytes_max || self.has_shrunk_to(bytes_max))
@@ -97,10 +97,10 @@ impl Group {
     /// An abandoned checkpoint may have shown that the machine understates its size. In that case, the reported size
     /// must also have halved since that attempt.
     fn has_shrunk_to(&self, bytes_max: u64) -> bool {
-        let before = self.checkpoints.abandoned_state_bytes;
+        let abandoned_size = self.checkpoints.abandoned_state_bytes;
         self.reported_state_bytes().is_some_and(|reported| {
             reported.saturating_add(self.machine.host.cached_bytes()) <= bytes_max / 2
-                && before.is_none_or(|before| reported < before / 2)
+                && abandoned_size.is_none_or(|abandoned_size| reported < abandoned_size / 2)
         })
     }
 
@@ -142,7 +142,7 @@ impl Group {
         }
         let expected_bytes = self.next_checkpoint_bytes();
         self.machine.triggers.appended_bytes = 0;
-        self.machine.triggers.has_skip = false;
+        self.machine.triggers.has_applied_skip = false;
         self.machine.triggers.has_shrunk = false;
         self.machine.triggers.peak_bytes =
             self.machine.host.fullness().map_or(0, |it| it.state_bytes);
@@ -181,7 +181,7 @@ impl Group {
                 self.machine.host.live().cloned().unwrap_or_default(),
                 self.machine.host.released_bytes(),
             ),
-            without_space_ns: None,
+            no_space_since_ns: None,
             digest,
             is_versioned: self.machine.host.rules() > Rules::FIRST,
         };
@@ -241,7 +241,7 @@ impl Group {
     /// Discards the checkpoint that is being written, with its chunks.
     fn drop_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.checkpoints.writing = None;
-        context.log.drop_chunks(self.id());
+        context.log.discard_unfinished(self.id());
     }
 
     /// Schedules the group to write the next piece of its checkpoint, if a piece is queued.
@@ -253,7 +253,7 @@ impl Group {
     }
 
     /// Handles a lack of space for the next piece. Abandons the checkpoint if the disk is still short of space after
-    /// `WITHOUT_SPACE_NS_MAX`.
+    /// `SPACE_WAIT_NS_MAX`.
     ///
     /// Waiting longer could deadlock: freeing space may require another group's checkpoint, which in turn may need the
     /// space that this checkpoint's chunks occupy.
@@ -261,8 +261,8 @@ impl Group {
         let Some(writing) = &mut self.checkpoints.writing else {
             return;
         };
-        let since_ns = *writing.without_space_ns.get_or_insert(context.now_ns);
-        let has_timed_out = context.now_ns.saturating_sub(since_ns) > WITHOUT_SPACE_NS_MAX;
+        let since_ns = *writing.no_space_since_ns.get_or_insert(context.now_ns);
+        let has_timed_out = context.now_ns.saturating_sub(since_ns) > SPACE_WAIT_NS_MAX;
         if has_timed_out && context.log.space_level() > SpaceLevel::Free {
             self.cancel_for_space(context);
         }
@@ -272,16 +272,16 @@ impl Group {
     /// would then waste the log's reserve of disk space. The shard's groups need that reserve, for example to renew
     /// sessions.
     fn would_waste_reserve<S: Environment>(&self, context: &ShardContext<S>) -> bool {
-        let (left_bytes, known) = (context.log.bytes_left_with_reserve(), &self.checkpoints);
+        let (left_bytes, checkpoints) = (context.log.bytes_left_with_reserve(), &self.checkpoints);
         // Predict the encoded size by scaling the previous checkpoint's size by the change in the reported state size.
         // Skip the prediction if a checkpoint of the previous size would still fit.
-        let reported_before = known
+        let reported_before = checkpoints
             .newest_state_bytes
-            .filter(|it| *it > 0 && known.newest_bytes > left_bytes);
-        let (Some(writing), Some(reported_before)) = (&known.writing, reported_before) else {
+            .filter(|it| *it > 0 && checkpoints.newest_bytes > left_bytes);
+        let (Some(writing), Some(reported_before)) = (&checkpoints.writing, reported_before) else {
             return false;
         };
-        let expected_bytes = u128::from(known.newest_bytes) * u128::from(writing.state_bytes)
+        let expected_bytes = u128::from(checkpoints.newest_bytes) * u128::from(writing.state_bytes)
             / u128::from(reported_before);
         context.log.space_level() > SpaceLevel::Free
             && !matches!(writing.pieces.back(), Some(EncodedPiece::End(_)))
@@ -305,12 +305,12 @@ impl Group {
             return;
         };
         writing.flow.is_cancelled.set(true);
-        let is_over = matches!(
+        let has_encoder_ended = matches!(
             writing.pieces.back(),
             Some(EncodedPiece::End(_) | EncodedPiece::Cancelled)
         );
         writing.pieces.clear();
-        if is_over {
+        if has_encoder_ended {
             self.drop_checkpoint(context);
         }
     }
@@ -338,7 +338,7 @@ impl Group {
         let Some(piece) = writing.pieces.pop_front() else {
             return;
         };
-        writing.without_space_ns = None;
+        writing.no_space_since_ns = None;
         writing
             .flow
             .is_piece_pending
@@ -358,11 +358,13 @@ impl Group {
                     digest.add(&chunk);
                 }
                 context.workers.written_bytes += chunk.len() as u64;
-                let is_ahead = self.machine.triggers.appended_bytes * 2 > writing.stream_bytes;
-                let is_short = context.log.space_level() > SpaceLevel::Free
+                let is_log_outpacing =
+                    self.machine.triggers.appended_bytes * 2 > writing.stream_bytes;
+                let needs_space = context.log.space_level() > SpaceLevel::Free
                     || context.log.has_damaged_segments()
                     || context.memory.must_hurry(group);
-                let is_urgent = is_ahead || is_short || context.workers.encoders.has_waiters();
+                let is_urgent =
+                    is_log_outpacing || needs_space || context.workers.encoders.has_waiters();
                 writing.flow.is_urgent.set(is_urgent);
                 context.fail_on_error(written);
                 self.schedule_next_piece(context);
@@ -388,11 +390,11 @@ impl Group {
             at: writing.at,
             floor: context.log.floor(group),
             stream_epoch: context.log.stream_epoch(group),
-            first_origin: 0,
+            install_sequence: 0,
             stream_bytes: writing.stream_bytes,
-            chunks: writing.chunks_written,
+            chunk_count: writing.chunks_written,
             replica: self.identity.created().replica,
-            tail: TailAction::Keep,
+            tail_action: TailAction::Keep,
             stream_hash: writing.stream_hash.digest128().to_le_bytes(),
             live_hash: [0; 16],
             effect_chain: writing.effect_chain,
@@ -406,7 +408,7 @@ impl Group {
         self.checkpoints.abandoned_bytes = 0;
         self.checkpoints.abandoned_state_bytes = None;
         self.checkpoints.newest_state_bytes = Some(writing.state_bytes);
-        self.checkpoints.is_versioned = writing.is_versioned;
+        self.checkpoints.are_versions_stored = writing.is_versioned;
         self.on_live_set_written(context, writing.kept.0, writing.kept.1);
         if let Some(digest) = writing.digest {
             self.fill_pins(context, digest);

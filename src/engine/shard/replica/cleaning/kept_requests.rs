@@ -22,20 +22,20 @@ pub(super) struct KeptRequests {
     /// entries.
     waiting: VecDeque<((PeerId, Envelope), Vec<EntryId>)>,
     /// The number of disk reads in flight.
-    reads: usize,
+    reads_in_flight: usize,
 }
 
 impl KeptRequests {
     /// Asserts that the queue and the reads stay within their limits, however many requests the members send.
     pub(super) fn check_invariants(&self) {
-        let (waiting, reads) = (self.waiting.len(), self.reads);
+        let (waiting, reads_in_flight) = (self.waiting.len(), self.reads_in_flight);
         assert!(
             waiting <= KEPT_REQUESTS_WAITING_MAX,
             "{waiting} requests for kept entries wait"
         );
         assert!(
-            reads <= KEPT_READS_MAX,
-            "{reads} reads of kept entries for members are under way"
+            reads_in_flight <= KEPT_READS_MAX,
+            "{reads_in_flight} reads of kept entries for members are under way"
         );
     }
 }
@@ -77,7 +77,7 @@ pub(crate) fn on_kept_message<S: Environment>(
             leader
                 .state
                 .kept
-                .on_rebuilding(envelope.from, bytes, context.now_ns);
+                .on_rebuild_report(envelope.from, bytes, context.now_ns);
         }
         KeptSays::Wants(ids)
             if context.cleaner.requests.waiting.len() < KEPT_REQUESTS_WAITING_MAX =>
@@ -104,11 +104,11 @@ pub(super) fn step_kept_requests<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
 ) -> StepTiming {
-    while context.cleaner.requests.reads < KEPT_READS_MAX
+    while context.cleaner.requests.reads_in_flight < KEPT_READS_MAX
         && let Some((to, ids)) = context.cleaner.requests.waiting.pop_front()
     {
         let (group, log, now_ns) = (to.1.group, &context.log, context.now_ns);
-        let Some(holder) = groups.get(&group) else {
+        let Some(local_group) = groups.get(&group) else {
             continue;
         };
         // Bypass the rate limit in three cases. The first two matter because the log after a checkpoint is retained,
@@ -118,30 +118,37 @@ pub(super) fn step_kept_requests<S: Environment>(
         // * The group cannot commit until a lagging voter has received its checkpoint.
         let is_urgent = log.space_level() > SpaceLevel::Free
             || log.segments_for_laggards(group) > LAG_SEGMENTS_MIN
-            || lacks_replicating_quorum(&holder.replica);
-        context.pacer.on_durable(log.durable(), now_ns);
-        let is_paced = !is_urgent && !context.pacer.is_idle(now_ns);
-        if is_paced && !context.pacer.try_take(now_ns) {
+            || lacks_replicating_quorum(&local_group.replica);
+        context
+            .catch_up_pacer
+            .track_log_activity(log.durable(), now_ns);
+        let is_paced = !is_urgent && !context.catch_up_pacer.is_idle(now_ns);
+        if is_paced && !context.catch_up_pacer.try_take(now_ns) {
             context.cleaner.requests.waiting.push_front((to, ids));
             return StepTiming::Soon;
         }
         let (mut found, mut bytes) = (Vec::new(), 0);
-        for id in ids.into_iter().filter(|id| !holder.kept.missing.has(*id)) {
-            match log.kept_bytes(group, id) {
-                Some(more) if bytes > 0 && bytes + more > log.kept_piece_bytes() => break,
-                Some(more) => {
+        for id in ids
+            .into_iter()
+            .filter(|id| !local_group.kept.missing.contains(*id))
+        {
+            match log.kept_entry_bytes(group, id) {
+                Some(entry_bytes) if bytes > 0 && bytes + entry_bytes > log.kept_piece_bytes() => {
+                    break;
+                }
+                Some(entry_bytes) => {
                     found.push(id);
-                    bytes += more;
+                    bytes += entry_bytes;
                 }
                 None => {}
             }
         }
         let load = log.load_kept(group, &found);
-        context.pacer.on_piece_sent();
+        context.catch_up_pacer.on_piece_sent();
         if is_paced {
             context.on_paced_piece(bytes);
         }
-        context.cleaner.requests.reads += 1;
+        context.cleaner.requests.reads_in_flight += 1;
         context.spawn_cleaning(async move { Some(CleaningResult::ToSend(to, load.await.ok()?)) });
     }
     StepTiming::Never
@@ -155,7 +162,7 @@ pub(super) fn on_read_for_member<S: Environment>(
     loaded: LoadedKeptEntries,
 ) {
     context.mark_damaged_segments(&loaded.damaged);
-    context.cleaner.requests.reads -= 1;
+    context.cleaner.requests.reads_in_flight -= 1;
     if let Some(leader) = groups.get_mut(&to.1.group).and_then(|it| it.as_leader()) {
         leader.state.kept.on_sent(to.1.to, loaded.bytes.len());
     }

@@ -32,7 +32,7 @@ pub(super) struct MissingKept {
     /// * when `search_missing` finds another missing entry,
     /// * whenever a request leaves part of a round to do, while `rounds` is below 2. This ensures that every entry is
     ///   requested before any counts as lost.
-    since_ns: u64,
+    timeout_start_ns: u64,
     /// The earliest time of the next request.
     next_request_ns: u64,
     /// The entry with which the current round continues.
@@ -41,11 +41,11 @@ pub(super) struct MissingKept {
     /// one. The first of these rounds may be partial, so it takes two to cover the whole set.
     rounds: u32,
     /// The index up to which `search_missing` has checked the live set for entries that the log lacks.
-    searched: Index,
+    searched_up_to: Index,
 }
 
 impl MissingKept {
-    pub(super) fn has(&self, id: EntryId) -> bool {
+    pub(super) fn contains(&self, id: EntryId) -> bool {
         self.ids.contains(&id)
     }
 }
@@ -60,7 +60,7 @@ impl Group {
     ) {
         let missing = &mut self.kept.missing;
         if missing.ids.is_empty() {
-            missing.since_ns = context.now_ns;
+            missing.timeout_start_ns = context.now_ns;
         } else {
             for record in record::trusted_records(&loaded.bytes) {
                 missing.ids.remove(&EntryId::of(&record));
@@ -86,8 +86,8 @@ impl Group {
     }
 
     /// Returns whether this entry is missing, and is still being requested from the other members.
-    pub(crate) fn lacks_kept(&self, id: EntryId) -> bool {
-        self.kept.missing.has(id)
+    pub(crate) fn is_kept_missing(&self, id: EntryId) -> bool {
+        self.kept.missing.contains(id)
     }
 
     /// Returns the indexes of the lost entries, up to `KEPT_IDS_MAX` of them. The missing entries count as lost once no
@@ -95,9 +95,9 @@ impl Group {
     /// checked the whole live set.
     pub(crate) fn lost_entries(&self, now_ns: u64) -> Vec<Index> {
         let missing = &self.kept.missing;
-        let is_late = now_ns - missing.since_ns >= KEPT_REPAIR_TIMEOUT_NS;
-        let is_known = is_late && !self.must_search_missing();
-        let lost = missing.ids.iter().filter(|_| is_known);
+        let has_timed_out = now_ns - missing.timeout_start_ns >= KEPT_REPAIR_TIMEOUT_NS;
+        let are_lost = has_timed_out && !self.must_search_missing();
+        let lost = missing.ids.iter().filter(|_| are_lost);
         lost.take(KEPT_IDS_MAX).map(|id| id.index).collect()
     }
 
@@ -109,7 +109,8 @@ impl Group {
     ) -> bool {
         let live = self.kept.live_at_checkpoint().get(index).map(id_of);
         let is_readable = |id: EntryId| {
-            context.log.kept_bytes(self.id(), id).is_some() && !self.kept.missing.ids.contains(&id)
+            context.log.kept_entry_bytes(self.id(), id).is_some()
+                && !self.kept.missing.ids.contains(&id)
         };
         let is_applied =
             self.machine.state.is_running() && index <= self.machine.host.applied_index();
@@ -120,7 +121,10 @@ impl Group {
     /// Returns whether a rebuild is in progress, and `search_missing` has not checked the whole live set yet.
     fn must_search_missing(&self) -> bool {
         let missing = &self.kept.missing;
-        let mut remaining = self.kept.live_at_checkpoint().from(missing.searched.next());
+        let mut remaining = self
+            .kept
+            .live_at_checkpoint()
+            .from(missing.searched_up_to.next());
         self.is_rebuilding() && remaining.next().is_some()
     }
 
@@ -130,12 +134,15 @@ impl Group {
     /// too, so that an operator who is asked to accept a loss sees its full extent.
     fn search_missing<S: Environment>(&mut self, context: &ShardContext<S>) {
         let (group, mut missing) = (self.id(), std::mem::take(&mut self.kept.missing));
-        let remaining = self.kept.live_at_checkpoint().from(missing.searched.next());
+        let remaining = self
+            .kept
+            .live_at_checkpoint()
+            .from(missing.searched_up_to.next());
         for id in remaining.take(RELOCATION_SLOTS_PER_STEP / 8).map(id_of) {
-            if context.log.kept_bytes(group, id).is_none() && missing.ids.insert(id) {
-                (missing.since_ns, missing.rounds) = (context.now_ns, 0);
+            if context.log.kept_entry_bytes(group, id).is_none() && missing.ids.insert(id) {
+                (missing.timeout_start_ns, missing.rounds) = (context.now_ns, 0);
             }
-            missing.searched = id.index;
+            missing.searched_up_to = id.index;
         }
         self.kept.missing = missing;
     }
@@ -170,7 +177,9 @@ impl Group {
         let mut part = missing.ids.range(missing.next..).copied();
         let mut ids: Vec<EntryId> = part.by_ref().take(KEPT_IDS_MAX).collect();
         match part.next() {
-            Some(first) if missing.rounds < 2 => (missing.next, missing.since_ns) = (first, now_ns),
+            Some(first) if missing.rounds < 2 => {
+                (missing.next, missing.timeout_start_ns) = (first, now_ns)
+            }
             Some(first) => missing.next = first,
             None => {
                 (missing.next, missing.next_request_ns) =
@@ -181,7 +190,8 @@ impl Group {
         missing.next_request_ns = missing
             .next_request_ns
             .max(now_ns + HOUSEKEEPING_TICKS * TICK_NS / 2);
-        let is_needed = |id: EntryId| sweeps.has(id) || context.log.kept_bytes(group, id).is_some();
+        let is_needed =
+            |id: EntryId| sweeps.is_live(id) || context.log.kept_entry_bytes(group, id).is_some();
         for id in ids.extract_if(.., |id| !is_needed(*id)) {
             missing.ids.remove(&id);
         }
@@ -232,7 +242,7 @@ impl Group {
             missing.ids.remove(&EntryId::of(entry));
         }
         if count > 0 {
-            (missing.since_ns, missing.next_request_ns) = (context.now_ns, context.now_ns);
+            (missing.timeout_start_ns, missing.next_request_ns) = (context.now_ns, context.now_ns);
             (missing.next, missing.rounds) = (EntryId::of(&repaired[0]), 0);
             self.retry_rebuild(context);
             // A repaired entry may have become unnecessary while it was being fetched. A sweep reclaims such entries.

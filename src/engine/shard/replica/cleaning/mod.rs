@@ -75,14 +75,14 @@ pub(crate) struct KeptEntries {
 #[derive(Default)]
 pub(crate) struct Cleaner {
     /// The groups that need further steps.
-    busy: BTreeSet<GroupId>,
+    busy_groups: BTreeSet<GroupId>,
     relocator: Relocator,
     requests: KeptRequests,
     /// The large collections of discarded machines. Each step drops a part of them, so that the shard does not stall.
     remains: Vec<Remains>,
     /// The number of the latest rebuild attempt on this shard. Each read is tagged with its attempt's number, so that
     /// the results for an earlier attempt can be ignored.
-    rebuilds: u64,
+    last_attempt: u64,
     is_step_queued: bool,
     is_pausing: bool,
 }
@@ -105,7 +105,7 @@ pub(crate) fn id_of(entry: LiveEntry) -> EntryId {
 impl<S: Environment> ShardContext<S> {
     /// Schedules a step for a group that has work to do on its kept entries.
     pub(crate) fn queue_cleaning(&mut self, group: GroupId) {
-        self.cleaner.busy.insert(group);
+        self.cleaner.busy_groups.insert(group);
         self.schedule_cleaning(StepTiming::Now);
     }
 
@@ -159,13 +159,13 @@ pub(crate) fn maintain_kept_entries<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
 ) {
-    let keeping: Vec<GroupId> = context.log.keeping_groups().collect();
-    for id in keeping {
+    let keeping_groups: Vec<GroupId> = context.log.groups_with_kept().collect();
+    for id in keeping_groups {
         if let Some(group) = groups.get_mut(&id) {
             group.sweep_if_unpinned(context);
         }
     }
-    for id in context.cleaner.busy.clone() {
+    for id in context.cleaner.busy_groups.clone() {
         if let Some(group) = groups.get_mut(&id).filter(|it| it.is_rebuilding()) {
             group.hand_over(context, |member| member.applies);
             group.report_rebuild(context);
@@ -194,7 +194,7 @@ pub(crate) fn on_cleaning_result<S: Environment>(
         CleaningResult::ToReinstate(group, piece, loaded) => {
             context.mark_damaged_segments(&loaded.damaged);
             if let Some(group) = groups.get_mut(&group) {
-                group.on_piece_to_reinstate(piece, loaded);
+                group.on_piece_read(piece, loaded);
             }
         }
     }
@@ -206,15 +206,15 @@ fn step_cleaning<S: Environment>(groups: &mut Groups, context: &mut ShardContext
     let mut next = relocation::step_relocation(groups, context)
         .max(kept_requests::step_kept_requests(groups, context));
     let (mut rebuilds_left, mut may_sweep) = (REBUILDS_MAX, true);
-    for id in std::mem::take(&mut context.cleaner.busy) {
+    for id in std::mem::take(&mut context.cleaner.busy_groups) {
         let Some(group) = groups.get_mut(&id).filter(|it| !it.is_set_aside()) else {
             continue;
         };
-        let wanted = group.step_kept(context, &mut rebuilds_left, &mut may_sweep);
-        if wanted > StepTiming::Never {
-            context.cleaner.busy.insert(id);
+        let timing = group.step_kept(context, &mut rebuilds_left, &mut may_sweep);
+        if timing > StepTiming::Never {
+            context.cleaner.busy_groups.insert(id);
         }
-        next = next.max(wanted);
+        next = next.max(timing);
     }
     let remains = &mut context.cleaner.remains;
     remains.pop_if(|last| !last.drop_some(DROPPED_VALUES_PER_STEP));
@@ -264,7 +264,7 @@ impl Group {
         if self.is_set_aside() {
             return;
         }
-        let is_busy = context.cleaner.busy.contains(&group);
+        let is_busy = context.cleaner.busy_groups.contains(&group);
         assert!(
             is_busy || !self.kept.sweeps.are_pending(),
             "group {group} waits for a sweep, and gets no steps"

@@ -28,22 +28,22 @@ impl KeptProgress {
     }
 
     /// Records a member's report that it has loaded `bytes` bytes of kept entries into its machine so far.
-    pub(crate) fn on_rebuilding(&mut self, member: ReplicaNumber, bytes: u64, now_ns: u64) {
-        let known = self.0.entry(member).or_default();
-        (known.rebuilt_bytes, known.report_expires_ns) = (bytes, now_ns + REPORT_VALID_NS);
+    pub(crate) fn on_rebuild_report(&mut self, member: ReplicaNumber, bytes: u64, now_ns: u64) {
+        let progress = self.0.entry(member).or_default();
+        (progress.rebuilt_bytes, progress.report_expires_ns) = (bytes, now_ns + REPORT_VALID_NS);
     }
 
     /// Returns whether the member has recently reported that it is rebuilding. Such a member is expected to resume
     /// applying entries without the leader's help.
     pub(crate) fn is_rebuilding(&self, member: ReplicaNumber, now_ns: u64) -> bool {
-        let known = self.0.get(&member);
-        known.is_some_and(|it| now_ns < it.report_expires_ns)
+        let progress = self.0.get(&member);
+        progress.is_some_and(|it| now_ns < it.report_expires_ns)
     }
 
     /// Returns a member's progress, on a scale from 0 to `live_bytes` (the total size of the kept entries). The result
     /// is the average of the bytes that were sent to the member and the bytes that it has loaded into its machine.
     pub(crate) fn done_bytes(&self, member: ReplicaNumber, live_bytes: u64) -> u64 {
-        let known = self.0.get(&member).copied().unwrap_or_default();
-        (known.sent_bytes.min(live_bytes) + known.rebuilt_bytes.min(live_bytes)) / 2
+        let progress = self.0.get(&member).copied().unwrap_or_default();
+        (progress.sent_bytes.min(live_bytes) + progress.rebuilt_bytes.min(live_bytes)) / 2
     }
 }

@@ -18,7 +18,7 @@ use crate::shard::parts::{Clock, Environment};
 use crate::shard::replica::cleaning::missing_kept::MissingKept;
 use crate::shard::replica::cleaning::{StepTiming, id_of};
 use crate::shard::replica::cold::{CleaningResult, PieceId};
-use crate::shard::replica::group::applying::keeping_entry;
+use crate::shard::replica::group::applying::decode_keeping_entry;
 use crate::shard::replica::group::machine_state::MachineState;
 use crate::shard::replica::{Group, ShardContext};
 use crate::storage::{LoadedKeptEntries, Sequence, record};
@@ -36,18 +36,18 @@ pub(super) struct Rebuild {
     /// The log batch that must be *covered* before reading starts. A batch is covered once a later durable batch
     /// confirms that it is durable. This batch holds the checkpoint, or the missing entries that a member sent most
     /// recently.
-    after: Sequence,
+    awaited_batch: Sequence,
     /// The earliest time at which reading is retried, after an entry was found missing.
     retry_ns: Option<u64>,
     /// The index from which the next piece is read.
-    unread: Index,
+    next_unread: Index,
     pieces: VecDeque<RebuildPiece>,
     /// Whether this rebuild has marked the machine as stopped because entries are lost.
-    is_stopped: bool,
+    has_stopped_machine: bool,
     /// The total size of the entries that have been reinstated.
     done_bytes: u64,
     /// The time at which `done_bytes` is next reported to the leader.
-    report_ns: u64,
+    next_report_ns: u64,
     /// Whether unreadable entries are left out, because an operator has accepted their loss.
     skips_lost: bool,
 }
@@ -62,7 +62,7 @@ impl Rebuild {
         );
         let ends = self.pieces.iter().map(|piece| piece.last);
         assert!(
-            ends.chain([self.unread]).is_sorted_by(|a, b| a < b),
+            ends.chain([self.next_unread]).is_sorted_by(|a, b| a < b),
             "the pieces of group {group} overlap, or reach entries that count as unread"
         );
     }
@@ -82,9 +82,9 @@ struct RebuildPiece {
 /// The reason why `reinstate_some` returned.
 enum PauseReason {
     /// The time budget of this turn is spent.
-    Budget,
+    BudgetSpent,
     /// The next piece has not been read yet, or no piece is left.
-    Reading,
+    AwaitingRead,
     /// The next entry is missing from the piece that was read. Holds the result of that read.
     Missing(LoadedKeptEntries),
     Stopped(Stopped),
@@ -100,18 +100,18 @@ impl Group {
     pub(crate) fn on_new_machine<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.kept.sweeps.on_new_machine();
         self.kept.missing = MissingKept::default();
-        context.cleaner.rebuilds += 1;
+        context.cleaner.last_attempt += 1;
         self.kept.rebuild = self.machine.host.next_to_reinstate().map(|first| {
             Box::new(Rebuild {
-                number: context.cleaner.rebuilds,
-                after: context.log.pointer_sequence(self.id()),
+                number: context.cleaner.last_attempt,
+                awaited_batch: context.log.pointer_sequence(self.id()),
                 retry_ns: None,
-                unread: first.index,
+                next_unread: first.index,
                 pieces: VecDeque::new(),
-                is_stopped: false,
+                has_stopped_machine: false,
                 skips_lost: false,
                 done_bytes: 0,
-                report_ns: 0,
+                next_report_ns: 0,
             })
         });
         self.set_rebuilding(self.is_rebuilding());
@@ -135,28 +135,25 @@ impl Group {
     /// a replica that applies nothing, and might send it a checkpoint needlessly.
     pub(super) fn report_rebuild<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let rebuild = self.kept.rebuild.as_mut();
-        let rebuild = rebuild.filter(|it| !it.is_stopped && it.report_ns <= context.now_ns);
+        let rebuild =
+            rebuild.filter(|it| !it.has_stopped_machine && it.next_report_ns <= context.now_ns);
         if let (Some(rebuild), Some(leader)) = (rebuild, self.replica.leader()) {
-            rebuild.report_ns = context.now_ns + STREAM_REPEAT_NS;
+            rebuild.next_report_ns = context.now_ns + STREAM_REPEAT_NS;
             let content = KeptSays::Rebuilds(rebuild.done_bytes);
             self.send_kept(context, leader, &content);
         }
     }
 
     /// Lets the rebuild resume after a member has sent missing entries. It first waits until the log batch with those
-    /// entries is covered (see `after`).
+    /// entries is covered (see `awaited_batch`).
     pub(super) fn retry_rebuild<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(rebuild) = &mut self.kept.rebuild {
-            (rebuild.after, rebuild.retry_ns) = (context.log.newest(), None);
+            (rebuild.awaited_batch, rebuild.retry_ns) = (context.log.newest(), None);
         }
     }
 
     /// Stores the result of reading a piece. Ignores a result that belongs to an earlier attempt.
-    pub(super) fn on_piece_to_reinstate(
-        &mut self,
-        (number, last): PieceId,
-        loaded: LoadedKeptEntries,
-    ) {
+    pub(super) fn on_piece_read(&mut self, (number, last): PieceId, loaded: LoadedKeptEntries) {
         let rebuild = self.kept.rebuild.as_mut().filter(|it| it.number == number);
         let piece = rebuild.and_then(|it| it.pieces.iter_mut().find(|piece| piece.last == last));
         if let Some(piece) = piece {
@@ -178,10 +175,10 @@ impl Group {
         };
         let is_waiting = rebuild.retry_ns.is_some_and(|at_ns| context.now_ns < at_ns);
         let lacks_memory =
-            context.memory.is_exhausted() && self.must_wait_for_memory(&context.memory);
+            context.memory.is_exhausted() && self.pauses_when_exhausted(&context.memory);
         let next = if is_waiting || *rebuilds_left == 0 || lacks_memory {
             StepTiming::Later
-        } else if context.log.covered() < rebuild.after {
+        } else if context.log.covered() < rebuild.awaited_batch {
             StepTiming::Soon
         } else {
             *rebuilds_left -= 1;
@@ -211,21 +208,21 @@ impl Group {
         let before = self.machine.host.next_to_reinstate();
         let pause = self.reinstate_some(context, rebuild);
         if self.machine.host.next_to_reinstate() != before
-            && std::mem::take(&mut rebuild.is_stopped)
+            && std::mem::take(&mut rebuild.has_stopped_machine)
         {
             self.machine.state = MachineState::Running;
         }
         match pause {
-            PauseReason::Budget => {
+            PauseReason::BudgetSpent => {
                 self.read_ahead(context, rebuild);
                 return StepTiming::Now;
             }
-            PauseReason::Reading => self.read_ahead(context, rebuild),
-            PauseReason::Missing(loaded) => self.wait_for_members(context, rebuild, &loaded),
+            PauseReason::AwaitingRead => self.read_ahead(context, rebuild),
+            PauseReason::Missing(loaded) => self.wait_for_missing_entry(context, rebuild, &loaded),
             PauseReason::Stopped(stopped) => {
                 // The machine would fail in the same way on another replica's checkpoint, so ignore offers of one for a
                 // while.
-                self.delay_refill(context);
+                self.ignore_offers(context);
                 self.on_stopped(context, stopped);
             }
         }
@@ -250,11 +247,11 @@ impl Group {
                 continue;
             }
             if context.budget.is_spent() {
-                return PauseReason::Budget;
+                return PauseReason::BudgetSpent;
             }
             let record = record::trusted_records(&loaded.bytes[piece.offset..]).next();
             let record = record.filter(|it| it.index() == next.index);
-            match record.as_ref().map(keeping_entry) {
+            match record.as_ref().map(decode_keeping_entry) {
                 Some(Ok(entry)) => {
                     if let Err(stopped) = self.machine.host.reinstate(&entry) {
                         return PauseReason::Stopped(stopped);
@@ -274,7 +271,7 @@ impl Group {
                 .spend(now_ns.saturating_sub(since_ns), next.bytes as usize);
             since_ns = now_ns;
         }
-        PauseReason::Reading
+        PauseReason::AwaitingRead
     }
 
     /// Starts reads until `KEPT_READS_MAX` pieces are queued. While entries count as lost, reads only one piece.
@@ -282,7 +279,7 @@ impl Group {
         let Some(live) = self.machine.host.live() else {
             return;
         };
-        let reads_max = if rebuild.is_stopped {
+        let reads_max = if rebuild.has_stopped_machine {
             1
         } else {
             KEPT_READS_MAX
@@ -290,7 +287,7 @@ impl Group {
         while rebuild.pieces.len() < reads_max {
             let mut bytes = 0;
             let entries = live
-                .from(rebuild.unread)
+                .from(rebuild.next_unread)
                 .take(KEPT_IDS_MAX)
                 .take_while(|it| {
                     let fits = bytes < context.log.kept_piece_bytes();
@@ -301,7 +298,7 @@ impl Group {
             let Some(last) = ids.last().map(|id| id.index) else {
                 return;
             };
-            rebuild.unread = last.next();
+            rebuild.next_unread = last.next();
             let loaded = None;
             rebuild.pieces.push_back(RebuildPiece {
                 last,
@@ -318,22 +315,22 @@ impl Group {
 
     /// Pauses the rebuild because the next entry is missing. The read is retried when a member has sent entries, and
     /// also periodically, in case the disk has recovered. If entries count as lost, the machine is marked as stopped.
-    fn wait_for_members<S: Environment>(
+    fn wait_for_missing_entry<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         rebuild: &mut Rebuild,
         loaded: &LoadedKeptEntries,
     ) {
         self.on_kept_read(context, loaded);
-        context.cleaner.rebuilds += 1;
-        rebuild.number = context.cleaner.rebuilds;
+        context.cleaner.last_attempt += 1;
+        rebuild.number = context.cleaner.last_attempt;
         rebuild.pieces.clear();
         let next = self.machine.host.next_to_reinstate();
-        rebuild.unread = next.map_or(rebuild.unread, |it| it.index);
+        rebuild.next_unread = next.map_or(rebuild.next_unread, |it| it.index);
         rebuild.retry_ns = Some(context.now_ns + REBUILD_RETRY_NS);
         let lost = self.lost_entries(context.now_ns);
         if !lost.is_empty() && self.machine.state.is_running() {
-            rebuild.is_stopped = true;
+            rebuild.has_stopped_machine = true;
             let stopped = Stopped {
                 // Give the first index after the checkpoint, because only a newer checkpoint can replace this machine.
                 index: self.machine.host.applied_index().next(),
@@ -341,7 +338,7 @@ impl Group {
                 reason: StopReason::Unreadable,
                 message: describe_lost(&lost),
             };
-            self.enter_state(context, MachineState::EntriesLost(Box::new(stopped)));
+            self.stop_and_report(context, MachineState::EntriesLost(Box::new(stopped)));
         }
     }
 }

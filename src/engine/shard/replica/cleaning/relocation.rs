@@ -36,9 +36,9 @@ pub(super) struct Relocator {
     is_reading: bool,
     /// Whether a source was just emptied. If so, the next source is chosen as soon as the log has confirmed that the
     /// copies are durable.
-    chooses_next: bool,
+    wants_next_source: bool,
     /// The earliest time of the next read, unless the source is urgent.
-    next_ns: u64,
+    next_read_ns: u64,
     /// Recent sources, each with the time until which it is not chosen again. The delay matters if a segment could not
     /// be emptied, for example because it has damaged entries or the log had no space for the copies.
     skipped_until: BTreeMap<SegmentName, u64>,
@@ -86,23 +86,23 @@ pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut Shard
     if let Some(source) = &mut relocator.source {
         // Urgency must be checked again, because emptying one source can take most of a minute on a busy node. Garbage
         // may accumulate faster than it is freed in that time.
-        let best = || log.segment_to_clean(|_| true);
+        let best = || log.segment_to_relocate(|_| true);
         source.is_urgent = source.is_urgent
             || log.space_level() > SpaceLevel::Free
             || best().is_some_and(|it| it.is_urgent);
         return;
     }
-    let since_ns = relocator
+    let since_request_ns = relocator
         .requested_ns
         .map_or(u64::MAX, |at_ns| now_ns - at_ns);
-    if since_ns < RELOCATION_CHECKPOINT_WAIT_NS {
+    if since_request_ns < RELOCATION_CHECKPOINT_WAIT_NS {
         return;
     }
     relocator.awaited_groups.clear();
     relocator
         .skipped_until
         .retain(|_, until_ns| *until_ns > now_ns);
-    let Some(source) = log.segment_to_clean(|name| !relocator.skipped_until.contains_key(&name))
+    let Some(source) = log.segment_to_relocate(|name| !relocator.skipped_until.contains_key(&name))
     else {
         return;
     };
@@ -116,15 +116,17 @@ pub(super) fn choose_source<S: Environment>(groups: &Groups, context: &mut Shard
     if !source.is_urgent && log.kept_bytes_by_group(source.name).any(is_being_swept) {
         return;
     }
-    if since_ns >= RELOCATION_CHECKPOINT_PAUSE_NS {
-        let may_save = |(id, bytes): &(GroupId, u64)| {
+    if since_request_ns >= RELOCATION_CHECKPOINT_PAUSE_NS {
+        let is_checkpoint_cheaper = |(id, bytes): &(GroupId, u64)| {
             let group = groups.get(id);
             group.is_some_and(|it| {
                 it.released_since_checkpoint_bytes().min(*bytes) > it.checkpoints.bytes()
             })
         };
-        let keepers = log.kept_bytes_by_group(source.name).filter(may_save);
-        relocator.awaited_groups = keepers.map(|(id, _)| id).collect();
+        let worth_awaiting = log
+            .kept_bytes_by_group(source.name)
+            .filter(is_checkpoint_cheaper);
+        relocator.awaited_groups = worth_awaiting.map(|(id, _)| id).collect();
     }
     match relocator.awaited_groups.is_empty() {
         true => relocator.source = Some(source),
@@ -138,11 +140,11 @@ pub(super) fn step_relocation<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
 ) -> StepTiming {
-    if context.cleaner.relocator.chooses_next {
+    if context.cleaner.relocator.wants_next_source {
         if context.log.has_uncovered_relocations() {
             return StepTiming::Soon;
         }
-        context.cleaner.relocator.chooses_next = false;
+        context.cleaner.relocator.wants_next_source = false;
         if context.log.space_level() > SpaceLevel::Free {
             // Free the emptied source now. Otherwise further copies could fill the log until it refuses even the
             // commands that delete data.
@@ -155,7 +157,7 @@ pub(super) fn step_relocation<S: Environment>(
     let Some(source) = relocator.source.as_mut().filter(|_| !relocator.is_reading) else {
         return StepTiming::Never;
     };
-    if now_ns < relocator.next_ns && !source.is_urgent {
+    if now_ns < relocator.next_read_ns && !source.is_urgent {
         return StepTiming::Soon;
     }
     let piece_bytes = log.kept_piece_bytes();
@@ -202,14 +204,15 @@ pub(super) fn on_source_read<S: Environment>(
         if let Some(group) = groups.get_mut(&id) {
             group.on_kept_read(context, &loaded);
         }
-        let is_needed = |it: &RecordView<'_>| context.log.kept_bytes(id, EntryId::of(it)).is_some();
+        let is_needed =
+            |it: &RecordView<'_>| context.log.kept_entry_bytes(id, EntryId::of(it)).is_some();
         let entries: Vec<_> = record::trusted_records(&loaded.bytes)
             .filter(is_needed)
             .collect();
         let written =
             context
                 .log
-                .write_relocated(id, &entries, RelocationReason::Cleaning(source.name));
+                .write_relocated(id, &entries, RelocationReason::Freeing(source.name));
         has_space &= written.as_ref().is_ok_and(|count| *count == entries.len());
         context.fail_on_error(written);
     }
@@ -218,9 +221,9 @@ pub(super) fn on_source_read<S: Environment>(
         false => context.book_pause_ns(BackgroundIo::Relocation, moved_bytes, RELOCATION_PAUSE_NS),
     };
     let (relocator, now_ns) = (&mut context.cleaner.relocator, context.now_ns);
-    relocator.next_ns = now_ns + pause_ns;
+    relocator.next_read_ns = now_ns + pause_ns;
     if source.is_exhausted() || !has_space {
-        (relocator.source, relocator.chooses_next) = (None, has_space);
+        (relocator.source, relocator.wants_next_source) = (None, has_space);
         relocator
             .skipped_until
             .insert(source.name, now_ns + RELOCATION_RETRY_NS);

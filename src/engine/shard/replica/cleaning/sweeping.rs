@@ -31,15 +31,15 @@ pub(super) struct Sweeps {
     /// The live set of the newest checkpoint.
     live: LiveSet,
     /// Whether the live set is unknown, because this binary cannot decode it. All kept entries then count as live.
-    is_unknown: bool,
+    is_live_set_unknown: bool,
     /// The total bytes that the machine had released when the newest checkpoint was taken.
     released_bytes: u64,
     /// The log batch that must be covered before sweeping continues.
-    after: Option<Sequence>,
+    awaited_batch: Option<Sequence>,
     /// The entry with which the current sweep continues. `None` if no sweep is in progress.
     next: Option<EntryId>,
     /// Whether a new sweep has been requested, and has not started yet.
-    is_wanted: bool,
+    is_requested: bool,
     /// The indexes of the older checkpoints that were pinned when `sweep_if_unpinned` last ran.
     pinned: Vec<Index>,
     /// The time until which an interrupted incoming transfer of a checkpoint may resume. Until then, sweeps wait if the
@@ -50,13 +50,13 @@ pub(super) struct Sweeps {
 
 impl Sweeps {
     /// Returns whether the entry is in the live set of the newest checkpoint.
-    pub(super) fn has(&self, id: EntryId) -> bool {
+    pub(super) fn is_live(&self, id: EntryId) -> bool {
         self.live.get(id.index).map(id_of) == Some(id)
     }
 
     /// Returns whether a sweep is requested or in progress, and the live set is known.
     pub(super) fn are_pending(&self) -> bool {
-        !self.is_unknown && (self.is_wanted || self.next.is_some())
+        !self.is_live_set_unknown && (self.is_requested || self.next.is_some())
     }
 
     /// Resets `released_bytes`, because a new machine counts its released bytes from zero.
@@ -84,13 +84,13 @@ impl Group {
 
     /// Records the live set of the checkpoint from which the replica starts, and requests a sweep. `live` is `None` if
     /// this binary cannot read the set.
-    pub(crate) fn on_live_set_found<S: Environment>(
+    pub(crate) fn on_live_set_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         live: Option<LiveSet>,
     ) {
         let sweeps = &mut self.kept.sweeps;
-        sweeps.is_unknown = live.is_none();
+        sweeps.is_live_set_unknown = live.is_none();
         sweeps.live = live.unwrap_or_default();
         sweeps.resume_until_ns = context.now_ns + STREAM_RESUME_NS;
         self.request_sweep(context);
@@ -107,7 +107,7 @@ impl Group {
     ) {
         let sweeps = &mut self.kept.sweeps;
         let before = std::mem::replace(&mut sweeps.live, live);
-        (sweeps.is_unknown, sweeps.released_bytes) = (false, released_bytes);
+        (sweeps.is_live_set_unknown, sweeps.released_bytes) = (false, released_bytes);
         sweeps.resume_until_ns = 0;
         context.drop_live_set(before);
         self.request_sweep(context);
@@ -118,8 +118,8 @@ impl Group {
     pub(crate) fn request_sweep<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let has_any = context.log.last_kept(self.id()).is_some();
         if has_any || self.is_receiving_state() {
-            self.kept.sweeps.after = Some(context.log.batch_awaited_by_kept(self.id()));
-            self.kept.sweeps.is_wanted = true;
+            self.kept.sweeps.awaited_batch = Some(context.log.kept_barrier_batch(self.id()));
+            self.kept.sweeps.is_requested = true;
             context.queue_cleaning(self.id());
         }
     }
@@ -147,12 +147,12 @@ impl Group {
         may_sweep: &mut bool,
     ) -> StepTiming {
         let (group, log) = (self.id(), &context.log);
-        let is_being_refilled = self.is_receiving_state();
+        let is_receiving = self.is_receiving_state();
         let sweeps = &mut self.kept.sweeps;
         if !sweeps.are_pending() {
             return StepTiming::Never;
         }
-        if is_being_refilled {
+        if is_receiving {
             sweeps.resume_until_ns = context.now_ns + STREAM_RESUME_NS;
             return StepTiming::Later;
         }
@@ -162,13 +162,13 @@ impl Group {
         if may_resume {
             return StepTiming::Later;
         }
-        if sweeps.after <= Some(log.covered()) && std::mem::take(may_sweep) {
+        if sweeps.awaited_batch <= Some(log.covered()) && std::mem::take(may_sweep) {
             let first = sweeps.next.unwrap_or_else(|| {
-                sweeps.is_wanted = false;
+                sweeps.is_requested = false;
                 EntryId::default()
             });
             self.sweep_if_unpinned(context);
-            if self.kept.sweeps.after <= Some(context.log.covered()) {
+            if self.kept.sweeps.awaited_batch <= Some(context.log.covered()) {
                 self.kept.sweeps.next = self.sweep_from(context, first);
             }
         }
@@ -183,10 +183,10 @@ impl Group {
         first: EntryId,
     ) -> Option<EntryId> {
         let (group, newest) = (self.id(), &self.kept.sweeps.live);
-        let none = LiveSet::default();
+        let empty = LiveSet::default();
         let newest = match self.machine.host.live() {
             Some(now) if mutant::is(Mutant::ReleaseActedOnEarly) => now,
-            Some(_) if mutant::is(Mutant::KeptEntryReclaimed) => &none,
+            Some(_) if mutant::is(Mutant::KeptEntryReclaimed) => &empty,
             Some(_) | None => newest,
         };
         let tail = self.checkpoints.index().next()..=context.log.last(group).index;
@@ -238,7 +238,7 @@ pub(crate) fn groups_with_garbage<S: Environment>(
 ) -> impl Iterator<Item = GroupId> {
     let log = &context.log;
     let is_short = log.space_level() > SpaceLevel::Free;
-    log.keeping_groups().filter(move |id| {
+    log.groups_with_kept().filter(move |id| {
         let group = groups.get(id).filter(|it| !it.is_writing_checkpoint());
         let group = group.filter(|it| it.can_take_checkpoint(log.bytes_left_with_reserve()));
         group.is_some_and(|group| {
@@ -261,6 +261,6 @@ pub(crate) fn absent_entries<S: Environment>(
 ) -> Vec<Index> {
     let live = groups.get(&group).into_iter();
     let live = live.flat_map(|it| it.kept.live_at_checkpoint().from(Index::ZERO));
-    let absent = live.filter(|it| context.log.kept_bytes(group, id_of(*it)).is_none());
+    let absent = live.filter(|it| context.log.kept_entry_bytes(group, id_of(*it)).is_none());
     absent.map(|it| it.index).collect()
 }

@@ -23,21 +23,21 @@ pub(crate) struct ChainReports {
     /// The reports for indexes that the leader has not applied yet. Only the newest report of each member is kept.
     pub(super) early: Vec<(ReplicaNumber, Index, Chain)>,
     /// For each member, the highest index at which its chain was equal to the leader's.
-    equal: Vec<(ReplicaNumber, Index)>,
-    pub(super) difference: Option<Difference>,
+    matched: Vec<(ReplicaNumber, Index)>,
+    pub(super) dispute: Option<Dispute>,
     /// The index for which the leader last requested chains, and the time of that request.
     last_request: Option<(Index, u64)>,
 }
 
 /// An open dispute: the chains at an index where a member differs from the leader.
 #[derive(Debug)]
-pub(super) struct Difference {
+pub(super) struct Dispute {
     pub(super) index: Index,
     /// The leader's chain at `index`.
     pub(super) own: Chain,
     since_ns: u64,
     /// The chains that other members have reported for `index`, and that differ from `own`.
-    pub(super) others: Vec<(ReplicaNumber, Chain)>,
+    pub(super) dissenters: Vec<(ReplicaNumber, Chain)>,
 }
 
 /// The decision about the chains at one index.
@@ -52,7 +52,7 @@ pub(super) enum Verdict {
 }
 
 /// Replaces the previous report of a member.
-fn set<T>(reports: &mut Vec<(ReplicaNumber, T)>, from: ReplicaNumber, report: T) {
+fn replace_report<T>(reports: &mut Vec<(ReplicaNumber, T)>, from: ReplicaNumber, report: T) {
     reports.retain(|(member, _)| *member != from);
     reports.push((from, report));
 }
@@ -60,7 +60,7 @@ fn set<T>(reports: &mut Vec<(ReplicaNumber, T)>, from: ReplicaNumber, report: T)
 impl ChainReports {
     /// Returns whether a dispute is open.
     pub(crate) fn is_disputed(&self) -> bool {
-        self.difference.is_some()
+        self.dispute.is_some()
     }
 
     /// Compares the `chain` that the member `from` has reported for `index` with the leader's chain `own` at that
@@ -74,31 +74,33 @@ impl ChainReports {
         now_ns: u64,
     ) {
         if chain == own {
-            if !self.is_equal(from, index) {
-                set(&mut self.equal, from, index);
+            if !self.has_matched(from, index) {
+                replace_report(&mut self.matched, from, index);
             }
-            if let Some(known) = &mut self.difference
+            if let Some(known) = &mut self.dispute
                 && index >= known.index
             {
                 // The member matches the leader at or after the disputed index. Any differing chain that it reported
                 // earlier came from a machine that has since been replaced.
-                known.others.retain(|(member, _)| *member != from);
+                known.dissenters.retain(|(member, _)| *member != from);
             }
             return;
         }
-        match &mut self.difference {
-            Some(known) if known.index == index => set(&mut known.others, from, chain),
+        match &mut self.dispute {
+            Some(known) if known.index == index => {
+                replace_report(&mut known.dissenters, from, chain)
+            }
             // Only one index is disputed at a time. Ignore a mismatch at an earlier index, because the leader will ask
             // that member about the disputed one. Also ignore a member that is already part of the dispute. Any other
             // mismatch moves the dispute to the later index.
-            Some(known) if index < known.index || known.has(from) => {}
+            Some(known) if index < known.index || known.has_dissenter(from) => {}
             known => {
                 let since_ns = known.as_ref().map_or(now_ns, |known| known.since_ns);
-                *known = Some(Difference {
+                *known = Some(Dispute {
                     index,
                     own,
                     since_ns,
-                    others: vec![(from, chain)],
+                    dissenters: vec![(from, chain)],
                 });
             }
         }
@@ -107,7 +109,7 @@ impl ChainReports {
     /// Returns whether the chains at the disputed index should be requested now, and if so records the request. Without
     /// this rate limit, each response would trigger new requests to all members, and the messages would multiply.
     pub(super) fn take_due_request(&mut self, now_ns: u64) -> bool {
-        let index = self.difference.as_ref().map(|it| it.index);
+        let index = self.dispute.as_ref().map(|it| it.index);
         let is_recent = |(at, at_ns)| Some(at) == index && now_ns < at_ns + REQUEST_INTERVAL_NS;
         if self.last_request.is_some_and(is_recent) {
             return false;
@@ -118,9 +120,9 @@ impl ChainReports {
 
     /// Returns whether `voter` has matched the leader's chain at index `up_to` or later. A chain covers all earlier
     /// entries, so a later match implies a match at `up_to`.
-    pub(super) fn is_equal(&self, voter: ReplicaNumber, up_to: Index) -> bool {
-        let mut equal = self.equal.iter();
-        equal.any(|(member, index)| *member == voter && *index >= up_to)
+    pub(super) fn has_matched(&self, voter: ReplicaNumber, up_to: Index) -> bool {
+        let mut matched = self.matched.iter();
+        matched.any(|(member, index)| *member == voter && *index >= up_to)
     }
 
     /// Decides the open dispute by a majority of the `voters`. `own` is the leader's replica number. Returns
@@ -131,13 +133,13 @@ impl ChainReports {
         voters: &[ReplicaNumber],
         now_ns: u64,
     ) -> Verdict {
-        let Some(known) = &self.difference else {
+        let Some(known) = &self.dispute else {
             return Verdict::Wait;
         };
-        let is_equal = |voter: &ReplicaNumber| self.is_equal(*voter, known.index);
+        let is_equal = |voter: &ReplicaNumber| self.has_matched(*voter, known.index);
         let chain = |voter: &ReplicaNumber| {
-            let mut others = known.others.iter();
-            let other = others.find(|(member, _)| member == voter);
+            let mut dissenters = known.dissenters.iter();
+            let other = dissenters.find(|(member, _)| member == voter);
             let is_own = *voter == own || is_equal(voter);
             other
                 .map(|(_, chain)| *chain)
@@ -157,10 +159,10 @@ impl ChainReports {
     }
 }
 
-impl Difference {
+impl Dispute {
     /// Returns whether `member` has reported a chain for the disputed index that differs from the leader's.
-    pub(crate) fn has(&self, member: ReplicaNumber) -> bool {
-        self.others.iter().any(|(known, _)| *known == member)
+    pub(crate) fn has_dissenter(&self, member: ReplicaNumber) -> bool {
+        self.dissenters.iter().any(|(known, _)| *known == member)
     }
 }
 
@@ -169,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_that_decide_nothing_cause_no_new_questions() {
+    fn requests_for_chains_are_rate_limited() {
         let (mut reports, index) = (ChainReports::default(), Index::new(64));
         reports.compare(ReplicaNumber::new(2), index, [2; 16], [1; 16], 0);
         assert!(reports.take_due_request(0));
@@ -186,7 +188,7 @@ mod tests {
 
     /// Returns the verdict of a leader whose own chain is always `A`, once `after_ns` have passed since the reports.
     /// `voters` is the number of voters. Each report consists of a replica number, an index and a chain.
-    fn judged(voters: u16, reports: &[(u16, u64, Chain)], after_ns: u64) -> Verdict {
+    fn verdict_of(voters: u16, reports: &[(u16, u64, Chain)], after_ns: u64) -> Verdict {
         let mut chains = ChainReports::default();
         for (from, index, chain) in reports {
             chains.compare(ReplicaNumber::new(*from), Index::new(*index), *chain, A, 0);
@@ -196,48 +198,57 @@ mod tests {
     }
 
     #[test]
-    fn the_minority_is_known_once_most_have_spoken() {
-        assert_eq!(judged(3, &[(2, 7, A), (3, 7, A)], u64::MAX), Verdict::Wait);
+    fn a_majority_of_equal_chains_decides() {
         assert_eq!(
-            judged(3, &[(2, 7, B)], 0),
+            verdict_of(3, &[(2, 7, A), (3, 7, A)], u64::MAX),
+            Verdict::Wait
+        );
+        assert_eq!(
+            verdict_of(3, &[(2, 7, B)], 0),
             Verdict::Wait,
             "the third may know"
         );
-        assert_eq!(judged(3, &[(2, 7, B), (3, 7, A)], 0), Verdict::Majority(A));
-        let is_leader_wrong = judged(3, &[(2, 7, B), (3, 7, B)], 0);
-        assert_eq!(is_leader_wrong, Verdict::Majority(B));
+        assert_eq!(
+            verdict_of(3, &[(2, 7, B), (3, 7, A)], 0),
+            Verdict::Majority(A)
+        );
+        let against_leader = verdict_of(3, &[(2, 7, B), (3, 7, B)], 0);
+        assert_eq!(against_leader, Verdict::Majority(B));
     }
 
     #[test]
-    fn without_a_majority_nobody_is_right() {
-        assert_eq!(judged(2, &[(2, 7, B)], 0), Verdict::NoMajority);
-        assert_eq!(judged(3, &[(2, 7, B), (3, 7, C)], 0), Verdict::NoMajority);
-        let third_is_away = judged(3, &[(2, 7, B)], REPORT_TIMEOUT_NS + 1);
+    fn a_split_vote_or_a_timeout_gives_no_majority() {
+        assert_eq!(verdict_of(2, &[(2, 7, B)], 0), Verdict::NoMajority);
+        assert_eq!(
+            verdict_of(3, &[(2, 7, B), (3, 7, C)], 0),
+            Verdict::NoMajority
+        );
+        let third_is_away = verdict_of(3, &[(2, 7, B)], REPORT_TIMEOUT_NS + 1);
         assert_eq!(third_is_away, Verdict::NoMajority);
-        let one_of_five = judged(5, &[(2, 7, A), (3, 7, B)], REPORT_TIMEOUT_NS + 1);
+        let one_of_five = verdict_of(5, &[(2, 7, A), (3, 7, B)], REPORT_TIMEOUT_NS + 1);
         assert_eq!(one_of_five, Verdict::NoMajority);
     }
 
     /// A member that is up to date may never report the disputed index itself, only a later one.
     #[test]
-    fn whoever_is_equal_later_was_so_before() {
-        let later = judged(3, &[(3, 9_000, A), (2, 4_096, B)], 0);
+    fn a_later_match_counts_for_the_disputed_index() {
+        let later = verdict_of(3, &[(3, 9_000, A), (2, 4_096, B)], 0);
         assert_eq!(later, Verdict::Majority(A));
-        let earlier = judged(3, &[(3, 4_000, A), (2, 4_096, B)], 0);
+        let earlier = verdict_of(3, &[(3, 4_000, A), (2, 4_096, B)], 0);
         assert_eq!(earlier, Verdict::Wait);
     }
 
     #[test]
-    fn two_that_differ_are_compared_at_the_later_entry() {
+    fn the_dispute_moves_to_the_later_mismatch() {
         let mut reports = vec![(2, 4_096, B), (3, 8_192, C)];
-        assert_eq!(judged(3, &reports, 0), Verdict::Wait);
+        assert_eq!(verdict_of(3, &reports, 0), Verdict::Wait);
         reports.push((2, 8_192, C));
-        assert_eq!(judged(3, &reports, 0), Verdict::Majority(C));
+        assert_eq!(verdict_of(3, &reports, 0), Verdict::Majority(C));
     }
 
     #[test]
-    fn a_replica_that_was_made_anew_differs_no_more() {
+    fn a_member_that_matches_again_no_longer_dissents() {
         let reports = [(2, 7, B), (2, 9, A)];
-        assert_eq!(judged(2, &reports, 0), Verdict::Majority(A));
+        assert_eq!(verdict_of(2, &reports, 0), Verdict::Majority(A));
     }
 }

@@ -28,7 +28,7 @@ use crate::shard::parts::error::ShardError;
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::replica::group::members::Routing;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext, Task};
-use chains::{Chain, Difference, Verdict};
+use chains::{Chain, Dispute, Verdict};
 use margay_machine::{Host, StopReason};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
 use margay_wire::peer::{ChainSays, ChainWord, chains};
@@ -51,7 +51,7 @@ pub(crate) struct OwnChain {
     /// When the chain at a multiple of 64 was last reported.
     sampled_ns: u64,
     /// The applied index at the last check. If it is the same at the next check, the group is idle.
-    checked: Index,
+    last_seen_applied: Index,
     /// Whether the machine was stopped because a majority has a different chain.
     is_outvoted: bool,
     /// The voters that must still confirm this replica's chain, because it has sent a member an unconfirmed checkpoint.
@@ -77,15 +77,15 @@ impl Task for OwnChain {
         group.must_report_chain()
             || group.must_sync_witnesses()
             || group.can_reach_witness(context)
-            || group.has_open_reports()
-            || group.must_split(context)
+            || group.has_undecided_reports()
+            || group.needs_split_mark(context)
     }
 
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         group.ask_witnesses(context);
         group.report_chain(context);
         group.settle_divergence(context);
-        group.split_if_mixed(context);
+        group.mark_split_if_mixed(context);
     }
 }
 
@@ -109,9 +109,9 @@ impl Group {
             return;
         }
         let applied = self.machine.host.applied_index();
-        let is_idle =
-            applied == self.replica.commit_index() && applied == self.machine.chain.checked;
-        self.machine.chain.checked = applied;
+        let is_idle = applied == self.replica.commit_index()
+            && applied == self.machine.chain.last_seen_applied;
+        self.machine.chain.last_seen_applied = applied;
         let leader = self.replica.leader();
         if context.now_ns >= self.machine.chain.sampled_ns + SAMPLE_INTERVAL_NS
             && let Some((to, (index, chain))) = leader.zip(self.machine.host.recent_chains().last())
@@ -182,11 +182,11 @@ impl Group {
     /// Returns whether an awaited witness is connected and can be asked, or is no longer a member and can be dropped
     /// from the list.
     fn can_reach_witness<S: Environment>(&self, context: &ShardContext<S>) -> bool {
-        let is_reached = |voter: &ReplicaNumber| {
+        let is_reachable = |voter: &ReplicaNumber| {
             let node = self.routing().node_of(*voter);
             node.is_none_or(|node| context.peers.is_up(node, self.id()))
         };
-        self.awaits_witness() && self.machine.chain.awaited().iter().any(is_reached)
+        self.awaits_witness() && self.machine.chain.awaited().iter().any(is_reachable)
     }
 
     /// Drops the witnesses that are no longer voters, and updates the hard state. Then asks the remaining witnesses for
@@ -228,7 +228,10 @@ impl Group {
         node: NodeId,
     ) {
         if self.routing().leader_node() == Some(node) {
-            (self.machine.chain.reported, self.machine.chain.checked) = (Index::ZERO, Index::ZERO);
+            (
+                self.machine.chain.reported,
+                self.machine.chain.last_seen_applied,
+            ) = (Index::ZERO, Index::ZERO);
         }
         if self.routing().leader_node() == Some(node) || self.awaits_witness() {
             self.schedule_housekeeping(context);
@@ -271,8 +274,8 @@ impl Group {
             ChainSays::WhatIsYours => {
                 let newest = || self.machine.host.chain_history().last();
                 let known = own.map(|own| (message.index, own)).or_else(newest);
-                let has_vote = self.machine.state.is_running() && !self.awaits_witness();
-                if let Some((index, chain)) = known.filter(|_| has_vote) {
+                let may_report = self.machine.state.is_running() && !self.awaits_witness();
+                if let Some((index, chain)) = known.filter(|_| may_report) {
                     self.routing()
                         .send_chain(context, from, index, chain, ChainSays::Mine);
                 }
@@ -290,7 +293,7 @@ impl Group {
 
     /// Returns whether this replica is a leader with reports that it has yet to compare, or with an undecided
     /// difference.
-    fn has_open_reports(&self) -> bool {
+    fn has_undecided_reports(&self) -> bool {
         let state = self.leader_state();
         state.is_some_and(|state| !state.chains.early.is_empty() || state.chains.is_disputed())
     }
@@ -298,7 +301,7 @@ impl Group {
     /// On the leader, decides which of the differing chains is right, once enough are known. If the leader's own chain
     /// has no majority, stops the leader's machine and hands leadership over.
     fn settle_divergence<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if !self.has_open_reports() {
+        if !self.has_undecided_reports() {
             return;
         }
         let Some((verdict, known)) = self
@@ -308,7 +311,7 @@ impl Group {
             return;
         };
         match verdict {
-            Verdict::Majority(right) if right != known.own => {
+            Verdict::Majority(majority) if majority != known.own => {
                 self.stop_outvoted(context, known.index)
             }
             Verdict::NoMajority => self.stop_without_majority(context, known.index),
@@ -359,7 +362,7 @@ pub(crate) fn on_chains<S: Environment>(
         let Some(group) = groups.get_mut(&id) else {
             continue;
         };
-        if group.accepts(&message.envelope, peer.node) {
+        if group.accept_message(&message.envelope, peer.node) {
             group.on_chain_message(context, &message);
         }
     }
@@ -393,15 +396,15 @@ impl Leader<'_> {
     fn decide_divergence<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-    ) -> Option<(Verdict, Difference)> {
-        self.compare_early(context);
+    ) -> Option<(Verdict, Dispute)> {
+        self.compare_early_reports(context);
         let (own, voters) = (self.replica.number(), &self.replica.configuration().voters);
         let voters: Vec<ReplicaNumber> = voters.iter().map(|member| member.number).collect();
         let verdict = self.state.chains.decide(own, &voters, context.now_ns);
         if verdict == Verdict::Wait && !self.state.chains.take_due_request(context.now_ns) {
             return None;
         }
-        let known = self.state.chains.difference.as_ref()?;
+        let known = self.state.chains.dispute.as_ref()?;
         let others = voters.into_iter().filter(|voter| *voter != own);
         let mut send_chain = |to, chain, kind| {
             self.routing()
@@ -409,26 +412,30 @@ impl Leader<'_> {
         };
         match verdict {
             Verdict::Wait => {
-                for voter in others.filter(|voter| !known.has(*voter)) {
+                for voter in others.filter(|voter| !known.has_dissenter(*voter)) {
                     send_chain(voter, known.own, ChainSays::WhatIsYours);
                 }
                 return None;
             }
-            Verdict::Majority(right) => {
-                for (member, _) in known.others.iter().filter(|(_, chain)| *chain != right) {
-                    send_chain(*member, right, ChainSays::NotYours);
+            Verdict::Majority(majority) => {
+                for (member, _) in known
+                    .dissenters
+                    .iter()
+                    .filter(|(_, chain)| *chain != majority)
+                {
+                    send_chain(*member, majority, ChainSays::NotYours);
                 }
             }
             Verdict::NoMajority => {
                 others.for_each(|voter| send_chain(voter, known.own, ChainSays::Nobodys))
             }
         }
-        Some((verdict, self.state.chains.difference.take()?))
+        Some((verdict, self.state.chains.dispute.take()?))
     }
 
     /// Compares the stored reports whose indexes the leader has now applied. These reports arrived too early to be
     /// compared.
-    fn compare_early<S: Environment>(&mut self, context: &ShardContext<S>) {
+    fn compare_early_reports<S: Environment>(&mut self, context: &ShardContext<S>) {
         let applied = self.machine.host.applied_index();
         let early = &mut self.state.chains.early;
         let due: Vec<_> = early
@@ -460,27 +467,27 @@ impl Leader<'_> {
     ) -> bool {
         let (own, voters) = (self.replica.number(), &self.replica.configuration().voters);
         let numbers = voters.iter().map(|member| member.number);
-        let silent: Vec<ReplicaNumber> = numbers
-            .filter(|voter| *voter != own && !self.state.chains.is_equal(*voter, at))
+        let unconfirmed: Vec<ReplicaNumber> = numbers
+            .filter(|voter| *voter != own && !self.state.chains.has_matched(*voter, at))
             .collect();
-        let missing_count = (voters.len() / 2 + 1).saturating_sub(voters.len() - silent.len());
+        let missing_count = (voters.len() / 2 + 1).saturating_sub(voters.len() - unconfirmed.len());
         let chain = context.log.checkpoint_effect_chain(self.id(), at);
         let Some(chain) = chain.filter(|_| missing_count > 0) else {
             return !self.state.chains.is_disputed();
         };
-        for voter in &silent {
+        for voter in &unconfirmed {
             self.routing()
                 .send_chain(context, *voter, at, chain, ChainSays::WhatIsYours);
         }
         if !is_overdue || self.state.chains.is_disputed() {
             return false;
         }
-        let witnesses = Witnesses::new(to, at, silent, missing_count);
+        let witnesses = Witnesses::new(to, at, unconfirmed, missing_count);
         let is_saved =
             witnesses.copied_to().is_none() || self.replica.durable_copied_to().is_some();
         self.machine.chain.witnesses = Some(witnesses);
         if !is_saved {
-            context.housekeeping.add(self.id());
+            context.housekeeping.add_periodic(self.id());
         }
         is_saved
     }
@@ -510,10 +517,10 @@ impl Routing<'_> {
 /// Returns the chain at the applied index. Returns `None` if `host`, which normally runs the machine, is only a
 /// placeholder without a machine. A placeholder has an applied index, but no chain.
 pub(crate) fn applied_chain(host: &Host) -> Option<Chain> {
-    let is_stand_in = host
+    let is_placeholder = host
         .stopped()
         .is_some_and(|it| it.reason == StopReason::Refused);
-    (!is_stand_in).then(|| host.chain())
+    (!is_placeholder).then(|| host.chain())
 }
 
 /// Returns the local replica's chain at `index`, if that chain is still remembered.

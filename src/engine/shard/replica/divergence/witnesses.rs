@@ -20,26 +20,26 @@ pub(super) struct Witnesses {
     /// The member that received the state.
     copied_to: ReplicaNumber,
     /// The index of the newest state that was sent.
-    at: Index,
+    state_index: Index,
     awaited: Vec<ReplicaNumber>,
     /// The number of further confirmations that are needed for a majority.
     missing_count: usize,
 }
 
 impl Witnesses {
-    /// Starts to wait for `missing_count` confirmations from the voters in `silent`. The receiver, `copied_to`, cannot
-    /// be a witness and is left out. If `missing_count` is 0, no voter is awaited.
+    /// Starts to wait for `missing_count` confirmations from the voters in `unconfirmed`. The receiver, `copied_to`,
+    /// cannot be a witness and is left out. If `missing_count` is 0, no voter is awaited.
     pub(super) fn new(
         copied_to: ReplicaNumber,
-        at: Index,
-        mut silent: Vec<ReplicaNumber>,
+        state_index: Index,
+        mut unconfirmed: Vec<ReplicaNumber>,
         missing_count: usize,
     ) -> Self {
-        silent.retain(|voter| *voter != copied_to && missing_count > 0);
+        unconfirmed.retain(|voter| *voter != copied_to && missing_count > 0);
         Self {
             copied_to,
-            at,
-            awaited: silent,
+            state_index,
+            awaited: unconfirmed,
             missing_count,
         }
     }
@@ -58,12 +58,12 @@ impl Witnesses {
     /// not awaited, or if `index` is older than the state that was sent. Once enough voters have confirmed, the others
     /// are no longer awaited.
     pub(super) fn confirm(&mut self, voter: ReplicaNumber, index: Index) {
-        if index < self.at || !self.awaited.contains(&voter) {
+        if index < self.state_index || !self.awaited.contains(&voter) {
             return;
         }
         self.missing_count -= 1;
-        let is_short = self.missing_count > 0;
-        self.retain(|other| is_short && other != voter);
+        let needs_more = self.missing_count > 0;
+        self.retain(|other| needs_more && other != voter);
     }
 
     /// Stops waiting for the voters for which `may_confirm` returns `false`.
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_voter_confirms_once_and_only_from_the_state_on() {
+    fn repeated_and_outdated_confirmations_are_ignored() {
         let voters = [3, 4, 5].map(ReplicaNumber::new);
         let mut witnesses =
             Witnesses::new(ReplicaNumber::new(2), Index::new(10), voters.to_vec(), 2);

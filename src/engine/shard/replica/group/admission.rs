@@ -20,7 +20,7 @@
 //! Refusing is cheap, because it only compares a few numbers. `Overloaded` tells the client when to retry. This delay
 //! grows as more commands are refused, so that retries cannot take up all of the leader's time.
 
-use crate::limits::{NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_MS_MAX, PROPOSALS_MAX};
+use crate::limits::{NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_AGE_MS_MAX, PROPOSALS_MAX};
 use crate::shard::capacity::disk;
 use crate::shard::parts::Environment;
 use crate::shard::parts::requests::waiters::Waiters;
@@ -31,7 +31,7 @@ use margay_types::{GroupId, SessionId};
 use margay_wire::refusal::Refusal;
 
 /// Returns whether a command of `payload_bytes` would raise the bytes in flight above `bytes_max`, or the oldest
-/// command in flight is too old. Too old means older than both `PROPOSAL_MS_MAX` and the result of `age_ns_max`.
+/// command in flight is too old. Too old means older than both `PROPOSAL_AGE_MS_MAX` and the result of `age_ns_max`.
 fn is_queue_full(
     in_flight: &Waiters,
     (payload_bytes, bytes_max): (usize, usize),
@@ -40,7 +40,7 @@ fn is_queue_full(
 ) -> bool {
     let age_ns = now_ns.saturating_sub(in_flight.oldest_ns().unwrap_or(now_ns));
     in_flight.bytes() + payload_bytes > bytes_max
-        || (age_ns > PROPOSAL_MS_MAX * 1_000_000 && age_ns > age_ns_max())
+        || (age_ns > PROPOSAL_AGE_MS_MAX * 1_000_000 && age_ns > age_ns_max())
 }
 
 /// Divides the cache limit of a session to give the size up to which its cached outputs count as small. Part of the
@@ -60,7 +60,7 @@ impl Leader<'_> {
         // Apply the limits on space. Even with free space, a group is *slowed* (its commands are rate-limited) if its
         // checkpoint has used up its allowance of memory.
         if !self.has_space_for_commands(context) {
-            if !self.may_pass_soft_mark(context, command) {
+            if !self.may_pass_shortage(context, command) {
                 return Err(Refusal::NoSpace {
                     retry_after_ms: NO_SPACE_RETRY_MS,
                 });
@@ -69,24 +69,24 @@ impl Leader<'_> {
                 .cleanup_budget
                 .on_deletion(context.log.segment_bytes());
         } else if context.memory.is_slowed(self.id())
-            && !self.may_pass_soft_mark(context, command)
+            && !self.may_pass_shortage(context, command)
             && !context
                 .memory
                 .admit_slowed(self.id(), payload_bytes, context.now_ns)
         {
-            return Err(self.overloaded(context.now_ns));
+            return Err(self.refuse_overloaded(context.now_ns));
         }
-        let age_ns_max = || context.timing.wait_ms(PROPOSAL_MS_MAX) * 1_000_000;
+        let age_ns_max = || context.timing.extended_ms(PROPOSAL_AGE_MS_MAX) * 1_000_000;
         let sizes = (payload_bytes, context.memory.in_flight_bytes_max());
         // `is_overdrawn` means that the disk has too much pending work. Other groups may cause that load, so it is a
         // reason to refuse only if this group has commands in flight.
         if is_queue_full(&self.state.waiters, sizes, context.now_ns, age_ns_max)
             || (context.write_pacer.is_overdrawn(context.now_ns) && self.state.waiters.bytes() > 0)
-            || self.admit_housekeeping(context, payload_bytes).is_err()
+            || self.admit_entry(context, payload_bytes).is_err()
         {
             return Err(self
                 .no_space_refusal(context)
-                .unwrap_or_else(|| self.overloaded(context.now_ns)));
+                .unwrap_or_else(|| self.refuse_overloaded(context.now_ns)));
         }
         Ok(())
     }
@@ -95,12 +95,12 @@ impl Leader<'_> {
     /// such cases:
     ///
     /// * The leader's own log has reached the hard mark.
-    /// * Space is short, and commands have waited longer than `PROPOSAL_MS_MAX`, mostly for other members to store
+    /// * Space is short, and commands have waited longer than `PROPOSAL_AGE_MS_MAX`, mostly for other members to store
     ///   them.
     #[cold]
     fn no_space_refusal<S: Environment>(&self, context: &ShardContext<S>) -> Option<Refusal> {
         let is_old =
-            |at_ns: u64| context.now_ns.saturating_sub(at_ns) > PROPOSAL_MS_MAX * 1_000_000;
+            |at_ns: u64| context.now_ns.saturating_sub(at_ns) > PROPOSAL_AGE_MS_MAX * 1_000_000;
         // The other members are the bottleneck if more entries wait to be committed than to be applied. A few entries
         // may wait to be applied even then, because a full member still stores an entry now and then.
         let commit = self.replica.commit_index();
@@ -118,7 +118,7 @@ impl Leader<'_> {
     /// the state is accepted until the log reaches the hard mark. This lets clients release locks, and delete the data
     /// that fills the disk or the memory.
     #[cold]
-    fn may_pass_soft_mark<S: Environment>(
+    fn may_pass_shortage<S: Environment>(
         &self,
         context: &ShardContext<S>,
         command: &CommandView<'_>,
@@ -147,16 +147,16 @@ impl Leader<'_> {
     ///
     /// This check suffices for entries that manage sessions, and for entries that the leader appends on its own
     /// initiative. `admit` adds stricter checks for clients' commands, so that commands cannot crowd out those entries.
-    pub(crate) fn admit_housekeeping<S: Environment>(
+    pub(crate) fn admit_entry<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
         payload_bytes: usize,
     ) -> Result<(), Refusal> {
         let has_space = context.log.make_space(record::record_bytes(payload_bytes));
-        self.admit_if(context, has_space)
+        self.admit_given_space(context, has_space)
     }
 
-    /// Works like `admit_housekeeping`, but the entry may also use the log's *reserve*, the space that ordinary entries
+    /// Works like `admit_entry`, but the entry may also use the log's *reserve*, the space that ordinary entries
     /// must leave free. Used for commands to the system group that must work even on a full disk (see `IS_UPKEEP`).
     pub(crate) fn admit_with_reserve<S: Environment>(
         &self,
@@ -166,11 +166,11 @@ impl Leader<'_> {
         let bytes = record::record_bytes(payload_bytes);
         let has_space =
             context.log.make_space(bytes) || context.log.make_space_using_reserve(bytes);
-        self.admit_if(context, has_space)
+        self.admit_given_space(context, has_space)
     }
 
     /// Admits an entry if `has_space` is true and not too many entries are unapplied.
-    fn admit_if<S: Environment>(
+    fn admit_given_space<S: Environment>(
         &self,
         context: &ShardContext<S>,
         has_space: bool,
@@ -205,17 +205,17 @@ impl Leader<'_> {
         };
         // The command may acknowledge earlier outputs, which frees their space in the cache. The closure computes how
         // many bytes that frees. It runs only if a limit would otherwise be exceeded.
-        let freed = || {
+        let freed_bytes = || {
             view.cached_bytes
                 - self
                     .machine
                     .host
                     .kept_bytes(session, command.acknowledged_below)
         };
-        let fits = |bytes: u64, bytes_max| bytes <= bytes_max || bytes - freed() <= bytes_max;
+        let fits = |bytes: u64, bytes_max| bytes <= bytes_max || bytes - freed_bytes() <= bytes_max;
         let reserved = self.state.sequencing.reserved_bytes(session, view.applied);
-        let held_bytes = view.cached_bytes + reserved;
-        let session_bytes = held_bytes.saturating_add(command.cached_bytes_max);
+        let claimed_bytes = view.cached_bytes + reserved;
+        let session_bytes = claimed_bytes.saturating_add(command.cached_bytes_max);
         if !fits(session_bytes, limits.session_cache_bytes_max) {
             return Err(Refusal::WindowFull);
         }
@@ -227,7 +227,7 @@ impl Leader<'_> {
         // The last quarter of the group's cache is reserved for sessions with few cached outputs. Without this reserve,
         // clients that vanish without acknowledging their outputs could fill the cache and block all others.
         let is_small = fits(
-            held_bytes,
+            claimed_bytes,
             limits.session_cache_bytes_max / SMALL_CACHE_DIVISOR,
         );
         let group_bytes_max = match is_small {
@@ -239,13 +239,13 @@ impl Leader<'_> {
         if !fits(group_bytes, group_bytes_max)
             || (group_bytes > host.keyed_cache_bytes_max() && host.is_keyed(session))
         {
-            return Err(self.overloaded(now_ns));
+            return Err(self.refuse_overloaded(now_ns));
         }
         Ok(())
     }
 
     /// Counts a refusal for overload, and returns it with the delay after which the client should retry.
-    pub(super) fn overloaded(&mut self, now_ns: u64) -> Refusal {
+    pub(super) fn refuse_overloaded(&mut self, now_ns: u64) -> Refusal {
         let retry_after_ms = self.state.backoff.on_refused(now_ns);
         Refusal::Overloaded { retry_after_ms }
     }
@@ -261,7 +261,7 @@ mod tests {
 
     /// Commands of 1 MiB each, sent to a leader that applies none of them.
     #[test]
-    fn what_is_under_way_has_a_bound_in_bytes() {
+    fn bytes_in_flight_are_bounded() {
         const COMMAND_BYTES: usize = 1 << 20;
         let mut in_flight = Waiters::default();
         let requester = Requester {
@@ -272,12 +272,12 @@ mod tests {
             request: 1,
             purpose: Purpose::Output,
         };
-        let mut taken = 0;
+        let mut accepted = 0;
         while !is_queue_full(&in_flight, (COMMAND_BYTES, PROPOSAL_BYTES_MAX), 5, || 0) {
-            taken += 1;
-            in_flight.push(Index::new(taken), requester, COMMAND_BYTES, 5);
+            accepted += 1;
+            in_flight.push(Index::new(accepted), requester, COMMAND_BYTES, 5);
         }
-        assert_eq!(taken, (PROPOSAL_BYTES_MAX / COMMAND_BYTES) as u64);
+        assert_eq!(accepted, (PROPOSAL_BYTES_MAX / COMMAND_BYTES) as u64);
         in_flight.take_appended(Index::new(1), |_| {});
         assert!(!is_queue_full(
             &in_flight,

@@ -81,7 +81,7 @@ pub(crate) fn refusal_of(code: Code, output: &[u8]) -> Option<Refusal> {
 
 /// Builds the response to a request that has opened a session. The response's field `attachment` is filled in later,
 /// when the session is bound to the client's connection.
-fn open_response(host: &Host, session: SessionId, incarnation: u32) -> Attached {
+fn response_to_open(host: &Host, session: SessionId, incarnation: u32) -> Attached {
     let applied = host.session(session).map(|view| view.applied);
     Attached {
         session,
@@ -108,7 +108,7 @@ impl Leader<'_> {
         if let (Some(Purpose::Output), Some(appended_ns)) =
             (requester.map(|to| to.purpose), appended_ns)
         {
-            context.meters.on_command(context.now_ns - appended_ns);
+            context.meters.on_command_done(context.now_ns - appended_ns);
         }
         if StageSampler::is_sampled(self.id(), index) {
             context.on_sample_applied((self.id(), index));
@@ -191,7 +191,7 @@ impl Leader<'_> {
             client,
         };
         let incarnation = self.identity.created().recovery_number;
-        let attached = open_response(&self.machine.host, session, incarnation);
+        let attached = response_to_open(&self.machine.host, session, incarnation);
         context.attach(to, head, attachment, attached);
     }
 

@@ -79,37 +79,37 @@ impl Group {
     pub(crate) fn apply_committed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         // Memory can be short on the whole node (*exhausted*), or for this group's checkpoint (*slowed*).
         let memory = &context.memory;
-        if ((memory.is_exhausted() && self.must_wait_for_memory(memory))
+        if ((memory.is_exhausted() && self.pauses_when_exhausted(memory))
             || (memory.is_slowed(self.id) && !self.is_leading()))
             && self.can_apply()
         {
             self.load_state = LoadState::Paused;
         }
         if self.can_apply() {
-            self.apply_some(context);
+            self.apply_next_batch(context);
             // The flag is set when the deadline of a session or a timer may have changed. If a timer is due and no
             // entries are left to apply, append a *tick* at once. A tick is an empty entry that lets timers fire.
-            if self.machine.are_sessions_dirty && !self.can_apply() {
+            if self.machine.are_deadlines_dirty && !self.can_apply() {
                 self.append_due_tick(context);
             }
         }
         if self.machine.backlog != Backlog::None {
             self.update_backlog(context);
         }
-        if self.listeners.has_readers() {
+        if self.listeners.has_non_leader_routes() {
             self.maintain_readers(context);
         }
         let term = self.replica.term();
-        let are_answered =
+        let are_queries_done =
             self.is_being_built() || self.reads.answer_ready(&self.machine.host, term, context);
-        context.deferred.note_blocked(self.id);
-        if self.can_apply() || !are_answered {
+        context.deferred_reads.note_blocked(self.id);
+        if self.can_apply() || !are_queries_done {
             self.schedule_apply(context);
         }
     }
 
     /// Applies the next batch of committed entries, or starts to read it from disk.
-    fn apply_some<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    fn apply_next_batch<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if let Some(loaded) = self.machine.loaded.take() {
             return self.apply_loaded(context, loaded);
         }
@@ -128,13 +128,13 @@ impl Group {
                     }
                 }
             }
-            EntryLookup::OnDisk => self.load_committed(context, first, last),
+            EntryLookup::OnDisk => self.start_committed_load(context, first, last),
             EntryLookup::Absent => unreachable!("entry {first} is not applied, and yet released"),
         }
     }
 
     /// Starts to load committed entries, or queues the group for a slot if none is free.
-    fn load_committed<S: Environment>(
+    fn start_committed_load<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         first: Index,
@@ -154,7 +154,7 @@ impl Group {
     }
 
     /// Lets the group try again to apply entries. Called when a slot may have become free, and by `resume_applying`.
-    pub(crate) fn on_load_slot<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn retry_applying<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.load_state = LoadState::Idle;
         self.mark_ready(context);
     }
@@ -162,7 +162,7 @@ impl Group {
     /// Resumes applying if it was paused for lack of memory.
     pub(crate) fn resume_applying<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if self.load_state == LoadState::Paused {
-            self.on_load_slot(context);
+            self.retry_applying(context);
         }
     }
 
@@ -174,7 +174,7 @@ impl Group {
         result: Result<LoadedEntries, StorageError>,
     ) {
         match (purpose, result) {
-            (LoadPurpose::Skips, result) => self.on_skips_loaded(context, result),
+            (LoadPurpose::FindSkips, result) => self.on_skips_loaded(context, result),
             (LoadPurpose::Apply, Ok(records)) => {
                 self.on_committed_loaded(context, records.bytes);
             }
@@ -225,8 +225,9 @@ impl Group {
         bytes: &[u8],
     ) -> usize {
         let mut answers = context.answers.take().unwrap_or_default();
-        let (mut applied_bytes, mut since_ns) = (0, context.budget.begin_timing(&context.clock));
-        let mut previewed_bytes = 0;
+        let (mut applied_bytes, mut entry_start_ns) =
+            (0, context.budget.begin_timing(&context.clock));
+        let mut next_preview_at = 0;
         for entry in record::trusted_records(bytes) {
             if entry.index() > self.replica.commit_index()
                 || !self.machine.state.is_running()
@@ -235,19 +236,19 @@ impl Group {
                 break;
             }
             if entry.index() > self.machine.host.applied_index() {
-                if applied_bytes >= previewed_bytes && entry.index() < self.replica.commit_index() {
-                    previewed_bytes = look_ahead(&self.machine.host, bytes, applied_bytes);
+                if applied_bytes >= next_preview_at && entry.index() < self.replica.commit_index() {
+                    next_preview_at = look_ahead(&self.machine.host, bytes, applied_bytes);
                 }
                 answers.clear();
                 self.apply_one(context, &entry, &mut answers);
                 let now_ns = context.clock.now_ns();
-                let took_ns = now_ns.saturating_sub(since_ns);
-                since_ns = now_ns;
+                let took_ns = now_ns.saturating_sub(entry_start_ns);
+                entry_start_ns = now_ns;
                 context.meters.on_applied(took_ns);
                 context.budget.ns_left = context.budget.ns_left.saturating_sub(took_ns);
                 if took_ns >= BUDGET_NS {
                     self.on_apply_over_budget(context, &entry, took_ns);
-                    since_ns = context.budget.measured_ns;
+                    entry_start_ns = context.budget.measured_at_ns;
                 }
                 if self.machine.host.is_paused() {
                     break;
@@ -303,7 +304,7 @@ impl Group {
                 for (session, _) in answers.events() {
                     self.send_events(context, *session);
                 }
-                self.machine.are_sessions_dirty |= answers.has_changed_timers();
+                self.machine.are_deadlines_dirty |= answers.has_changed_timers();
                 if view.kind != EntryKind::CommandPlain {
                     self.after_apply(context, entry.position(), view.kind, view.payload);
                 }
@@ -319,11 +320,14 @@ impl Group {
     /// * The machine is working through a backlog of entries after a restart or an election.
     #[cold]
     pub(super) fn sync_log_clock<S: Environment>(&mut self, context: &ShardContext<S>) {
-        let is_paused = self.machine.host.is_paused() && self.machine.state.is_running();
-        let is_paused = is_paused || self.is_applying_backlog();
-        self.machine.are_sessions_dirty = true;
+        let should_stop = self.machine.host.is_paused() && self.machine.state.is_running();
+        let should_stop = should_stop || self.is_applying_backlog();
+        self.machine.are_deadlines_dirty = true;
         if let Some(leader) = self.as_leader() {
-            leader.state.clock.set_stopped(is_paused, context.observed);
+            leader
+                .state
+                .clock
+                .set_stopped(should_stop, context.observed_time);
         }
     }
 
@@ -342,9 +346,9 @@ impl Group {
             EntryKind::Configuration => {
                 let configuration = Configuration::decode(payload);
                 let configuration = configuration.expect("the core took it into force");
-                let before = self.machine.applied_configuration.1.history.recoveries();
+                let known_recoveries = self.machine.applied_configuration.1.history.recoveries();
                 let recoveries = configuration.history.recoveries().len();
-                let recoveries = recoveries.saturating_sub(before.len());
+                let recoveries = recoveries.saturating_sub(known_recoveries.len());
                 self.machine.host.on_recovered(recoveries);
                 self.note_members(context, at.index, &configuration);
                 self.machine.applied_configuration = (at.index, configuration);
@@ -353,12 +357,12 @@ impl Group {
             // corrected binary would run that callback if it replayed the earlier entry. Request a checkpoint, which
             // makes such a replay unnecessary.
             EntryKind::Skip => self.machine.triggers.on_skip(),
-            // Return without setting `are_sessions_dirty`. A command can only postpone the expiry of its session, and
+            // Return without setting `are_deadlines_dirty`. A command can only postpone the expiry of its session, and
             // `apply_one` has already checked for changed timers.
             EntryKind::CommandPlain | EntryKind::CommandKeeping => return,
             EntryKind::NoOp => {
                 if let Some(mut leader) = self.as_leader() {
-                    leader.on_term_applied(context);
+                    leader.on_no_op_applied(context);
                 }
             }
             EntryKind::Expire | EntryKind::Refresh => {
@@ -372,7 +376,7 @@ impl Group {
                 self.note_versions(context, at.index);
             }
         }
-        self.machine.are_sessions_dirty = true;
+        self.machine.are_deadlines_dirty = true;
     }
 
     /// For each session that the applied entry has ended, detaches the session from its connection and stops sending it
@@ -385,7 +389,7 @@ impl Group {
     ) {
         for answer in answers.iter() {
             if let Recipient::Ended { session } = answer.recipient {
-                context.attachments.on_ended(self.id(), session);
+                context.attachments.on_session_ended(self.id(), session);
                 self.listeners.forget(session);
                 if let Some(mut leader) = self.as_leader() {
                     leader.end_waits_for(context, session, u64::MAX);
@@ -421,7 +425,7 @@ fn apply_keeping(
     entry: &RecordView<'_>,
     answers: &mut Answers,
 ) -> Result<(), Stopped> {
-    match keeping_entry(entry) {
+    match decode_keeping_entry(entry) {
         Ok(entry) => host.apply_keeping(&entry, answers),
         Err(_) => Err(host.stop_unfit(entry.index())),
     }
@@ -429,7 +433,9 @@ fn apply_keeping(
 
 /// Decodes a *keeping* command, whose log entry the machine may keep as part of its state. Fails for other kinds of
 /// records.
-pub(crate) fn keeping_entry<'a>(record: &RecordView<'a>) -> Result<KeepingEntry<'a>, InputError> {
+pub(crate) fn decode_keeping_entry<'a>(
+    record: &RecordView<'a>,
+) -> Result<KeepingEntry<'a>, InputError> {
     let kind = record.kind();
     let time = record
         .log_time()

@@ -25,7 +25,7 @@ pub(super) enum Backlog {
     /// The machine was just created or restored from a checkpoint, and the log has later entries.
     Replay(Index),
     /// The replica has just been elected leader, and must apply its log as it was at the election.
-    Term(Index),
+    Election(Index),
 }
 
 impl Backlog {
@@ -33,7 +33,7 @@ impl Backlog {
     pub(super) const fn on_elected(&mut self, term_start: Index) {
         *self = match self {
             Self::Replay(_) => Self::Replay(term_start),
-            Self::None | Self::Term(_) => Self::Term(term_start),
+            Self::None | Self::Election(_) => Self::Election(term_start),
         };
     }
 
@@ -69,7 +69,7 @@ impl Group {
     /// behind the commit index.
     #[cold]
     pub(super) fn update_backlog<S: Environment>(&mut self, context: &ShardContext<S>) {
-        if let Backlog::Replay(end) | Backlog::Term(end) = self.machine.backlog
+        if let Backlog::Replay(end) | Backlog::Election(end) = self.machine.backlog
             && self.machine.host.applied_index() >= end.min(self.tail.last)
             && (self.is_leading() || !self.is_far_behind(self.replica.commit_index()))
         {
@@ -93,12 +93,12 @@ impl Group {
             self.send_kept(context, leader, &KeptSays::Rebuilds(u64::MAX));
         }
         if self.is_replaying() && !self.tenure.is_new(context.alarms.tick()) {
-            let ready = self
+            let successors = self
                 .replica
                 .progress()
                 .filter(|it| self.can_serve(it, context.now_ns));
-            let ready: Vec<_> = ready.map(|it| it.number).collect();
-            self.hand_over(context, |it| ready.contains(&it.number));
+            let successors: Vec<_> = successors.map(|it| it.number).collect();
+            self.hand_over(context, |it| successors.contains(&it.number));
         }
     }
 

@@ -15,7 +15,7 @@ use crate::shard::replica::slow_machine::SLOW_APPLY_NS;
 /// The time in one budget, shared by all state machines of a shard. It is short because heartbeats, which are sent
 /// every 60 ms by default, must be on time.
 /// Test: `a_turn_ends_in_time_however_long_commands_take`.
-const APPLY_NS_PER_TURN: u64 = 2_000_000;
+const APPLY_NS_PER_BUDGET: u64 = 2_000_000;
 
 /// The remainder of the current budget for applying entries and answering queries.
 #[derive(Debug)]
@@ -27,10 +27,10 @@ pub(crate) struct ApplyBudget {
     /// The total time that the thread had spent waiting for a CPU, according to the kernel, at the last measurement.
     waited_ns: u64,
     /// The clock time at which `waited_ns` was measured.
-    pub(super) measured_ns: u64,
+    pub(super) measured_at_ns: u64,
     /// The latest sample: the thread's CPU time (`None` if unavailable), and the clock time at which it was read.
     /// `renew` clears the sample, because time that the thread sleeps between turns is not a wait for a CPU.
-    thread: Option<(Option<ThreadTime>, u64)>,
+    cpu_sample: Option<(Option<ThreadTime>, u64)>,
 }
 
 impl Default for ApplyBudget {
@@ -39,8 +39,8 @@ impl Default for ApplyBudget {
             ns_left: 0,
             bytes_left: SHARD_APPLY_BYTES_PER_TURN,
             waited_ns: 0,
-            measured_ns: 0,
-            thread: None,
+            measured_at_ns: 0,
+            cpu_sample: None,
         }
     }
 }
@@ -49,8 +49,8 @@ impl ApplyBudget {
     /// Refills the budget. Called at the start of a turn, and again after the results of background tasks are handled.
     pub(crate) fn renew(&mut self) {
         self.bytes_left = SHARD_APPLY_BYTES_PER_TURN;
-        self.ns_left = APPLY_NS_PER_TURN;
-        self.thread = None;
+        self.ns_left = APPLY_NS_PER_BUDGET;
+        self.cpu_sample = None;
     }
 
     /// Deducts time and bytes from the budget. When the time is used up, also sets `bytes_left` to zero, because
@@ -73,13 +73,13 @@ impl ApplyBudget {
         let now_ns = clock.now_ns();
         // If an entry is slow, all waits for a CPU since the last measurement are subtracted from its duration. Repeat
         // an old measurement now, so that waits from long before the entry are not subtracted.
-        if now_ns - self.measured_ns >= SLOW_APPLY_NS {
+        if now_ns - self.measured_at_ns >= SLOW_APPLY_NS {
             self.take_waited_ns(clock);
-            return self.measured_ns;
+            return self.measured_at_ns;
         }
-        match self.thread {
+        match self.cpu_sample {
             Some(_) => now_ns,
-            None => self.read_thread_time(clock),
+            None => self.sample_cpu_time(clock),
         }
     }
 
@@ -87,23 +87,23 @@ impl ApplyBudget {
     pub(crate) fn take_waited_ns(&mut self, clock: &impl Clock) -> u64 {
         // The kernel's wait counter does not include time that a hypervisor has stolen. So also compare the elapsed
         // time with the thread's CPU time.
-        let lost_ns = self.thread.and_then(|(before, read_ns)| {
-            let (before, passed_ns) = (before?, clock.now_ns() - read_ns);
-            clock.thread_time()?.lost_ns(before, passed_ns)
+        let off_cpu_ns = self.cpu_sample.and_then(|(before, sampled_at_ns)| {
+            let (before, elapsed_ns) = (before?, clock.now_ns() - sampled_at_ns);
+            clock.thread_time()?.lost_ns(before, elapsed_ns)
         });
         let before_ns = std::mem::replace(&mut self.waited_ns, clock.waited_ns());
-        self.measured_ns = self.read_thread_time(clock);
+        self.measured_at_ns = self.sample_cpu_time(clock);
         let waited_ns = self.waited_ns.saturating_sub(before_ns);
-        waited_ns.max(lost_ns.unwrap_or(0))
+        waited_ns.max(off_cpu_ns.unwrap_or(0))
     }
 
-    /// Stores a sample of the thread's CPU time in `thread`, and returns the clock time.
+    /// Stores a sample of the thread's CPU time in `cpu_sample`, and returns the clock time.
     ///
     /// The clock is read last, because the thread is often preempted in the system call that reads the CPU time. The
     /// next entry must not be charged for that delay.
-    fn read_thread_time(&mut self, clock: &impl Clock) -> u64 {
-        let (thread, now_ns) = (clock.thread_time(), clock.now_ns());
-        self.thread = Some((thread, now_ns));
+    fn sample_cpu_time(&mut self, clock: &impl Clock) -> u64 {
+        let (cpu_sample, now_ns) = (clock.thread_time(), clock.now_ns());
+        self.cpu_sample = Some((cpu_sample, now_ns));
         now_ns
     }
 }

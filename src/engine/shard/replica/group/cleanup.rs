@@ -23,7 +23,7 @@ pub(crate) fn clean_up_full_groups<S: Environment>(
     context: &mut ShardContext<S>,
 ) {
     let may_lack_space = context.log.space_level() > SpaceLevel::Free
-        || context.memory.may_block_a_group()
+        || context.memory.may_refuse_commands()
         || context.peers.is_any_full();
     if may_lack_space {
         groups
@@ -35,21 +35,22 @@ pub(crate) fn clean_up_full_groups<S: Environment>(
 /// Appends the machine's cleanup command if this replica is the leader, has a shortage, and a cleanup is due. The log
 /// must still have space for the entry.
 fn clean_up<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
-    let may_append = group.may_maintain() && context.log.space_level() < SpaceLevel::Hard;
+    let may_append =
+        group.may_append_housekeeping() && context.log.space_level() < SpaceLevel::Hard;
     let Some(mut leader) = group
         .as_leader()
         .filter(|it| !it.has_space_for_commands(context))
     else {
         return;
     };
-    let tick = context.alarms.tick();
+    let now_tick = context.alarms.tick();
     if leader
         .state
         .cleanup_budget
-        .on_shortage(tick, context.memory.is_tight())
+        .on_shortage(now_tick, context.memory.is_tight())
         && may_append
         && let Some(payload) = leader.machine.host.cleanup()
-        && leader.admit_housekeeping(context, payload.len()).is_ok()
+        && leader.admit_entry(context, payload.len()).is_ok()
         && leader
             .append(context, EntryKind::CommandPlain, &payload)
             .is_ok()
@@ -57,19 +58,19 @@ fn clean_up<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         leader
             .state
             .cleanup_budget
-            .on_cleanup(tick, context.log.segment_bytes());
+            .on_cleanup(now_tick, context.log.segment_bytes());
     }
 }
 
 impl Leader<'_> {
     /// Returns whether a tick entry may be appended for a timer that is due. During a shortage, the entry is deducted
     /// from the ration.
-    pub(super) fn take_tick_for_timer<S: Environment>(
+    pub(super) fn try_take_tick_entry<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
     ) -> bool {
         let has_space = self.has_space_for_commands(context);
         context.log.space_level() < SpaceLevel::Hard
-            && self.state.cleanup_budget.take_tick_entry(has_space)
+            && self.state.cleanup_budget.take_timer_entry(has_space)
     }
 }

@@ -11,9 +11,9 @@ const STALLED_CHECKS: u8 = 5;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CommitProgress {
     /// The commit index at the second to last check.
-    before: Index,
+    previous_commit: Index,
     /// The commit index at the last check.
-    last: Index,
+    latest_commit: Index,
     has_checked: bool,
     /// The number of consecutive checks that found uncommitted entries and an unchanged commit index.
     stalled_checks: u8,
@@ -22,11 +22,11 @@ pub(super) struct CommitProgress {
 impl CommitProgress {
     /// Creates the state for a new leader whose commit index is `commit`.
     pub(super) const fn new(commit: Index) -> Self {
-        let (before, last) = (commit, commit);
+        let (previous_commit, latest_commit) = (commit, commit);
         let has_checked = false;
         Self {
-            before,
-            last,
+            previous_commit,
+            latest_commit,
             has_checked,
             stalled_checks: 0,
         }
@@ -38,22 +38,22 @@ impl CommitProgress {
     /// Before the first check, a match index of 0 does not count as behind. A new leader uses 0 until it learns which
     /// entries the member has.
     pub(super) fn is_member_behind(&self, match_index: Index) -> bool {
-        match_index < self.before && (match_index > Index::ZERO || self.has_checked)
+        match_index < self.previous_commit && (match_index > Index::ZERO || self.has_checked)
     }
 
     /// Returns whether the checks have found the group stalled, and the commit index `commit` has not moved since.
     pub(super) fn is_stalled_at(&self, commit: Index) -> bool {
-        self.stalled_checks >= STALLED_CHECKS && commit == self.last
+        self.stalled_checks >= STALLED_CHECKS && commit == self.latest_commit
     }
 
     /// Performs one check, given the current commit index and the index of the last entry in the log.
-    pub(super) fn note_commit(&mut self, commit: Index, last_entry: Index) {
-        self.stalled_checks = match commit == self.last && commit < last_entry {
+    pub(super) fn check_commit(&mut self, commit: Index, last_entry: Index) {
+        self.stalled_checks = match commit == self.latest_commit && commit < last_entry {
             true => self.stalled_checks.saturating_add(1),
             false => 0,
         };
-        self.before = self.last;
-        self.last = commit;
+        self.previous_commit = self.latest_commit;
+        self.latest_commit = commit;
         self.has_checked = true;
     }
 }

@@ -21,15 +21,15 @@ impl Group {
     ) {
         // The node must prove again that its group with this id is the same group as this one.
         self.stamps.forget(node);
-        let numbers = self.members_at(node);
+        let member_numbers = self.members_on_node(node);
         if let Some(mut leader) = self.as_leader() {
-            leader.on_followers_reconnected(&numbers, context.now_ns);
+            leader.on_followers_reconnected(&member_numbers, context.now_ns);
         }
-        self.on_members_reconnected(context, &numbers);
+        self.on_members_reconnected(context, &member_numbers);
         // The *chain* is the hash of the machine's results, which replicas compare. Its last report may have been lost.
         self.report_chain_again(context, node);
         let has_restarted = self.peer_boot_ids.insert(node, boot_id) != Some(boot_id);
-        for number in numbers {
+        for number in member_numbers {
             if has_restarted {
                 self.on_member_restart(context, number);
             }
@@ -51,17 +51,17 @@ impl Group {
         if mutant::is(Mutant::SameLifeTrusted) && self.peer_boot_ids.get(&node) == Some(&boot_id) {
             return;
         }
-        for number in self.members_at(node) {
+        for number in self.members_on_node(node) {
             if let Some(reminder) = self.replica.on_new_connection(number) {
                 peers.send(node, self.routing().envelope(number), &reminder);
             }
         }
     }
 
-    fn members_at(&self, node: NodeId) -> Vec<ReplicaNumber> {
+    fn members_on_node(&self, node: NodeId) -> Vec<ReplicaNumber> {
         let members = self.replica.configuration().members();
-        let there = members.filter(|member| member.node == node);
-        there.map(|member| member.number).collect()
+        let on_node = members.filter(|member| member.node == node);
+        on_node.map(|member| member.number).collect()
     }
 
     /// Tells the Raft core that the process of `member`'s node has restarted. If `member` is the group's preferred
@@ -74,7 +74,7 @@ impl Group {
         self.advance_ticks(context);
         self.replica.on_member_restart(member);
         if self.preferred_leader(context) == Some(member) {
-            self.tenure.restart(context.alarms.tick());
+            self.tenure.restart_wait(context.alarms.tick());
         }
         self.mark_ready(context);
     }

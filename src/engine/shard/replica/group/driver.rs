@@ -11,7 +11,7 @@
 //! The core measures time in ticks of 10 ms. Instead of visiting each group at each tick, the shard keeps an *alarm*
 //! for the next tick at which the group has work.
 
-use crate::limits::{APPEND_BYTES_MAX, GROUP_WINDOW_BYTES};
+use crate::limits::{APPEND_BYTES_MAX, FOLLOWER_WINDOW_BYTES};
 use crate::shard::parts::Environment;
 use crate::shard::parts::stage_sampler::StageSampler;
 use crate::shard::replica::{Group, Leader, ShardContext};
@@ -30,7 +30,7 @@ const DEFERRED_BYTES_MAX: usize = 64 << 10;
 
 /// Entries that were looked up in the log's cache for an append to one member. The entries are reused if the next
 /// member needs the same range.
-struct BorrowedEntries {
+struct CacheLookup {
     /// The arguments of the lookup: the first index, the last index, and the maximum size in bytes.
     range: (Index, Index, usize),
     entries: CachedEntries,
@@ -44,12 +44,12 @@ impl Group {
         context: &mut ShardContext<S>,
         input: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> T {
-        self.step_with(context, &[], input)
+        self.step_with_records(context, &[], input)
     }
 
     /// Works like [`Group::step`], for an input that carries the entries in `records`. The entries that the core
     /// accepts are written to the log.
-    fn step_with<S: Environment, T>(
+    fn step_with_records<S: Environment, T>(
         &mut self,
         context: &mut ShardContext<S>,
         records: &[RecordView<'_>],
@@ -57,24 +57,24 @@ impl Group {
     ) -> T {
         self.advance_ticks(context);
         let mut effects = std::mem::take(&mut context.effects);
-        let answer = input(&mut self.replica, &mut effects);
+        let response = input(&mut self.replica, &mut effects);
         self.execute_and_schedule(context, effects, records);
-        answer
+        response
     }
 
     /// Works like `step`, but always puts the group on the ready list. At the end of the turn, the group then sends its
     /// pending messages and applies committed entries.
-    pub(crate) fn call_core<S: Environment, T>(
+    pub(crate) fn step_and_mark_ready<S: Environment, T>(
         &mut self,
         context: &mut ShardContext<S>,
         call: impl FnOnce(&mut Replica, &mut Vec<Effect>) -> T,
     ) -> T {
         self.advance_ticks(context);
         let mut effects = std::mem::take(&mut context.effects);
-        let answer = call(&mut self.replica, &mut effects);
+        let response = call(&mut self.replica, &mut effects);
         self.execute(context, effects, &[]);
         self.mark_ready(context);
-        answer
+        response
     }
 
     /// Called when an alarm of this group fires. Lets the core process the elapsed ticks, and sets the next alarm. An
@@ -88,7 +88,7 @@ impl Group {
         if context.alarms.is_heartbeat_tick() && self.try_quiesce(context) {
             return;
         }
-        self.note_round_if_used(context);
+        self.note_round_for_lease(context);
         self.advance_ticks(context);
         if context.alarms.is_heartbeat_tick() {
             self.step(context, Replica::heartbeat_early);
@@ -112,7 +112,7 @@ impl Group {
         if self.quiescence.is_quiescent() || self.is_set_aside() {
             return u64::MAX;
         }
-        let due = self.counted_tick + u64::from(self.replica.ticks_until_due());
+        let due = self.processed_tick + u64::from(self.replica.ticks_until_due());
         if self.replica.is_leader() {
             due.min(context.alarms.next_heartbeat_tick())
         } else {
@@ -122,11 +122,11 @@ impl Group {
 
     /// Skips the ticks before `tick`, so that they do not count towards the core's election or heartbeat timeout.
     /// Called when the replica starts, and when it wakes from quiescence (see `on_alarm`).
-    pub(crate) fn count_ticks_from(&mut self, tick: u64) {
-        let quiescent_ticks = tick.saturating_sub(self.counted_tick);
+    pub(crate) fn skip_ticks_until(&mut self, tick: u64) {
+        let quiescent_ticks = tick.saturating_sub(self.processed_tick);
         self.replica
             .count_quiescent_ticks(quiescent_ticks.try_into().unwrap_or(u32::MAX));
-        self.counted_tick += quiescent_ticks;
+        self.processed_tick += quiescent_ticks;
     }
 
     /// Cancels the group's alarm.
@@ -164,12 +164,12 @@ impl Group {
         if may_reveal_rollback && self.replica.has_lost_promises() {
             context.rollback.on_rollback_detected(was_intact);
         }
-        if let Message::HeartbeatResponse(answer) = message
+        if let Message::HeartbeatResponse(response) = message
             && let Some(mut leader) = self.as_leader()
         {
             leader.schedule_offer_if_needed(context, from);
-            if answer.wants_checkpoint {
-                leader.on_checkpoint_wanted(context, from, answer.round);
+            if response.wants_checkpoint {
+                leader.on_checkpoint_wanted(context, from, response.round);
             }
         }
     }
@@ -190,7 +190,7 @@ impl Group {
         }
         self.advance_ticks(context);
         let has_space = context.make_space_for_append(self.id(), records);
-        self.step_with(context, records, |core, effects| match has_space {
+        self.step_with_records(context, records, |core, effects| match has_space {
             true => core.on_append(from, append, &entries, effects),
             false => core.on_append_without_space(from, append, &entries, effects),
         });
@@ -232,10 +232,10 @@ impl Group {
     pub(crate) fn flush<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
         let is_small = |bytes| bytes < DEFERRED_BYTES_MAX;
-        let is_in_interval = context.write_pacer.is_in_interval(context.now_ns);
-        let waiting_bytes = context.log.waiting_bytes(is_in_interval);
+        let is_pacing_writes = context.write_pacer.is_in_interval(context.now_ns);
+        let waiting_bytes = context.log.delayed_bytes(is_pacing_writes);
         if !(waiting_bytes.is_some_and(is_small) && self.replica.may_defer_flush()) {
-            self.note_round_if_used(context);
+            self.note_round_for_lease(context);
             let mut effects = std::mem::take(&mut context.effects);
             self.replica.flush(&mut effects);
             self.execute(context, effects, &[]);
@@ -250,7 +250,7 @@ impl Group {
         effects: Vec<Effect>,
         received: &[RecordView<'_>],
     ) {
-        let sends = self.schedule_for_effects(context, &effects);
+        let will_flush = self.schedule_for_effects(context, &effects);
         if effects.is_empty() {
             context.effects = effects;
         } else {
@@ -261,11 +261,11 @@ impl Group {
         // that of the old role.
         let may_be_due_sooner =
             self.ready_flags.sends() || !self.replica.inputs_only_postpone_due();
-        if !sends && may_be_due_sooner {
+        if !will_flush && may_be_due_sooner {
             self.set_alarm(context);
         }
         debug_assert!(
-            sends || self.alarm_tick == u64::MAX || self.alarm_tick <= self.due_tick(context),
+            will_flush || self.alarm_tick == u64::MAX || self.alarm_tick <= self.due_tick(context),
             "group {} sleeps until {}, and is due earlier",
             self.id(),
             self.alarm_tick
@@ -282,21 +282,21 @@ impl Group {
         mut effects: Vec<Effect>,
         received: &[RecordView<'_>],
     ) {
-        let is_change = |effect: &Effect| {
+        let is_role_or_config_change = |effect: &Effect| {
             matches!(
                 effect,
                 Effect::RoleChanged { .. } | Effect::ConfigurationChanged { .. }
             )
         };
-        let has_change = effects.iter().any(is_change);
+        let has_change = effects.iter().any(is_role_or_config_change);
         if has_change {
             self.sync_leader_state(context);
             self.members.update(self.replica.configuration());
             self.on_members_changed(context);
         }
-        let mut cached = None;
+        let mut last_lookup = None;
         for effect in &effects {
-            self.execute_one(context, effect, received, &mut cached);
+            self.execute_one(context, effect, received, &mut last_lookup);
         }
         if has_change {
             self.sync_history(context);
@@ -314,7 +314,7 @@ impl Group {
         context: &mut ShardContext<S>,
         effect: &Effect,
         received: &[RecordView<'_>],
-        cached: &mut Option<BorrowedEntries>,
+        last_lookup: &mut Option<CacheLookup>,
     ) {
         let group = self.id();
         match *effect {
@@ -326,9 +326,9 @@ impl Group {
             // `memory` is what this replica remembers of the other members, not RAM. With lineages, it needs a newer
             // disk format. The write is optional, and is dropped if that format is not in effect yet.
             Effect::SaveMemory { ref memory } => {
-                let is_new = self.replica.compares_lineages();
-                let waits = is_new && !context.format.request(Rules::MEMBERS);
-                if waits || !context.save_recollections(group, memory) {
+                let needs_new_format = self.replica.compares_lineages();
+                let lacks_format = needs_new_format && !context.format.request(Rules::MEMBERS);
+                if lacks_format || !context.save_recollections(group, memory) {
                     self.replica.on_memory_save_failed();
                 }
             }
@@ -357,12 +357,12 @@ impl Group {
                         .send(node, self.routing().envelope(to), message);
                 }
             }
-            Effect::SendAppend { to, append } => self.send_append(context, to, append, cached),
+            Effect::SendAppend { to, append } => self.send_append(context, to, append, last_lookup),
             Effect::SendLineage { to, ref message } => self.send_lineage(context, to, message),
             Effect::ReadReady { read, index } => self.reads.on_ready(read, index),
             Effect::ReadRefused { read, .. } => self.on_read_refused(context, read),
             Effect::StandingChanged { .. } => {
-                if let Some(notice) = self.standing_notice() {
+                if let Some(notice) = self.quorum_exclusion_notice() {
                     context.notices.push(notice);
                 }
             }
@@ -386,19 +386,19 @@ impl Group {
         last: Index,
         received: &[RecordView<'_>],
     ) {
-        let (_, new) = received.split_at(received.partition_point(|it| it.index() < first));
-        let (new, _) = new.split_at(new.partition_point(|it| it.index() <= last));
+        let (_, accepted) = received.split_at(received.partition_point(|it| it.index() < first));
+        let (accepted, _) = accepted.split_at(accepted.partition_point(|it| it.index() <= last));
         let term_before = context
             .write_pacer
-            .is_on()
+            .is_enabled()
             .then(|| context.log.last(self.id()).term);
-        let written = context.log.append_all_received(new, write);
+        let written = context.log.append_all_received(accepted, write);
         context.fail_on_error(written);
         // The start of a new term depends on its first entry, so write that entry without the usual delay.
         if term_before.is_some_and(|it| it < context.log.last(self.id()).term) {
             context.hurry_write();
         }
-        for record in new {
+        for record in accepted {
             self.tail.last = record.index();
             self.machine.triggers.on_appended(record.bytes().len());
             if let Some(log_time) = record.log_time() {
@@ -413,15 +413,15 @@ impl Group {
     }
 
     /// Sends entries to a follower from the log's cache. If the follower is far behind, or the entries are only on
-    /// disk, leaves them to `catch_up`, which sends at a limited rate. `cached` remembers the last lookup in the cache,
-    /// for reuse with the next follower.
+    /// disk, leaves them to `catch_up`, which sends at a limited rate. `last_lookup` remembers the last lookup in the
+    /// cache, for reuse with the next follower.
     #[inline(never)]
     fn send_append<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: ReplicaNumber,
         append: AppendEntries,
-        cached: &mut Option<BorrowedEntries>,
+        last_lookup: &mut Option<CacheLookup>,
     ) {
         let Some(route) = self.routing().route_for_append(context, to) else {
             return;
@@ -439,11 +439,11 @@ impl Group {
         let bytes_max = if append.may_shorten {
             APPEND_BYTES_MAX
         } else {
-            GROUP_WINDOW_BYTES
+            FOLLOWER_WINDOW_BYTES
         };
         let range = (first, append.last, bytes_max);
-        let entries = match cached {
-            Some(before) if before.range == range => &before.entries,
+        let entries = match last_lookup {
+            Some(lookup) if lookup.range == range => &lookup.entries,
             Some(_) | None => {
                 let (last, log) = (append.last, &context.log);
                 let entries = match log.entries(self.id(), first, last, bytes_max) {
@@ -453,7 +453,7 @@ impl Group {
                         unreachable!("entry {first} is sent, although it was released")
                     }
                 };
-                &cached.insert(BorrowedEntries { range, entries }).entries
+                &last_lookup.insert(CacheLookup { range, entries }).entries
             }
         };
         context
@@ -482,7 +482,7 @@ impl Leader<'_> {
             position.index,
             self.tail.last
         );
-        let log_time = self.stamp(context.observed);
+        let log_time = self.next_log_time(context.observed_time);
         let entry = NewEntry {
             group: self.id(),
             position,

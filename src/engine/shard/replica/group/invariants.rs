@@ -66,10 +66,10 @@ impl Group {
     /// sessions must be open.
     fn check_leader(&self) {
         let group = self.id();
-        let led = self.replica.is_leader().then(|| self.replica.term());
+        let leader_term = self.replica.is_leader().then(|| self.replica.term());
         assert!(
-            self.leader_state().map(|state| state.term) == led,
-            "group {group} is led in {led:?}, and has no state of a leader"
+            self.leader_state().map(|state| state.term) == leader_term,
+            "group {group} is led in {leader_term:?}, and has no state of a leader"
         );
         let Some(state) = &self.leader else { return };
         assert!(
@@ -86,9 +86,9 @@ impl Group {
             );
         }
         assert!(
-            state.housekeeping <= self.tail.last,
+            state.last_housekeeping <= self.tail.last,
             "the housekeeping of group {group} is at {}, behind its log",
-            state.housekeeping
+            state.last_housekeeping
         );
         let (Some(first), Some(last)) = (state.waiters.first(), state.waiters.last()) else {
             return;
@@ -149,7 +149,7 @@ impl Group {
             "the alarm of group {group} is set to {}, and it is {now}",
             self.alarm_tick
         );
-        let due = self.counted_tick + u64::from(self.replica.ticks_until_due());
+        let due = self.processed_tick + u64::from(self.replica.ticks_until_due());
         assert!(
             self.alarm_tick <= due,
             "the alarm of group {group} is set to {}, and its core is due at {due}",
@@ -165,14 +165,14 @@ impl Group {
             return;
         }
         let group = self.id();
-        let due_ns = self.sessions_due(context.observed.ns());
+        let due_ns = self.sessions_due(context.observed_time.ns());
         assert!(
             self.sessions_due_ns <= due_ns,
             "sessions of group {group} are due at {due_ns} ns, and looked at {}",
             self.sessions_due_ns
         );
         assert!(
-            !self.needs_housekeeping(context) || context.housekeeping.contains(group),
+            !self.needs_housekeeping(context) || context.housekeeping.is_periodic(group),
             "group {group} has a due task, and is not visited"
         );
     }

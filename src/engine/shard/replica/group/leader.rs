@@ -100,7 +100,7 @@ pub(crate) struct LeaderState {
     /// The term in which this replica leads.
     pub(super) term: Term,
     /// The pause in appending entries that a point-in-time backup has requested, if any.
-    pub(crate) hold: BackupHold,
+    pub(crate) backup_hold: BackupHold,
     /// Tracks whether a quorum of the members still has the machine's state loaded. A member that runs out of memory
     /// may unload it.
     pub(crate) holders: StateHolders,
@@ -116,18 +116,18 @@ pub(crate) struct LeaderState {
     pub(super) keep_alives: KeepAlives,
     /// The index of the last *housekeeping entry* that this leader appended, such as a session expiry, a checkpoint or
     /// new settings. The next housekeeping entry is appended only after this one is applied.
-    pub(super) housekeeping: Index,
+    pub(super) last_housekeeping: Index,
     /// The index of the last *tick entry*, an empty entry that lets timers fire. It is tracked separately from
-    /// `housekeeping`, so that busy timers do not delay a checkpoint.
-    pub(super) tick: Index,
-    /// The index of the last refresh entry. It is tracked separately from `housekeeping`, so that frequent refreshes do
-    /// not delay a checkpoint.
-    pub(super) refresh: Index,
+    /// `last_housekeeping`, so that busy timers do not delay a checkpoint.
+    pub(super) last_tick_entry: Index,
+    /// The index of the last refresh entry. It is tracked separately from `last_housekeeping`, so that frequent
+    /// refreshes do not delay a checkpoint.
+    pub(super) last_refresh: Index,
     /// The log time at which this leader applied the first entry of its term, and so began to serve sessions. `None`
     /// unless that was long after it appended the entry. The delay then does not count towards the expiry of sessions.
     pub(super) serving_since: Option<LogTime>,
     /// The log time before which this leader expires no session.
-    pub(super) expires_from: LogTime,
+    pub(super) no_expiry_before: LogTime,
     /// The requests that wait for proof that their session is still alive.
     pub(super) renewals: Renewals,
     /// The last commit index that was sent early, without waiting for a heartbeat. It is sent to followers that deliver
@@ -193,7 +193,7 @@ impl Group {
     /// reloaded. No client could be served meanwhile, so that period must not count as log time.
     pub(crate) fn resume_log_time<S: Environment>(&mut self, context: &ShardContext<S>) {
         if let Some(state) = &mut self.leader {
-            state.clock = LogClock::new(self.tail.time_max, context.observed);
+            state.clock = LogClock::new(self.tail.time_max, context.observed_time);
         }
     }
 
@@ -220,8 +220,11 @@ impl Group {
 
     /// Returns whether `is_steady` holds, and no point-in-time backup is in progress or being prepared. Such a backup
     /// would be spoiled by a change of leader or members.
-    pub(crate) fn is_settled(&self) -> bool {
-        self.is_steady() && !self.leader_state().is_some_and(|it| it.hold.is_active())
+    pub(crate) fn is_steady_without_backup(&self) -> bool {
+        self.is_steady()
+            && !self
+                .leader_state()
+                .is_some_and(|it| it.backup_hold.is_active())
     }
 
     /// Returns whether all of these hold:
@@ -240,12 +243,12 @@ impl Group {
     /// Creates or drops the `LeaderState` so that it matches the role and term of the Raft core. The state must exist
     /// before the first effect of a new term is executed, because its clock stamps the entries.
     pub(super) fn sync_leader_state<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        let led = self.replica.is_leader().then(|| self.replica.term());
-        if self.leader_state().map(|state| state.term) == led {
+        let leader_term = self.replica.is_leader().then(|| self.replica.term());
+        if self.leader_state().map(|state| state.term) == leader_term {
             return;
         }
         self.end_leadership(context, self.routing().leader_node());
-        if let Some(term) = led {
+        if let Some(term) = leader_term {
             context.meters.on_elected();
             self.tenure
                 .begin(context.alarms.tick(), context.facts.rebalance_delay_ticks);
@@ -254,11 +257,11 @@ impl Group {
             self.leader = Some(LeaderState::new(
                 term,
                 self.tail.time_max,
-                context.observed,
+                context.observed_time,
                 sequencing,
                 commit,
             ));
-            self.review_memory_as_leader(context);
+            self.resume_as_leader(context);
             self.machine.backlog.on_elected(self.replica.last_index());
             self.sync_log_clock(context);
         }
@@ -301,10 +304,10 @@ impl Group {
                 .log
                 .entries(self.id(), applied.next(), last, usize::MAX)
         else {
-            return Sequencing::waiting(last);
+            return Sequencing::with_unread_tail(last);
         };
         if cached.last < last {
-            return Sequencing::waiting(last);
+            return Sequencing::with_unread_tail(last);
         }
         let mut commands: Vec<(SessionId, SequenceNumber)> = Vec::new();
         for piece in cached.pieces() {
@@ -326,7 +329,7 @@ impl Group {
     /// Transfers leadership to another voter. Does nothing if this replica is not the leader, is already transferring,
     /// or finds no candidate.
     ///
-    /// A candidate must have responded recently, and must satisfy `is_fit`. It must not be *fenced* (excluded from
+    /// A candidate must have responded recently, and must satisfy `is_eligible`. It must not be *fenced* (excluded from
     /// quorums after a data loss). Candidates are ranked by these criteria, in order:
     ///
     /// 1. The candidate can serve clients at once.
@@ -335,7 +338,7 @@ impl Group {
     pub(crate) fn hand_over<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        is_fit: impl Fn(&MemberProgress) -> bool,
+        is_eligible: impl Fn(&MemberProgress) -> bool,
     ) {
         self.advance_ticks(context);
         if self.replica.is_transferring() {
@@ -347,13 +350,14 @@ impl Group {
             .progress()
             .filter(|member| configuration.is_voter(member.number))
             .filter(|member| member.number != self.replica.number() && !member.is_fenced)
-            .filter(|member| member.silent < self.replica.election_timeout() && is_fit(member))
+            .filter(|member| member.silent < self.replica.election_timeout() && is_eligible(member))
             .max_by_key(|member| {
                 let node = self.routing().node_of(member.number);
-                let stays = node.is_some_and(|node| !context.nodes.is_shedding(node));
+                let is_not_shedding =
+                    node.is_some_and(|node| !context.nodes.sheds_leadership(node));
                 (
                     self.can_serve(member, context.now_ns),
-                    stays,
+                    is_not_shedding,
                     member.match_index,
                 )
             });
@@ -363,7 +367,7 @@ impl Group {
         self.tick_before_hand_over(context);
         // The result is ignored. The call fails if a transfer is already in progress, if leadership is lost, or if a
         // membership change in progress takes away the candidate's vote.
-        let _ = self.call_core(context, |core, effects| core.transfer(to, effects));
+        let _ = self.step_and_mark_ready(context, |core, effects| core.transfer(to, effects));
     }
 }
 
@@ -396,11 +400,11 @@ impl Leader<'_> {
 
     /// Returns whether the last housekeeping entry is still unapplied, so that the next such entry has to wait.
     pub(crate) fn has_pending_housekeeping(&self) -> bool {
-        self.state.housekeeping > self.machine.host.applied_index()
+        self.state.last_housekeeping > self.machine.host.applied_index()
     }
 
     /// Returns the log time for a new entry, and records it as the highest log time in the log.
-    pub(super) fn stamp(&mut self, observed: ObservedTime) -> LogTime {
+    pub(super) fn next_log_time(&mut self, observed: ObservedTime) -> LogTime {
         let stamped = self.state.clock.now(observed);
         assert!(
             stamped >= self.tail.time_max,
@@ -413,18 +417,18 @@ impl Leader<'_> {
 
     /// Records the current commit index. After the next call, a member that still lacks the entries up to this index
     /// counts as behind.
-    pub(crate) fn note_commit(&mut self) {
+    pub(crate) fn sample_commit(&mut self) {
         self.state
             .commit_progress
-            .note_commit(self.replica.commit_index(), self.tail.last);
+            .check_commit(self.replica.commit_index(), self.tail.last);
     }
 
     /// Stops the leader from appending session commands, housekeeping entries and tick entries until the machine has
     /// applied the whole current log. Called after the machine was replaced by one with an earlier state.
     pub(crate) fn block_until_replayed(&mut self) {
-        self.state.sequencing = Sequencing::waiting(self.tail.last);
-        self.state.housekeeping = self.tail.last;
-        self.state.tick = self.tail.last;
+        self.state.sequencing = Sequencing::with_unread_tail(self.tail.last);
+        self.state.last_housekeeping = self.tail.last;
+        self.state.last_tick_entry = self.tail.last;
     }
 
     /// Refuses a request with `NotReady`, which tells the client to retry shortly.
@@ -446,7 +450,7 @@ impl Leader<'_> {
         context: &mut ShardContext<S>,
         refusal: &Refusal,
     ) {
-        self.refuse_waits(context);
+        self.refuse_receipt_waits(context);
         for requester in self.state.renewals.take_all() {
             context.refuse(requester, self.head(), refusal);
         }
@@ -457,30 +461,30 @@ impl Leader<'_> {
 }
 
 impl LeaderState {
-    /// Creates the state for the start of a term. `inherited` is the highest log time in the log, and `observed` is the
-    /// shard's current time.
+    /// Creates the state for the start of a term. `log_time_max` is the highest log time in the log, and `observed` is
+    /// the shard's current time.
     fn new(
         term: Term,
-        inherited: LogTime,
+        log_time_max: LogTime,
         observed: ObservedTime,
         sequencing: Sequencing,
         commit: Index,
     ) -> Self {
         Self {
             term,
-            hold: BackupHold::default(),
+            backup_hold: BackupHold::default(),
             holders: StateHolders::default(),
-            clock: LogClock::new(inherited, observed),
+            clock: LogClock::new(log_time_max, observed),
             sequencing,
             waiters: Waiters::default(),
             backoff: RetryBackoff::default(),
             keep_alives: KeepAlives::new(),
-            housekeeping: Index::ZERO,
-            tick: Index::ZERO,
+            last_housekeeping: Index::ZERO,
+            last_tick_entry: Index::ZERO,
             cleanup_budget: CleanupBudget::default(),
-            refresh: Index::ZERO,
+            last_refresh: Index::ZERO,
             serving_since: None,
-            expires_from: inherited,
+            no_expiry_before: log_time_max,
             renewals: Renewals::default(),
             notified_commit: Index::ZERO,
             commit_progress: CommitProgress::new(commit),
@@ -495,7 +499,7 @@ impl LeaderState {
     }
 
     /// Returns whether a member with this match index lacks entries that were committed a while ago.
-    pub(crate) fn is_behind(&self, match_index: Index) -> bool {
+    pub(crate) fn is_member_behind(&self, match_index: Index) -> bool {
         self.commit_progress.is_member_behind(match_index)
     }
 

@@ -43,27 +43,30 @@ pub(super) struct RoundStarts {
 }
 
 impl RoundStarts {
-    /// Records `now_ns` as the earliest possible start of the round `next`. To save space, nothing is added within
-    /// `spacing_ns` of the last recorded time. That earlier time then serves for `next` too.
-    fn note(&mut self, next: Round, now_ns: u64, spacing_ns: u64) {
+    /// Records `now_ns` as the earliest possible start of the round `next_round`. To save space, nothing is added
+    /// within `spacing_ns` of the last recorded time. That earlier time then serves for `next_round` too.
+    fn record(&mut self, next_round: Round, now_ns: u64, spacing_ns: u64) {
         match self.starts.back_mut() {
-            Some((round, at_ns)) if *round == next => *at_ns = now_ns,
+            Some((round, at_ns)) if *round == next_round => *at_ns = now_ns,
             Some((_, at_ns)) if now_ns < *at_ns + spacing_ns => {}
             Some(_) | None => {
                 if self.starts.len() == LEASE_STARTS_MAX {
                     self.starts.pop_front();
                 }
-                self.starts.push_back((next, now_ns));
+                self.starts.push_back((next_round, now_ns));
             }
         }
     }
 
     /// Returns the time until which the leader can rely on the promise of a member that has confirmed `round`.
-    /// `sticky_ticks` is the length of the promise, as reported by that member. Returns 0 if the start of the round is
-    /// unknown.
-    fn sticky_until_ns(&self, round: Round, sticky_ticks: Ticks) -> u64 {
-        let start = self.starts.iter().rfind(|(first, _)| *first <= round);
-        let ticks = u64::from(sticky_ticks.number().saturating_sub(LEASE_EARLY_TICKS));
+    /// `promised_ticks` is the length of the promise, as reported by that member. Returns 0 if the start of the round
+    /// is unknown.
+    fn promise_end_ns(&self, round: Round, promised_ticks: Ticks) -> u64 {
+        let start = self
+            .starts
+            .iter()
+            .rfind(|(first_round, _)| *first_round <= round);
+        let ticks = u64::from(promised_ticks.number().saturating_sub(LEASE_EARLY_TICKS));
         start.map_or(0, |(_, at_ns)| {
             at_ns + ticks * TICK_NS / 100 * LEASE_PERCENT
         })
@@ -74,7 +77,7 @@ impl Group {
     /// Returns the commit index if this replica is a leader with a valid lease. A linearizable query can be answered
     /// once that index is applied. Also records a start time for the next round. Must be called after the query has
     /// arrived.
-    pub(super) fn index_by_lease<S: Environment>(
+    pub(super) fn lease_read_index<S: Environment>(
         &mut self,
         context: &ShardContext<S>,
     ) -> Option<Index> {
@@ -83,7 +86,7 @@ impl Group {
         }
         self.note_round_start(context);
         let starts = &self.leader.as_ref()?.round_starts;
-        let sticky_until_ns = |round, sticky_ticks| starts.sticky_until_ns(round, sticky_ticks);
+        let sticky_until_ns = |round, promised_ticks| starts.promise_end_ns(round, promised_ticks);
         let end_ns = self.replica.lease_end(sticky_until_ns);
         let now_ns = context.clock.now_ns();
         let now_ns = match mutant::is(Mutant::LeaseByOldClock) {
@@ -95,7 +98,7 @@ impl Group {
 
     /// Records a start time for the next round, if a query has tried to use a lease in this term. Called before the
     /// Raft core may start a round.
-    pub(super) fn note_round_if_used<S: Environment>(&mut self, context: &ShardContext<S>) {
+    pub(super) fn note_round_for_lease<S: Environment>(&mut self, context: &ShardContext<S>) {
         let leader = self.leader.as_ref().filter(|_| context.timing.has_leases());
         if leader.is_some_and(|it| !it.round_starts.starts.is_empty()) {
             self.note_round_start(context);
@@ -104,9 +107,11 @@ impl Group {
 
     /// Records the current time as the earliest start of the next round. Does nothing on a follower.
     fn note_round_start<S: Environment>(&mut self, context: &ShardContext<S>) {
-        if let (Some(leader), Some(next)) = (&mut self.leader, self.replica.next_round()) {
+        if let (Some(leader), Some(next_round)) = (&mut self.leader, self.replica.next_round()) {
             let spacing_ns = context.timing.election_ticks() * TICK_NS / LEASE_STARTS_MAX as u64;
-            leader.round_starts.note(next, context.now_ns, spacing_ns);
+            leader
+                .round_starts
+                .record(next_round, context.now_ns, spacing_ns);
         }
     }
 
@@ -163,9 +168,9 @@ mod tests {
     #[test]
     fn a_promise_is_shortened_by_early_ticks_and_by_drift() {
         let mut starts = RoundStarts::default();
-        starts.note(Round(4), 1_000 * MS, MS);
+        starts.record(Round(4), 1_000 * MS, MS);
         for (round, ticks, end_ms) in [(3, 30, 0), (4, 30, 1_243), (9, 5, 1_018), (4, 2, 1_000)] {
-            let end_ns = starts.sticky_until_ns(Round(round), Ticks::new(ticks));
+            let end_ns = starts.promise_end_ns(Round(round), Ticks::new(ticks));
             assert_eq!(end_ns, end_ms * MS);
         }
     }
@@ -174,11 +179,11 @@ mod tests {
     fn many_rounds_share_few_starts_and_none_is_too_late() {
         let mut starts = RoundStarts::default();
         for round in 1..=1_000 {
-            starts.note(Round(round), round * MS, 10 * MS);
+            starts.record(Round(round), round * MS, 10 * MS);
         }
         assert_eq!(starts.starts.len(), LEASE_STARTS_MAX);
         for round in 1..=1_000 {
-            let start_ms = starts.sticky_until_ns(Round(round), Ticks::new(0)) / MS;
+            let start_ms = starts.promise_end_ns(Round(round), Ticks::new(0)) / MS;
             assert!(start_ms <= round && (round < 700 || round < start_ms + 10));
         }
     }

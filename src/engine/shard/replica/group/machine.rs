@@ -31,7 +31,7 @@ use margay_wire::refusal::Refusal;
 pub(crate) struct MachineInstance {
     /// Whether the next deadline of a session or a timer may have moved closer. If so, `schedule_housekeeping` must
     /// compute that deadline again.
-    pub(super) are_sessions_dirty: bool,
+    pub(super) are_deadlines_dirty: bool,
     /// The conditions that make the next checkpoint due.
     pub(crate) triggers: CheckpointTriggers,
     /// Whether the machine is running, and if not, why. The machine's data is in `host`.
@@ -47,26 +47,27 @@ pub(crate) struct MachineInstance {
     /// diverged machine.
     pub(crate) chain: OwnChain,
     /// Statistics of the entries that took too long to apply.
-    pub(crate) slow: SlowEntries,
+    pub(crate) slow_entries: SlowEntries,
 }
 
 impl MachineInstance {
-    /// Wraps `host` as a running machine. `last` is the last index of the log, up to which the machine must replay.
+    /// Wraps `host` as a running machine. `last_index` is the last index of the log, up to which the machine must
+    /// replay.
     pub(super) fn new(
         host: Host,
         applied_configuration: (Index, Configuration),
-        last: Index,
+        last_index: Index,
     ) -> Self {
         Self {
-            are_sessions_dirty: true,
+            are_deadlines_dirty: true,
             triggers: CheckpointTriggers::default(),
             state: MachineState::Running,
-            backlog: Backlog::of_new_machine(host.applied_index(), last),
+            backlog: Backlog::of_new_machine(host.applied_index(), last_index),
             host,
             applied_configuration,
             loaded: None,
             chain: OwnChain::default(),
-            slow: SlowEntries::default(),
+            slow_entries: SlowEntries::default(),
         }
     }
 
@@ -132,9 +133,9 @@ impl Group {
         configuration: (Index, Configuration),
     ) {
         self.tail.time_max = self.tail.time_max.max(host.log_time());
-        let bytes_before = self.state_bytes();
+        let old_bytes = self.state_bytes();
         let machine = MachineInstance::new(host, configuration, self.replica.last_index());
-        let before = std::mem::replace(&mut self.machine, machine);
+        let old_machine = std::mem::replace(&mut self.machine, machine);
         // Only a group that was restored from a backup has a *seed*. Its machine is closed until an entry opens it.
         self.apply_seed();
         let is_open = |session| self.machine.host.session(session).is_some();
@@ -145,7 +146,7 @@ impl Group {
         self.on_new_machine(context);
         context.memory.on_new_machine(self);
         self.sync_log_clock(context);
-        context.drop_host(before.host, bytes_before);
+        context.drop_host(old_machine.host, old_bytes);
     }
 
     /// Called when the machine has stopped. A leader refuses its waiting commands with `StoppedMachine`. Other replicas
@@ -155,12 +156,12 @@ impl Group {
         context: &mut ShardContext<S>,
         stopped: Stopped,
     ) {
-        self.enter_state(context, MachineState::of(stopped));
+        self.stop_and_report(context, MachineState::from_stopped(stopped));
     }
 
     /// Calls `stop_serving` with `state`, which must not be `Running`. If the state is a problem that operators should
     /// know about, also writes a line to the node's diagnostic log.
-    pub(crate) fn enter_state<S: Environment>(
+    pub(crate) fn stop_and_report<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         state: MachineState,
@@ -171,7 +172,7 @@ impl Group {
         self.stop_serving(context, state);
     }
 
-    /// Puts the machine into `state`, which must not be `Running`, and stops serving clients. Unlike `enter_state`,
+    /// Puts the machine into `state`, which must not be `Running`, and stops serving clients. Unlike `stop_and_report`,
     /// this does not report the state to operators.
     pub(crate) fn stop_serving<S: Environment>(
         &mut self,
@@ -236,11 +237,11 @@ impl<S: Environment> ShardContext<S> {
     /// For a large state, this first takes a snapshot (`freeze`) that shares the host's data. Dropping the host then
     /// only releases references. The snapshot is dropped on another thread, which frees the data.
     pub(crate) fn drop_host(&mut self, mut host: Host, bytes: u64) {
-        let frozen =
+        let snapshot =
             (bytes >= INLINE_DROP_BYTES_MAX).then(|| (host.freeze(), host.live().cloned()));
         self.dismantle(&mut host);
         drop(host);
-        self.drop_in_background(frozen, bytes);
+        self.drop_in_background(snapshot, bytes);
     }
 
     /// Drops `value`, whose size is about `bytes`. A large value is dropped on another thread.

@@ -42,7 +42,7 @@ pub(crate) enum MachineState {
 impl MachineState {
     /// Chooses the variant that fits `stopped`. [`Stopped`] belongs to the public API and has no field for these
     /// states, so they are inferred from its contents. The result is never `Running` or `EntriesLost`.
-    pub(crate) fn of(stopped: Stopped) -> Self {
+    pub(crate) fn from_stopped(stopped: Stopped) -> Self {
         match Box::new(stopped) {
             it if it.awaits_state() => Self::AwaitingState(it),
             it if it.is_being_built() => Self::BeingBuilt(it),

@@ -33,7 +33,7 @@ pub(super) struct Members {
 
 impl Members {
     /// Copies the members of `configuration`.
-    pub(crate) fn of(configuration: &Configuration) -> Self {
+    pub(crate) fn from_configuration(configuration: &Configuration) -> Self {
         let mut members = configuration
             .members()
             .map(|member| (member.number, member.node));
@@ -58,7 +58,7 @@ impl Members {
     pub(super) fn update(&mut self, configuration: &Configuration) {
         *self = Self {
             unknown_sender: self.unknown_sender,
-            ..Self::of(configuration)
+            ..Self::from_configuration(configuration)
         };
     }
 
@@ -158,13 +158,13 @@ impl Group {
     /// Returns whether this replica may process a message that arrived from `node`. That requires:
     ///
     /// * The message is addressed to this replica.
-    /// * On `node`, the group id refers to the same group as here. `PeerStamps::is_same` decides that.
+    /// * On `node`, the group id refers to the same group as here. `PeerStamps::is_trusted` decides that.
     /// * If the sender is a known member, `node` is that member's node.
     ///
     /// A replica that is behind may not know the sender yet. It then accepts the message, and stores the sender's node
     /// in `unknown_sender`, so that it can respond.
-    pub(crate) fn accepts(&mut self, envelope: &Envelope, node: NodeId) -> bool {
-        if envelope.to != self.replica.number() || !self.stamps.is_same(node) {
+    pub(crate) fn accept_message(&mut self, envelope: &Envelope, node: NodeId) -> bool {
+        if envelope.to != self.replica.number() || !self.stamps.is_trusted(node) {
             return false;
         }
         let known = self.members.node_of(envelope.from);
@@ -176,7 +176,7 @@ impl Group {
 
     /// Returns the member to which a message from `from` is attributed. That is `from` itself, unless a mutation test
     /// is injecting a bug. The bug attributes the message to the first member on the sender's node.
-    pub(crate) fn counted_as(&self, from: ReplicaNumber) -> ReplicaNumber {
+    pub(crate) fn attributed_sender(&self, from: ReplicaNumber) -> ReplicaNumber {
         if !mutant::is(Mutant::CountedByNode) {
             return from;
         }
@@ -194,7 +194,7 @@ mod tests {
     use margay_raft::Member;
 
     #[test]
-    fn a_member_lives_where_the_configuration_says() {
+    fn node_of_agrees_with_the_configuration() {
         let member = |number, node| Member {
             number: ReplicaNumber::new(number),
             node: NodeId::new(node),
@@ -206,7 +206,7 @@ mod tests {
                 learners: (7..7 + learners).map(|number| member(number, 8)).collect(),
                 ..Configuration::default()
             };
-            let members = Members::of(&configuration);
+            let members = Members::from_configuration(&configuration);
             for number in 0..30 {
                 let number = ReplicaNumber::new(number);
                 assert_eq!(members.node_of(number), configuration.node_of(number));

@@ -91,7 +91,7 @@ pub(crate) struct Group {
     /// Whether the group is already scheduled for the shard's next round of periodic tasks.
     pub(super) next_visit: NextVisit,
     /// The last tick of the shard's clock that the Raft core has processed.
-    counted_tick: u64,
+    processed_tick: u64,
     /// The tick at which the group's *alarm* fires, or `u64::MAX` if no alarm is set. The alarm lets the Raft core
     /// process the elapsed ticks.
     alarm_tick: u64,
@@ -156,9 +156,9 @@ impl Group {
             ready_flags: ReadyFlags::default(),
             load_state: LoadState::Idle,
             next_visit: NextVisit::default(),
-            counted_tick: 0,
+            processed_tick: 0,
             alarm_tick: u64::MAX,
-            members: Members::of(replica.configuration()),
+            members: Members::from_configuration(replica.configuration()),
             stamps: PeerStamps::of(&identity),
             reads: Reads::default(),
             checkpoints: Checkpoints::new(host.rules() > Rules::FIRST),
@@ -195,7 +195,7 @@ impl Group {
     fn deactivate<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
         self.end_leadership(context, None);
-        self.end_reads(context);
+        self.refuse_all_reads(context);
         self.evict_listeners(context, &Refusal::UnknownAttachment, |_| true);
         self.checkpoints.stop_encoder();
         context.attachments.on_replica_ended(group);
@@ -203,7 +203,7 @@ impl Group {
         context.housekeeping.forget(group, self.sessions_due_ns);
         self.next_visit = NextVisit::default();
         context.loads.forget(group);
-        context.deferred.forget(group);
+        context.deferred_reads.forget(group);
     }
 
     /// Sets this replica *aside* (quarantines it): the replica keeps its data, but no longer communicates with peers or

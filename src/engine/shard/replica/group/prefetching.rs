@@ -19,7 +19,7 @@ const PREFETCH_GROUPS_MIN: usize = 128;
 
 impl Group {
     /// Prefetches the parts of the group that every input to the Raft core needs.
-    fn prefetch_replica(&self) {
+    fn prefetch_for_core(&self) {
         prefetch(self);
         prefetch_ends(&self.listeners);
         prefetch_ends(&self.tail);
@@ -30,8 +30,8 @@ impl Groups {
     /// Prefetches what a group needs for `Group::step`, when it handles a message from a member or a completed write.
     #[inline]
     pub(crate) fn prefetch_for_step(&self, id: GroupId) {
-        if let Some(group) = self.cold_group(id) {
-            group.prefetch_replica();
+        if let Some(group) = self.group_to_prefetch(id) {
+            group.prefetch_for_core();
         }
     }
 
@@ -42,8 +42,8 @@ impl Groups {
         context: &ShardContext<S>,
         id: GroupId,
     ) {
-        if let Some(group) = self.cold_group(id) {
-            group.prefetch_replica();
+        if let Some(group) = self.group_to_prefetch(id) {
+            group.prefetch_for_core();
             prefetch_log(context, id, group);
         }
     }
@@ -55,8 +55,8 @@ impl Groups {
         context: &ShardContext<S>,
         id: GroupId,
     ) {
-        if let Some(group) = self.cold_group(id) {
-            group.prefetch_replica();
+        if let Some(group) = self.group_to_prefetch(id) {
+            group.prefetch_for_core();
             group.machine.host.prefetch(0);
             prefetch(&group.leader);
             prefetch_log(context, id, group);
@@ -88,7 +88,7 @@ impl Groups {
     /// Returns the group if it is worth prefetching, because it is probably not in the CPU cache. Returns `None` if it
     /// does not exist or the shard has too few groups.
     #[inline]
-    fn cold_group(&self, id: GroupId) -> Option<&Group> {
+    fn group_to_prefetch(&self, id: GroupId) -> Option<&Group> {
         if self.len() < PREFETCH_GROUPS_MIN {
             return None;
         }
@@ -100,7 +100,7 @@ impl Groups {
 /// wait for a cache miss.
 fn prefetch_log<S: Environment>(context: &ShardContext<S>, id: GroupId, group: &Group) {
     prefetch_ends(&group.machine.triggers);
-    if let Some(memory) = context.log.prefetch_target(id) {
-        prefetch(memory);
+    if let Some(log_state) = context.log.prefetch_target(id) {
+        prefetch(log_state);
     }
 }

@@ -53,7 +53,7 @@ impl Group {
         payload: &[u8],
     ) -> Result<(), Refusal> {
         let mut leader = self.require_serving()?;
-        let header = header_of(payload)?;
+        let header = decode_header(payload)?;
         if header.session != Some(attachment.session) {
             return Err(Refusal::BadRequest);
         }
@@ -66,7 +66,7 @@ impl Group {
             SequencePosition::Earlier => {
                 self.note_session_activity(context, session);
                 self.require_serving()?
-                    .on_duplicate(context, to, session, &header)
+                    .on_retry(context, to, session, &header)
             }
             SequencePosition::Gap { next } => Err(Refusal::NextIs { sequence: next }),
         }
@@ -82,7 +82,7 @@ impl Leader<'_> {
         to: Requester,
         payload: &[u8],
     ) -> Result<(), Refusal> {
-        let header = header_of(payload)?;
+        let header = decode_header(payload)?;
         if header.session.is_some() {
             return Err(Refusal::BadRequest);
         }
@@ -91,7 +91,12 @@ impl Leader<'_> {
         let (_, growth_bytes) = checked
             .filter(|_| self.machine.host.takes_loose_commands())
             .ok_or(Refusal::BadOperation)?;
-        self.append_with_growth(context, to, self.kind_of(&header)?, (payload, growth_bytes))?;
+        self.append_with_growth(
+            context,
+            to,
+            self.entry_kind_of(&header)?,
+            (payload, growth_bytes),
+        )?;
         self.state.backoff.on_accepted();
 
         Ok(())
@@ -140,7 +145,7 @@ impl Leader<'_> {
         // A client sends the operation `SKIP` to abandon a sequence number, which unblocks its later commands. So
         // `SKIP` only has to pass the basic admission check.
         if header.operation == SKIP {
-            self.admit_housekeeping(context, payload.len())?;
+            self.admit_entry(context, payload.len())?;
         } else {
             self.admit(context, header, payload.len())?;
         }
@@ -154,11 +159,16 @@ impl Leader<'_> {
             return Err(Refusal::WindowFull);
         }
         self.admit_output(session, &command, context.now_ns)?;
-        self.append_with_growth(context, to, self.kind_of(header)?, (payload, growth_bytes))?;
+        self.append_with_growth(
+            context,
+            to,
+            self.entry_kind_of(header)?,
+            (payload, growth_bytes),
+        )?;
         let output_bytes_max = command.cached_bytes_max;
         self.state
             .sequencing
-            .count(session, command.sequence, output_bytes_max);
+            .record(session, command.sequence, output_bytes_max);
         self.state.backoff.on_accepted();
 
         Ok(())
@@ -170,7 +180,7 @@ impl Leader<'_> {
     /// Such a command is refused while the group's cluster version (its *rules*) is older than `Rules::KEEPING`,
     /// because some members might be unable to keep the entry.
     #[inline]
-    fn kind_of(&self, command: &CommandView<'_>) -> Result<EntryKind, Refusal> {
+    fn entry_kind_of(&self, command: &CommandView<'_>) -> Result<EntryKind, Refusal> {
         let host = &self.machine.host;
         match host.keeps(command.operation) {
             false => Ok(EntryKind::CommandPlain),
@@ -180,7 +190,7 @@ impl Leader<'_> {
     }
 
     /// Appends an entry, and registers the request `to`, which is answered when the entry is applied.
-    pub(crate) fn append_for<S: Environment>(
+    pub(crate) fn append_for_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -190,8 +200,9 @@ impl Leader<'_> {
         self.append_with_growth(context, to, kind, (payload, 0))
     }
 
-    /// Works like `append_for`, for a command that needs `growth_bytes` of extra memory when it is applied. Refuses the
-    /// command if that memory is not available. While the command waits, its growth counts towards the bytes in flight.
+    /// Works like `append_for_request`, for a command that needs `growth_bytes` of extra memory when it is applied.
+    /// Refuses the command if that memory is not available. While the command waits, its growth counts towards the
+    /// bytes in flight.
     #[inline(always)]
     fn append_with_growth<S: Environment>(
         &mut self,
@@ -209,7 +220,7 @@ impl Leader<'_> {
         }
         let growth_bytes = growth_bytes.min(PROPOSAL_BYTES_MAX);
         if growth_bytes > 0 && !context.memory.admit_growth(growth_bytes as u64) {
-            return Err(self.overloaded(context.now_ns));
+            return Err(self.refuse_overloaded(context.now_ns));
         }
         let index = self.append(context, kind, payload)?;
 
@@ -228,7 +239,7 @@ impl Leader<'_> {
         kind: EntryKind,
         payload: &[u8],
     ) -> Result<Index, Refusal> {
-        if self.state.hold.blocks_appends(context.now_ns) {
+        if self.state.backup_hold.blocks_appends(context.now_ns) {
             return Err(Refusal::NotReady {
                 retry_after_ms: crate::limits::NOT_READY_RETRY_MS,
             });
@@ -255,7 +266,7 @@ impl Leader<'_> {
     /// client gets the cached output, or waits together with the original request. It is refused if a different command
     /// was applied under that number.
     #[cold]
-    fn on_duplicate<S: Environment>(
+    fn on_retry<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -296,7 +307,7 @@ impl Leader<'_> {
 /// Checks the size of a command, and decodes its header. The result also borrows the command's body, which stays
 /// encoded.
 #[inline(always)]
-fn header_of(payload: &[u8]) -> Result<CommandView<'_>, Refusal> {
+fn decode_header(payload: &[u8]) -> Result<CommandView<'_>, Refusal> {
     if payload.len() > COMMAND_BYTES_MAX {
         let bytes_max = u32::try_from(COMMAND_BYTES_MAX).expect("a limit below 4 GiB");
         return Err(Refusal::CommandTooLarge { bytes_max });

@@ -40,7 +40,7 @@ use margay_wire::refusal::Refusal;
 
 /// The factor that converts a staleness bound from milliseconds to nanoseconds. It is deliberately 10 % below
 /// 1,000,000, as a margin in case this node's clock runs slow.
-const AGE_NS_PER_MS: u64 = 900_000;
+const DISCOUNTED_NS_PER_MS: u64 = 900_000;
 
 /// An additional requirement of a query, besides its consistency level.
 #[derive(Clone, Copy, Debug)]
@@ -90,7 +90,7 @@ impl Group {
         } else {
             seen
         };
-        let wait_ms = context.timing.wait_ms(WAITING_READ_MS);
+        let wait_ms = context.timing.extended_ms(WAITING_READ_MS);
         let (age_ms_max, after, wait_ms) = match option {
             QueryOption::Plain => (None, None, wait_ms),
             QueryOption::MaxAge(age_ms) => (Some(age_ms), None, wait_ms),
@@ -103,7 +103,7 @@ impl Group {
             payload: query.payload.to_vec(),
             index: seen,
             after,
-            issued: match query.level {
+            last_command: match query.level {
                 QueryLevel::Causal => SequenceNumber::new(0),
                 QueryLevel::Sequential
                 | QueryLevel::BoundedLinearizable
@@ -115,12 +115,12 @@ impl Group {
         self.reads.bytes += pending.payload.len();
         match query.level {
             QueryLevel::Causal | QueryLevel::Sequential => {
-                self.answer_locally(context, pending, age_ms_max);
+                self.queue_local_query(context, pending, age_ms_max);
             }
-            QueryLevel::BoundedLinearizable => match self.index_by_lease(context) {
+            QueryLevel::BoundedLinearizable => match self.lease_read_index(context) {
                 Some(index) => {
                     let index = index.max(pending.index);
-                    self.answer_locally(context, PendingQuery { index, ..pending }, None);
+                    self.queue_local_query(context, PendingQuery { index, ..pending }, None);
                 }
                 None => self.request_read_index(context, pending),
             },
@@ -130,7 +130,7 @@ impl Group {
 
     /// Queues a query to be answered without contacting a quorum. Requests a read index instead if the query has the
     /// staleness bound `age_ms_max`, and no known read index is recent enough.
-    fn answer_locally<S: Environment>(
+    fn queue_local_query<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         mut pending: PendingQuery,
@@ -140,8 +140,8 @@ impl Group {
             // Read the clock instead of using the cached `context.now_ns`, because the process may have been suspended
             // since that was set.
             let now_ns = context.clock.now_ns();
-            let since_ns = now_ns.saturating_sub(u64::from(age_ms) * AGE_NS_PER_MS);
-            match self.reads.index_at(since_ns) {
+            let oldest_allowed_ns = now_ns.saturating_sub(u64::from(age_ms) * DISCOUNTED_NS_PER_MS);
+            match self.reads.index_covering(oldest_allowed_ns) {
                 Some(index) => pending.index = pending.index.max(index),
                 None => return self.request_read_index(context, pending),
             }
@@ -152,7 +152,7 @@ impl Group {
         let read = self.reads.next_id();
         self.reads
             .confirmed
-            .insert((pending.first_index(), read), pending);
+            .insert((pending.min_applied_index(), read), pending);
         self.mark_ready(context);
     }
 
@@ -160,7 +160,7 @@ impl Group {
     /// may learn of a commit only with the next append or heartbeat.
     pub(super) fn fetch_commit<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let read = self.reads.next_id();
-        self.call_core(context, |core, effects| core.read(read, effects));
+        self.step_and_mark_ready(context, |core, effects| core.read(read, effects));
     }
 
     /// Handles a client's request for the group's `Identity`. The client also wants to know whether the group's log has
@@ -185,10 +185,13 @@ impl Group {
             return Err(Refusal::Overloaded { retry_after_ms });
         }
         self.reads.bytes += payload.len();
-        let purpose = Purpose::Identity;
+        let purpose = Purpose::History;
         let to = Requester { purpose, ..to };
-        let pending =
-            PendingQuery::plain(to, context.now_ns, context.timing.wait_ms(WAITING_READ_MS));
+        let pending = PendingQuery::plain(
+            to,
+            context.now_ns,
+            context.timing.extended_ms(WAITING_READ_MS),
+        );
         self.request_read_index(context, PendingQuery { payload, ..pending });
         Ok(())
     }
@@ -198,16 +201,16 @@ impl Group {
     ///
     /// The replica first catches up with its leader. The client gets the local, unconfirmed map if that does not
     /// succeed in time, or if too many queries are waiting.
-    pub(crate) fn confirm_map<S: Environment>(
+    pub(crate) fn on_map_request<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
     ) {
         if !self.reads.has_capacity(0) {
-            context.deferred.maps.push(to);
+            context.deferred_reads.map_requests.push(to);
             return;
         }
-        let wait_ms = context.timing.wait_ms(MAP_CONFIRMATION_MS);
+        let wait_ms = context.timing.extended_ms(MAP_CONFIRMATION_MS);
         let pending = PendingQuery::plain(to, context.now_ns, wait_ms.min(MAP_CONFIRMATION_MS_MAX));
         self.request_read_index(context, pending);
     }
@@ -221,7 +224,7 @@ impl Group {
     ) {
         let read = self.reads.next_id();
         self.reads.unconfirmed.insert(read, pending);
-        self.call_core(context, |core, effects| core.read(read, effects));
+        self.step_and_mark_ready(context, |core, effects| core.read(read, effects));
     }
 
     /// Asks again for a read index for the map requests that were refused one, usually for lack of a leader. A request
@@ -229,13 +232,13 @@ impl Group {
     ///
     /// The local map is the last resort, because it may be outdated, for example on a node that has just started.
     pub(super) fn retry_map_requests<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        let waiting = std::mem::take(&mut self.reads.leaderless);
+        let waiting = std::mem::take(&mut self.reads.map_retries);
         if waiting.is_empty() {
             return;
         }
         for pending in waiting {
             if pending.deadline_ns <= context.now_ns {
-                context.deferred.maps.push(pending.to);
+                context.deferred_reads.map_requests.push(pending.to);
                 continue;
             }
             self.request_read_index(context, pending);
@@ -245,7 +248,7 @@ impl Group {
 
     /// Refuses all waiting queries. Called when the replica is shut down or quarantined. Also called before its machine
     /// is dropped from memory, or reset to an earlier state.
-    pub(crate) fn end_reads<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn refuse_all_reads<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.reads.refuse_all(self.head(), context);
     }
 
@@ -258,7 +261,7 @@ impl Group {
     ) {
         if let Some(pending) = self.reads.unconfirmed.remove(&read) {
             if pending.to.purpose.is_map() {
-                self.reads.leaderless.push(pending);
+                self.reads.map_retries.push(pending);
                 return;
             }
             self.reads.bytes -= pending.payload.len();

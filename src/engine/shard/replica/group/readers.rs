@@ -32,11 +32,11 @@ impl Group {
             self.fetch_commit(context);
         }
         let (attachment, applied) = self.validate_attach(attach)?;
-        let owner = self.check_owner(context, to.connection, attach.client)?;
-        if let (Some(owner), Some(mut leader)) = (owner, self.as_leader()) {
+        let new_owner = self.check_owner(context, to.connection, attach.client)?;
+        if let (Some(new_owner), Some(mut leader)) = (new_owner, self.as_leader()) {
             // The session has no logged *owner* (the authenticated identity that may use it). On the leader, a reader's
             // connection can also send commands, so log the owner first, and make the client retry.
-            leader.append_ownership(context, attach.client, owner)?;
+            leader.append_ownership(context, attach.client, new_owner)?;
             let retry_after_ms = NOT_READY_RETRY_MS;
             return Err(Refusal::NotReady { retry_after_ms });
         }
@@ -112,7 +112,7 @@ impl Group {
         };
         state.notified_commit = commit;
         let members = self.replica.configuration().members();
-        let members = members.filter(|member| self.listeners.has_any_at(member.node));
+        let members = members.filter(|member| self.listeners.has_listener_on(member.node));
         for to in members.map(|it| it.number).collect::<Vec<ReplicaNumber>>() {
             self.step(context, |core, effects| core.send_commit_index(to, effects));
         }

@@ -39,7 +39,7 @@ pub(crate) struct PendingQuery {
     /// becomes an ordinary query.
     pub(super) after: Option<Index>,
     /// The sequence number up to which the session's commands must be applied.
-    pub(super) issued: SequenceNumber,
+    pub(super) last_command: SequenceNumber,
     pub(super) arrived_ns: u64,
     pub(super) deadline_ns: u64,
 }
@@ -55,20 +55,20 @@ impl PendingQuery {
             payload: Vec::new(),
             index: Index::ZERO,
             after: None,
-            issued: SequenceNumber::new(0),
+            last_command: SequenceNumber::new(0),
             arrived_ns: now_ns,
             deadline_ns: now_ns + wait_ms * 1_000_000,
         }
     }
 
     /// Returns the lowest applied index at which the query can be answered.
-    pub(super) fn first_index(&self) -> Index {
-        let later = self.after.map_or(0, |it| it.number().saturating_add(1));
-        self.index.max(Index::new(later))
+    pub(super) fn min_applied_index(&self) -> Index {
+        let after_next = self.after.map_or(0, |it| it.number().saturating_add(1));
+        self.index.max(Index::new(after_next))
     }
 
-    /// Returns whether the machine has applied `index`, and the session's commands up to `issued`. The second condition
-    /// is waived if the session has ended. The deadline is not considered.
+    /// Returns whether the machine has applied `index`, and the session's commands up to `last_command`. The second
+    /// condition is waived if the session has ended. The deadline is not considered.
     fn is_due(&self, host: &Host) -> bool {
         if host.applied_index() < self.index {
             return false;
@@ -78,12 +78,12 @@ impl PendingQuery {
         }
         let Some(session) = self
             .session
-            .filter(|_| self.issued > SequenceNumber::new(0))
+            .filter(|_| self.last_command > SequenceNumber::new(0))
         else {
             return true;
         };
         host.session(session)
-            .is_none_or(|view| view.applied >= self.issued)
+            .is_none_or(|view| view.applied >= self.last_command)
     }
 }
 
@@ -100,20 +100,20 @@ pub(crate) struct Reads {
     pub(super) unconfirmed: BTreeMap<ReadId, PendingQuery>,
     /// The requests for the map for which the Raft core refused a read index, usually for lack of a leader. They are
     /// retried periodically.
-    pub(super) leaderless: Vec<PendingQuery>,
+    pub(super) map_retries: Vec<PendingQuery>,
     /// The total size of the payloads of all waiting queries.
     pub(super) bytes: usize,
     /// The number of the last `ReadId` that was handed out.
-    last: u64,
+    last_id: u64,
     /// The leader's commit index as last reported to this replica. A heartbeat always updates it. An append updates it
     /// only if its commit index is beyond the local commit index.
     pub(super) leader_commit: Index,
     /// The arrival time and the read index of the newest query that a quorum has confirmed. The state at that index
     /// includes everything that was committed by that time. So later queries that accept some staleness can reuse the
     /// index.
-    confirmed_last: Option<(u64, Index)>,
+    newest_confirmed: Option<(u64, Index)>,
     /// The highest `ReadId` that the Raft core has confirmed.
-    last_ready: u64,
+    last_confirmed_id: u64,
 }
 
 impl Reads {
@@ -124,7 +124,7 @@ impl Reads {
 
     /// Returns the number of waiting queries.
     pub(crate) fn count(&self) -> usize {
-        self.unconfirmed.len() + self.leaderless.len() + self.confirmed.len()
+        self.unconfirmed.len() + self.map_retries.len() + self.confirmed.len()
     }
 
     /// Returns whether one more query with a payload of `bytes` may wait.
@@ -133,24 +133,24 @@ impl Reads {
     }
 
     pub(super) fn next_id(&mut self) -> ReadId {
-        self.last += 1;
-        ReadId(self.last)
+        self.last_id += 1;
+        ReadId(self.last_id)
     }
 
     /// Called when the Raft core has confirmed `index` as the read index for `read`.
     pub(super) fn on_ready(&mut self, read: ReadId, index: Index) {
-        self.last_ready = self.last_ready.max(read.0);
+        self.last_confirmed_id = self.last_confirmed_id.max(read.0);
         if let Some(mut pending) = self.unconfirmed.remove(&read) {
-            self.confirmed_last = self.confirmed_last.max(Some((pending.arrived_ns, index)));
+            self.newest_confirmed = self.newest_confirmed.max(Some((pending.arrived_ns, index)));
             pending.index = pending.index.max(index);
             self.confirmed
-                .insert((pending.first_index(), read), pending);
+                .insert((pending.min_applied_index(), read), pending);
         }
     }
 
     /// Returns an index that covers everything that was committed at `time_ns`, if such an index is known.
-    pub(super) fn index_at(&self, time_ns: u64) -> Option<Index> {
-        let (arrived_ns, index) = self.confirmed_last?;
+    pub(super) fn index_covering(&self, time_ns: u64) -> Option<Index> {
+        let (arrived_ns, index) = self.newest_confirmed?;
         (arrived_ns >= time_ns).then_some(index)
     }
 
@@ -167,10 +167,10 @@ impl Reads {
         }
         let end = (host.applied_index().next(), ReadId(0));
         let mut since_ns = context.clock.now_ns();
-        let mut next = (Index::ZERO, ReadId(0));
-        while let Some((&key, pending)) = self.confirmed.range(next..end).next() {
+        let mut cursor = (Index::ZERO, ReadId(0));
+        while let Some((&key, pending)) = self.confirmed.range(cursor..end).next() {
             // Continue after this key, because a skipped query stays in the map.
-            next = (key.0, ReadId(key.1.0 + 1));
+            cursor = (key.0, ReadId(key.1.0 + 1));
             if !pending.is_due(host) {
                 continue;
             }
@@ -180,7 +180,7 @@ impl Reads {
                 .outbox
                 .has_capacity(pending.to.connection, OUTPUT_BYTES_MAX)
             {
-                context.deferred.is_blocked = true;
+                context.deferred_reads.is_blocked = true;
                 continue;
             }
             let Some(pending) = self.confirmed.remove(&key) else {
@@ -202,13 +202,16 @@ impl Reads {
     /// Turns the long polls whose deadline has passed at `now_ns` into ordinary queries, with the new deadline
     /// `deadline_ns`. Returns whether one of them is in `confirmed`, and so may be ready to be answered.
     fn end_long_polls(&mut self, now_ns: u64, deadline_ns: u64) -> bool {
-        let is_over = |it: &PendingQuery| it.after.is_some() && it.deadline_ns <= now_ns;
+        let is_expired_poll = |it: &PendingQuery| it.after.is_some() && it.deadline_ns <= now_ns;
         let plain = |it: &mut PendingQuery| (it.after, it.deadline_ns) = (None, deadline_ns);
         self.unconfirmed
             .values_mut()
-            .filter(|it| is_over(it))
+            .filter(|it| is_expired_poll(it))
             .for_each(plain);
-        let ended: Vec<_> = self.confirmed.extract_if(.., |_, it| is_over(it)).collect();
+        let ended: Vec<_> = self
+            .confirmed
+            .extract_if(.., |_, it| is_expired_poll(it))
+            .collect();
         let has_any = !ended.is_empty();
         for ((_, read), mut pending) in ended {
             plain(&mut pending);
@@ -228,11 +231,11 @@ impl Reads {
         head: ResponseHead,
         context: &mut ShardContext<S>,
     ) {
-        let maps = std::mem::take(&mut self.leaderless);
+        let map_requests = std::mem::take(&mut self.map_retries);
         context
-            .deferred
-            .maps
-            .extend(maps.into_iter().map(|it| it.to));
+            .deferred_reads
+            .map_requests
+            .extend(map_requests.into_iter().map(|it| it.to));
         self.refuse_until(u64::MAX, head, context);
     }
 
@@ -270,14 +273,14 @@ impl Group {
         context: &mut ShardContext<S>,
     ) -> ReadId {
         let read = self.reads.next_id();
-        self.call_core(context, |core, effects| core.read(read, effects));
+        self.step_and_mark_ready(context, |core, effects| core.read(read, effects));
         read
     }
 
     /// Returns whether a quorum has responded to the round with the id `read`, or to a later round. That proves
     /// leadership only if this replica has been the leader ever since it called `ask_for_round`.
     pub(crate) fn is_round_answered(&self, read: ReadId) -> bool {
-        self.reads.last_ready >= read.0
+        self.reads.last_confirmed_id >= read.0
     }
 }
 
@@ -289,7 +292,7 @@ impl Task for Reads {
     }
 
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
-        let wait_ns = context.timing.wait_ms(WAITING_READ_MS) * 1_000_000;
+        let wait_ns = context.timing.extended_ms(WAITING_READ_MS) * 1_000_000;
         if group
             .reads
             .end_long_polls(context.now_ns, context.now_ns + wait_ns)
@@ -305,7 +308,7 @@ impl Task for Reads {
 #[derive(Debug, Default)]
 pub(crate) struct DeferredReads {
     /// The requests for the map. They are answered together, at the end of the current iteration of the event loop.
-    pub(super) maps: Vec<Requester>,
+    pub(super) map_requests: Vec<Requester>,
     /// Whether the current group has skipped a query because the connection's send buffer was full. `note_blocked`
     /// resets it.
     is_blocked: bool,
@@ -314,8 +317,8 @@ pub(crate) struct DeferredReads {
 }
 
 impl DeferredReads {
-    pub(crate) fn take_maps(&mut self) -> Vec<Requester> {
-        std::mem::take(&mut self.maps)
+    pub(crate) fn take_map_requests(&mut self) -> Vec<Requester> {
+        std::mem::take(&mut self.map_requests)
     }
 
     pub(crate) fn take_blocked(&mut self) -> Vec<GroupId> {
@@ -342,8 +345,8 @@ fn refuse<S: Environment>(
     refusal: &Refusal,
 ) {
     match to.purpose {
-        Purpose::Map(..) => context.deferred.maps.push(to),
-        Purpose::Output | Purpose::Open | Purpose::Close | Purpose::Identity => {
+        Purpose::Map(..) => context.deferred_reads.map_requests.push(to),
+        Purpose::Output | Purpose::Open | Purpose::Close | Purpose::History => {
             context.refuse(to, head, refusal)
         }
     }
@@ -358,10 +361,13 @@ fn answer<S: Environment>(
 ) {
     if let Purpose::Map(fields, _) = pending.to.purpose {
         let (purpose, to) = (Purpose::Map(fields, Freshness::Confirmed), pending.to);
-        context.deferred.maps.push(Requester { purpose, ..to });
+        context
+            .deferred_reads
+            .map_requests
+            .push(Requester { purpose, ..to });
         return;
     }
-    if pending.to.purpose == Purpose::Identity {
+    if pending.to.purpose == Purpose::History {
         let (index, events) = (host.applied_index(), 0);
         let head = ResponseHead {
             term,
@@ -370,10 +376,10 @@ fn answer<S: Environment>(
         };
         return context.answer(pending.to, head, &pending.payload);
     }
-    let gone = pending
+    let session_refusal = pending
         .session
         .and_then(|id| ended_session_refusal(host, id));
-    if let Some(refusal) = gone {
+    if let Some(refusal) = session_refusal {
         let head = ResponseHead {
             term,
             index: host.applied_index(),

@@ -97,10 +97,10 @@ impl ReadyList {
         self.spare = list;
     }
 
-    /// Puts `left`, the groups that were not served in this turn, at the front of the apply list. They then precede the
-    /// groups that were served and have more work.
-    pub(crate) fn put_first(&mut self, left: &[GroupId]) {
-        self.to_apply.splice(..0, left.iter().copied());
+    /// Puts `unserved`, the groups that were not served in this turn, at the front of the apply list. They then precede
+    /// the groups that were served and have more work.
+    pub(crate) fn put_first(&mut self, unserved: &[GroupId]) {
+        self.to_apply.splice(..0, unserved.iter().copied());
     }
 }
 

@@ -31,12 +31,12 @@ pub(crate) struct Renewals {
     /// confirmed once the session has been refreshed at or after that time.
     waiting: BTreeMap<SessionId, SmallVec<[(LogTime, Requester); WAITING_RENEWALS_MAX]>>,
     /// The log time at which this leader last prepared a refresh entry.
-    refreshed: Option<LogTime>,
+    last_refresh: Option<LogTime>,
 }
 
 impl Renewals {
     pub(super) fn on_refresh(&mut self, now: LogTime) {
-        self.refreshed = Some(now);
+        self.last_refresh = Some(now);
     }
 
     /// Removes all waiting renewals, and returns only the newest of each session. The client needs no separate response
@@ -46,12 +46,12 @@ impl Renewals {
         waiting.filter_map(|requests| requests.last().map(|(_, to)| *to))
     }
 
-    fn enqueue(&mut self, session: SessionId, since: LogTime, to: Requester) {
+    fn enqueue(&mut self, session: SessionId, refresh_needed_at: LogTime, to: Requester) {
         let requests = self.waiting.entry(session).or_default();
         // If the list is full, replace the newest request. The older requests stay, because they will be confirmed
         // soonest.
         requests.truncate(WAITING_RENEWALS_MAX - 1);
-        requests.push((since, to));
+        requests.push((refresh_needed_at, to));
     }
 }
 
@@ -69,17 +69,19 @@ impl Group {
         // The session is missing only if it has ended. That also detached it from its connections, so report an unknown
         // attachment.
         let view = host.session(session).ok_or(Refusal::UnknownAttachment)?;
-        let since = state.clock.now(context.observed).plus_ns(1);
-        state.keep_alives.on_heard(host, session, since);
-        let parts = match renew.is_urgent {
+        let refresh_needed_at = state.clock.now(context.observed_time).plus_ns(1);
+        state.keep_alives.on_heard(host, session, refresh_needed_at);
+        let divisor = match renew.is_urgent {
             true => URGENT_REFRESH_DIVISOR,
             false => REFRESH_DIVISOR,
         };
-        let last = state.renewals.refreshed;
-        let due = last.map_or(since, |last| last.plus_ns(view.timeout_ns / parts));
-        state.keep_alives.hasten(due.max(since));
-        state.renewals.enqueue(session, since, to);
-        self.machine.are_sessions_dirty = true;
+        let last = state.renewals.last_refresh;
+        let due = last.map_or(refresh_needed_at, |last| {
+            last.plus_ns(view.timeout_ns / divisor)
+        });
+        state.keep_alives.hasten(due.max(refresh_needed_at));
+        state.renewals.enqueue(session, refresh_needed_at, to);
+        self.machine.are_deadlines_dirty = true;
         self.schedule_housekeeping(context);
         Ok(())
     }
@@ -97,7 +99,8 @@ impl Leader<'_> {
                 }
                 return false;
             };
-            let confirmed = requests.partition_point(|(since, _)| *since <= view.refreshed);
+            let confirmed = requests
+                .partition_point(|(refresh_needed_at, _)| *refresh_needed_at <= view.refreshed);
             if let Some((_, to)) = requests.drain(..confirmed).next_back() {
                 let events = view.event_counter;
                 context.answer(to, ResponseHead { events, ..head }, &[]);

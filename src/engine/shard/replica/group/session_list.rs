@@ -31,7 +31,7 @@ impl Leader<'_> {
 
     /// Appends an entry that revokes a session. The operator gets the response when the entry is applied. Refuses the
     /// request if the group's cluster version (its *rules*) is too old to support revocation.
-    pub(crate) fn expire_session<S: Environment>(
+    pub(crate) fn revoke_session<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         to: Requester,
@@ -70,10 +70,10 @@ impl Leader<'_> {
         context: &ShardContext<S>,
         listed: &ListedSession,
     ) -> SessionRow {
-        let (view, now) = (listed.view, self.state.clock.now(context.observed));
-        let unlogged = self.state.keep_alives.heard_at(listed.id);
-        let heard = unlogged.map_or(listed.heard, |it| it.max(listed.heard));
-        let end = view.refreshed.plus_ns(view.timeout_ns);
+        let (view, now) = (listed.view, self.state.clock.now(context.observed_time));
+        let unlogged_heard_at = self.state.keep_alives.heard_at(listed.id);
+        let heard_at = unlogged_heard_at.map_or(listed.heard, |it| it.max(listed.heard));
+        let expires_at = view.refreshed.plus_ns(view.timeout_ns);
         let mut connections = context.attachments.connections_of(self.id(), listed.id);
         let mut row = SessionRow::default();
         row.session = listed.id;
@@ -82,10 +82,10 @@ impl Leader<'_> {
             .find_map(|it| context.origins.address_of(it))
             .map(str::to_owned);
         row.timeout_ms = view.timeout_ns / NS_PER_MS;
-        row.silent_ms = now.number().saturating_sub(heard.number()) / NS_PER_MS;
+        row.silent_ms = now.number().saturating_sub(heard_at.number()) / NS_PER_MS;
         row.pending_events = view.event_counter - view.events_received;
         row.pending_outputs = view.applied.next().number() - view.acknowledged_below.number();
-        let left_ns = end.number().saturating_sub(now.number());
+        let left_ns = expires_at.number().saturating_sub(now.number());
         row.ends_in_ms = listed.is_revoked.then_some(left_ns.div_ceil(NS_PER_MS));
         row
     }

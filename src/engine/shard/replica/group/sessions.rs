@@ -35,7 +35,7 @@ const NOT_READY: Refusal = Refusal::NotReady {
 };
 
 /// A new leader is *late* if it takes longer than this from appending the first entry of its term to applying it. A
-/// late leader delays the expiry of sessions (see `on_term_applied`). The value is a quarter of the shortest session
+/// late leader delays the expiry of sessions (see `on_no_op_applied`). The value is a quarter of the shortest session
 /// timeout.
 const LATE_TERM_NS: u64 = SESSION_TIMEOUT_MS_MIN as u64 * 1_000_000 / 4;
 
@@ -185,7 +185,7 @@ impl Group {
     ) -> Result<(), Code> {
         let mut leader = self.as_leader().ok_or(Code::NotLeader)?;
         leader.note_keep_alive(context, attachment.session, item)?;
-        self.machine.are_sessions_dirty = true;
+        self.machine.are_deadlines_dirty = true;
         self.schedule_housekeeping(context);
         Ok(())
     }
@@ -199,9 +199,9 @@ impl Group {
         let Some(state) = &mut self.leader else {
             return;
         };
-        let now = state.clock.now(context.observed);
+        let now = state.clock.now(context.observed_time);
         if state.keep_alives.on_heard(&self.machine.host, session, now) {
-            self.machine.are_sessions_dirty = true;
+            self.machine.are_deadlines_dirty = true;
             self.schedule_housekeeping(context);
         }
     }
@@ -231,12 +231,12 @@ impl Group {
     /// Updates the time at which the shard calls `maintain_sessions`, if that work may have become due sooner. Also
     /// schedules the group's other periodic tasks, if one is due.
     pub(crate) fn schedule_housekeeping<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if std::mem::take(&mut self.machine.are_sessions_dirty) {
-            let at = self.sessions_due(context.observed.ns());
+        if std::mem::take(&mut self.machine.are_deadlines_dirty) {
+            let at = self.sessions_due(context.observed_time.ns());
             if at < self.sessions_due_ns {
                 context
                     .housekeeping
-                    .set_time(self.id(), self.sessions_due_ns, at);
+                    .set_due_time(self.id(), self.sessions_due_ns, at);
                 self.sessions_due_ns = at;
             }
         }
@@ -246,10 +246,10 @@ impl Group {
     /// Returns whether this replica is a serving leader that may append a *housekeeping entry*. That is an entry for
     /// which no client waits, such as an expiry. Returns `false` while the previous housekeeping entry is unapplied,
     /// because its outcome is not known yet.
-    pub(crate) fn may_maintain(&self) -> bool {
+    pub(crate) fn may_append_housekeeping(&self) -> bool {
         let applied = self.machine.host.applied_index();
-        let is_free = |state: &LeaderState| state.housekeeping <= applied;
-        self.leader_state().is_some_and(is_free)
+        let is_previous_applied = |state: &LeaderState| state.last_housekeeping <= applied;
+        self.leader_state().is_some_and(is_previous_applied)
             && self.has_applied_own_term()
             && self.machine.state.is_running()
             && !self.is_set_aside()
@@ -264,10 +264,13 @@ impl Group {
         let expiry = self.machine.host.next_due();
         let due = [
             state.keep_alives.due_at(),
-            expiry.map(|it| it.max(state.expires_from)),
+            expiry.map(|it| it.max(state.no_expiry_before)),
         ];
-        let due = due.into_iter().flatten().filter(|_| self.may_maintain());
-        let due = due.chain(self.tick_due()).min();
+        let due = due
+            .into_iter()
+            .flatten()
+            .filter(|_| self.may_append_housekeeping());
+        let due = due.chain(self.tick_entry_due()).min();
         due.map_or(housekeeping::NEVER, |due| {
             state.clock.observed_at(due).max(observed_ns + 1)
         })
@@ -280,14 +283,14 @@ impl Group {
     /// expiry.
     pub(crate) fn maintain_sessions<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.sessions_due_ns = housekeeping::NEVER;
-        if self.may_maintain() && !self.is_holding(context) {
+        if self.may_append_housekeeping() && !self.is_holding(context) {
             self.advance_ticks(context);
             if let Some(mut leader) = self.as_leader() {
                 leader.refresh_and_expire(context);
             }
         }
         self.append_due_tick(context);
-        self.machine.are_sessions_dirty = true;
+        self.machine.are_deadlines_dirty = true;
         self.schedule_housekeeping(context);
     }
 }
@@ -312,9 +315,9 @@ impl Leader<'_> {
         if Open::is_keyed(open.attempt) {
             return self.check_keyed_open(open);
         }
-        let before = self.machine.host.session_of(open.client);
-        let before = before.and_then(|it| self.machine.host.listed_session(it));
-        if before.is_some_and(|it| it.is_revoked && it.view.attempt < open.attempt) {
+        let old_session = self.machine.host.session_of(open.client);
+        let old_session = old_session.and_then(|it| self.machine.host.listed_session(it));
+        if old_session.is_some_and(|it| it.is_revoked && it.view.attempt < open.attempt) {
             // An operator has revoked the client's previous session. The client cannot open a new session until the
             // machine has seen that session end.
             return Err(NOT_READY);
@@ -351,8 +354,8 @@ impl Leader<'_> {
         kind: EntryKind,
         payload: &[u8],
     ) -> Result<(), Refusal> {
-        self.admit_housekeeping(context, payload.len())?;
-        self.append_for(context, to, kind, payload)
+        self.admit_entry(context, payload.len())?;
+        self.append_for_request(context, to, kind, payload)
     }
 
     /// Returns the sequence number that the session's next command must have. `applied` is the number of its last
@@ -388,7 +391,7 @@ impl Leader<'_> {
         let acknowledged_below = item.acknowledged_below.min(view.applied.next());
         let acknowledged_below = acknowledged_below.max(SequenceNumber::new(1));
         let refresh = Refresh::new(session, acknowledged_below, item.events_received);
-        let now = self.state.clock.now(context.observed);
+        let now = self.state.clock.now(context.observed_time);
         self.state
             .keep_alives
             .on_keep_alive(&self.machine.host, refresh, now);
@@ -403,13 +406,13 @@ impl Leader<'_> {
     ///
     /// Called for each no-op entry that the leader applies. The last call is for its own term, and overrides the
     /// others.
-    pub(super) fn on_term_applied<S: Environment>(&mut self, context: &ShardContext<S>) {
-        let now = self.state.clock.now(context.observed);
+    pub(super) fn on_no_op_applied<S: Environment>(&mut self, context: &ShardContext<S>) {
+        let now = self.state.clock.now(context.observed_time);
         let is_late = self.machine.host.log_time().plus_ns(LATE_TERM_NS) < now;
         self.state.serving_since = is_late.then_some(now);
         if self.machine.host.rules() >= Rules::READERS {
             self.state.keep_alives.hasten(now);
-            self.state.expires_from = now.plus_ns(TERM_GRACE_NS);
+            self.state.no_expiry_before = now.plus_ns(TERM_GRACE_NS);
         }
     }
 
@@ -420,9 +423,9 @@ impl Leader<'_> {
         if let Some(callback) = self.state.skips.take_repeat() {
             return self.append_housekeeping(context, EntryKind::Skip, callback.as_bytes());
         }
-        let now = self.state.clock.now(context.observed);
+        let now = self.state.clock.now(context.observed_time);
         let is_due = self.state.keep_alives.due_at().is_some_and(|at| at <= now);
-        if (is_due && !self.try_refresh(context, now)) || now < self.state.expires_from {
+        if (is_due && !self.try_refresh(context, now)) || now < self.state.no_expiry_before {
             return;
         }
         let mut due = Vec::new();
@@ -432,16 +435,16 @@ impl Leader<'_> {
             &self.state.keep_alives,
             &mut due,
         );
-        if let Some(since) = self.state.serving_since {
+        if let Some(serving_from) = self.state.serving_since {
             // This leader was late. Extend each session by the time in which the leader could not serve, but no more.
             // If each late leader granted a full new timeout, a series of slow elections could postpone an expiry
             // forever.
-            let elected = self.state.clock.inherited();
+            let elected_at = self.state.clock.inherited();
             due.retain(|session| {
                 let listed = self.machine.host.listed_session(*session);
                 listed.map(|it| it.view).is_some_and(|it| {
-                    let waited_ns = since.since_ns(elected) + it.timeout_ns;
-                    it.refreshed.min(elected).plus_ns(waited_ns) <= now
+                    let extended_timeout_ns = serving_from.since_ns(elected_at) + it.timeout_ns;
+                    it.refreshed.min(elected_at).plus_ns(extended_timeout_ns) <= now
                 })
             });
         }
@@ -474,7 +477,7 @@ impl Leader<'_> {
         if !refreshes.is_empty()
             && let Ok(index) = self.append(context, EntryKind::Refresh, refreshes.as_bytes())
         {
-            self.state.refresh = index;
+            self.state.last_refresh = index;
         }
         self.state.renewals.on_refresh(now);
         // Some *renewals* (requests for proof that a session is alive) may be answerable already. An applied command
@@ -486,13 +489,13 @@ impl Leader<'_> {
     fn can_refresh<S: Environment>(&self, context: &mut ShardContext<S>) -> bool {
         let bytes_max = REFRESHES_PER_ENTRY_MAX * size_of::<Refresh>();
         !self.replica.is_transferring()
-            && !self.state.hold.blocks_appends(context.now_ns)
-            && self.admit_housekeeping(context, bytes_max).is_ok()
+            && !self.state.backup_hold.blocks_appends(context.now_ns)
+            && self.admit_entry(context, bytes_max).is_ok()
     }
 
-    /// Appends a housekeeping entry, and records its index for `may_maintain`. Does nothing if the log has no space or
-    /// the append is refused. A dropped expiry is not lost, because `Host::due_for_expiry` reports the session again
-    /// later.
+    /// Appends a housekeeping entry, and records its index for `may_append_housekeeping`. Does nothing if the log has
+    /// no space or the append is refused. A dropped expiry is not lost, because `Host::due_for_expiry` reports the
+    /// session again later.
     pub(crate) fn append_housekeeping<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -503,7 +506,7 @@ impl Leader<'_> {
             return;
         }
         if let Ok(index) = self.append(context, kind, payload) {
-            self.state.housekeeping = index;
+            self.state.last_housekeeping = index;
         }
     }
 }

@@ -32,7 +32,7 @@ impl Groups {
     }
 
     /// Returns the group that a peer's message is addressed to, or `None` if the message must be ignored. The message
-    /// must have arrived on the connection that carries this group's traffic, and must pass `Group::accepts`.
+    /// must have arrived on the connection that carries this group's traffic, and must pass `Group::accept_message`.
     #[inline]
     pub(crate) fn receiver_of<S: Environment>(
         &mut self,
@@ -42,6 +42,6 @@ impl Groups {
     ) -> Option<&mut Group> {
         let group = self.get_mut(&envelope.group)?.as_mut();
         let is_right_connection = context.peers.peer_of(peer.node, envelope.group) == peer;
-        (is_right_connection && group.accepts(envelope, peer.node)).then_some(group)
+        (is_right_connection && group.accept_message(envelope, peer.node)).then_some(group)
     }
 }

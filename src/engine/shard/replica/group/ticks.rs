@@ -14,30 +14,30 @@ impl Group {
     /// time.
     #[inline]
     pub(crate) fn advance_ticks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if self.counted_tick != context.alarms.tick() || self.quiescence.is_quiescent() {
-            self.catch_up_ticks(context);
+        if self.processed_tick != context.alarms.tick() || self.quiescence.is_quiescent() {
+            self.process_elapsed_ticks(context);
         }
     }
 
     /// The slow path of `advance_ticks`. A group that is *set aside* (quarantined) skips the ticks.
     #[inline(never)]
-    fn catch_up_ticks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    fn process_elapsed_ticks<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let tick = context.alarms.tick();
         if self.is_set_aside() {
-            self.counted_tick = tick;
+            self.processed_tick = tick;
             return;
         }
         if self.quiescence.is_quiescent() {
             self.wake(context);
         }
-        let behind = tick - self.counted_tick;
-        if behind == 0 {
+        let elapsed = tick - self.processed_tick;
+        if elapsed == 0 {
             return;
         }
-        self.counted_tick = tick;
+        self.processed_tick = tick;
         let mut effects = std::mem::take(&mut context.effects);
-        let behind = u32::try_from(behind).expect("alarms ring long before");
-        self.replica.advance(behind, &mut effects);
+        let elapsed = u32::try_from(elapsed).expect("alarms ring long before");
+        self.replica.advance(elapsed, &mut effects);
         if effects.is_empty() {
             // No timeout has fired, so the group's alarm is still correct.
             context.effects = effects;

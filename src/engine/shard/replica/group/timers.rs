@@ -29,17 +29,18 @@ const TICK_INTERVAL_NS_MAX: u64 = 60_000_000_000;
 impl Group {
     /// Returns the log time at which this leader must append its next tick entry. Returns `None` if none is needed, if
     /// this replica is not a serving leader, or while the previous tick entry is unapplied.
-    pub(crate) fn tick_due(&self) -> Option<LogTime> {
+    pub(crate) fn tick_entry_due(&self) -> Option<LogTime> {
         if mutant::is(Mutant::NoTicks) {
             return None;
         }
-        let time_due = self.time_tick_due()?;
+        let periodic_due = self.periodic_tick_due()?;
         let timer_due = self.machine.host.tick_due();
-        let due = timer_due.map_or(time_due, |due| due.min(time_due));
-        let is_free = self.leader_state()?.tick <= self.machine.host.applied_index();
-        let serves =
+        let due = timer_due.map_or(periodic_due, |due| due.min(periodic_due));
+        let is_previous_applied =
+            self.leader_state()?.last_tick_entry <= self.machine.host.applied_index();
+        let is_serving =
             self.has_applied_own_term() && self.machine.state.is_running() && !self.is_set_aside();
-        (is_free && serves).then_some(due)
+        (is_previous_applied && is_serving).then_some(due)
     }
 
     /// Returns the log time that an entry would get now, or `None` if this replica is not the leader.
@@ -47,17 +48,19 @@ impl Group {
         &self,
         context: &ShardContext<S>,
     ) -> Option<LogTime> {
-        self.leader_state().map(|it| it.clock.now(context.observed))
+        self.leader_state()
+            .map(|it| it.clock.now(context.observed_time))
     }
 
     /// Returns when the next periodic tick entry is due, or `None` if no timer or session needs it. The interval equals
     /// the time for which this leader had led at its last entry, so it doubles each time.
-    fn time_tick_due(&self) -> Option<LogTime> {
-        let (host, last) = (&self.machine.host, self.tail.time_max);
-        let led_ns = last.since_ns(self.leader_state()?.clock.inherited());
-        let are_sessions_waiting = host.rules() >= Rules::READERS && host.session_count() > 0;
-        (are_sessions_waiting || host.tick_due().is_some())
-            .then(|| last.plus_ns(led_ns.clamp(TICK_INTERVAL_NS_MIN, TICK_INTERVAL_NS_MAX)))
+    fn periodic_tick_due(&self) -> Option<LogTime> {
+        let (host, last_entry_time) = (&self.machine.host, self.tail.time_max);
+        let led_ns = last_entry_time.since_ns(self.leader_state()?.clock.inherited());
+        let has_aging_sessions = host.rules() >= Rules::READERS && host.session_count() > 0;
+        (has_aging_sessions || host.tick_due().is_some()).then(|| {
+            last_entry_time.plus_ns(led_ns.clamp(TICK_INTERVAL_NS_MIN, TICK_INTERVAL_NS_MAX))
+        })
     }
 
     /// Appends a tick entry if one is due.
@@ -66,17 +69,17 @@ impl Group {
     /// because timers may free space (see the module `cleanup`). Periodic tick entries are rare, and are not rationed.
     pub(super) fn append_due_tick<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now = self.log_time_now(context);
-        if self.tick_due().is_none_or(|due| Some(due) > now) {
+        if self.tick_entry_due().is_none_or(|due| Some(due) > now) {
             return;
         }
         self.advance_ticks(context);
         // Append no periodic tick entry while the entry that logs keep-alives is overdue. Advancing log time would
         // bring sessions closer to expiry, although their clients have sent keep-alives.
         let refresh_due = self.leader_state().and_then(|it| it.keep_alives.due_at());
-        let is_for_time =
-            self.time_tick_due() <= now && refresh_due.is_none_or(|due| Some(due) > now);
+        let is_periodic =
+            self.periodic_tick_due() <= now && refresh_due.is_none_or(|due| Some(due) > now);
         if let Some(mut leader) = self.as_leader()
-            && (is_for_time || leader.take_tick_for_timer(context))
+            && (is_periodic || leader.try_take_tick_entry(context))
         {
             leader.append_tick(context);
         }
@@ -87,10 +90,10 @@ impl Group {
     /// successor would have to store the entry before it could take over.
     pub(crate) fn tick_before_hand_over<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
-        if self.tick_due().is_some()
+        if self.tick_entry_due().is_some()
             && !context.peers.is_any_full()
             && let Some(mut leader) = self.as_leader()
-            && leader.state.clock.now(context.observed) > leader.tail.time_max
+            && leader.state.clock.now(context.observed_time) > leader.tail.time_max
         {
             leader.append_tick(context);
         }
@@ -99,10 +102,10 @@ impl Group {
 
 impl Leader<'_> {
     fn append_tick<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if self.admit_housekeeping(context, 0).is_ok()
+        if self.admit_entry(context, 0).is_ok()
             && let Ok(index) = self.append(context, EntryKind::Tick, &[])
         {
-            self.state.tick = index;
+            self.state.last_tick_entry = index;
         }
     }
 }

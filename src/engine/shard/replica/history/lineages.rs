@@ -29,12 +29,12 @@ pub(crate) fn on_lineage<S: Environment>(
     let Some(group) = groups.receiver_of(context, peer, &envelope) else {
         return;
     };
-    let before = group.replica.possible_losses().tail_deleted;
+    let deleted_before = group.replica.possible_losses().tail_deleted;
     group.step(context, |core, effects| {
         core.on_lineage(envelope.from, &message, effects);
     });
     let deleted = group.replica.possible_losses().tail_deleted;
-    if let Some(from) = deleted.filter(|_| deleted != before) {
+    if let Some(from) = deleted.filter(|_| deleted != deleted_before) {
         context
             .notices
             .push(Notice::of_deleted_tail(group.id(), from));
@@ -59,23 +59,23 @@ impl Group {
     }
 
     /// Returns whether the machine has stopped because its log is a mix of two diverged logs.
-    pub(crate) fn has_mixed_histories(&self) -> bool {
+    pub(crate) fn is_log_mixed(&self) -> bool {
         let stopped = self.machine.state.stopped();
         stopped.is_some_and(|stopped| stopped.reason == StopReason::WentBack)
     }
 
     /// Returns whether the replica's log is a mix, but the replica is not marked as split yet. Returns `false` while
     /// the cluster version (the *rules*) is too old to support that mark.
-    pub(crate) fn must_split<S: Environment>(&self, context: &ShardContext<S>) -> bool {
-        self.has_mixed_histories()
+    pub(crate) fn needs_split_mark<S: Environment>(&self, context: &ShardContext<S>) -> bool {
+        self.is_log_mixed()
             && self.replica.standing() != Standing::Split
             && context.versions.rules() >= Rules::HEALING
     }
 
-    /// Marks the replica as split if `must_split` holds. The mark needs the disk format of `Rules::HEALING`. Until that
-    /// format is in effect, this only requests it.
-    pub(crate) fn split_if_mixed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        if self.must_split(context) && context.format.request(Rules::HEALING) {
+    /// Marks the replica as split if `needs_split_mark` holds. The mark needs the disk format of `Rules::HEALING`.
+    /// Until that format is in effect, this only requests it.
+    pub(crate) fn mark_split_if_mixed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+        if self.needs_split_mark(context) && context.format.request(Rules::HEALING) {
             self.step(context, Replica::on_diverged_commits);
         }
     }
@@ -93,7 +93,7 @@ impl Group {
         );
         let (lineage, last) = (
             self.replica.lineage(),
-            self.entry_at(self.replica.last_index()),
+            self.position_at(self.replica.last_index()),
         );
         assert!(
             lineage.last().index <= last.index,

@@ -32,15 +32,15 @@ impl Group {
         entry: Index,
         step: RecoverStep,
     ) -> bool {
-        let runs = |member: MemberProgress| {
+        let has_entry_effect = |member: MemberProgress| {
             // `sticky_ticks` is `None` until the member has reported it in a response to this leader.
-            let is_heard = member.sticky_ticks.is_some()
+            let is_responsive = member.sticky_ticks.is_some()
                 && u64::from(member.silent.number()) < context.timing.election_ticks();
-            is_heard && member.applies && member.match_index >= entry
+            is_responsive && member.applies && member.match_index >= entry
         };
         let is_lost = || self.is_rebuilding() && self.lost_entries(context.now_ns).contains(&entry);
         !self.has_entry_or_effect(context, entry)
-            && !self.replica.progress().any(runs)
+            && !self.replica.progress().any(has_entry_effect)
             && (!matches!(step, RecoverStep::TakeOver { .. }) || is_lost())
     }
 

@@ -46,7 +46,7 @@ impl Group {
     /// Returns the history that this replica belongs to. If the replica has not received the whole list yet, one
     /// placeholder stands for the missing recoveries.
     pub(crate) fn full_history(&self) -> History {
-        let last = self.entry_at(self.replica.last_index());
+        let last = self.position_at(self.replica.last_index());
         full_history(self.history(), self.history_number(), last)
     }
 
@@ -60,7 +60,9 @@ impl Group {
                 .log
                 .make_space_using_reserve(record::record_bytes(0))
         {
-            let written = context.log.recover_group(self.id(), self.recovery_number());
+            let written = context
+                .log
+                .record_forced_recovery(self.id(), self.recovery_number());
             context.fail_on_error(written);
         }
     }
@@ -68,8 +70,8 @@ impl Group {
     /// If the history in the current configuration is a descendant of the replica's own, makes it the replica's own.
     /// Returns whether the replica's history changed.
     pub(crate) fn adopt_history(&mut self) -> bool {
-        let since = self.history().recoveries_since(self.history_number());
-        let is_descendant = since.is_some_and(|since| !since.is_empty());
+        let newer = self.history().recoveries_since(self.history_number());
+        let is_descendant = newer.is_some_and(|newer| !newer.is_empty());
         if is_descendant {
             let number = self.history().number();
             self.identity.on_recovered(number);
@@ -79,7 +81,7 @@ impl Group {
     }
 
     /// Returns the position of the entry at `index`. The term is 0 if the log does not know it.
-    pub(crate) fn entry_at(&self, index: Index) -> LogEnd {
+    pub(crate) fn position_at(&self, index: Index) -> LogEnd {
         let term = self.replica.term_at(index).unwrap_or_default();
         LogEnd { term, index }
     }
@@ -98,7 +100,9 @@ impl Group {
 /// reach that number, one placeholder recovery at the log position `last` is appended. It stands for all missing
 /// recoveries.
 pub(crate) fn full_history(known: &History, number: u32, last: LogEnd) -> History {
-    let missing = known.recoveries_since(number).is_none();
-    let full = known.and_at(Ballot::new(number.into()), last.term, last.index);
-    full.filter(|_| missing).unwrap_or_else(|| known.clone())
+    let is_incomplete = known.recoveries_since(number).is_none();
+    let with_placeholder = known.and_at(Ballot::new(number.into()), last.term, last.index);
+    with_placeholder
+        .filter(|_| is_incomplete)
+        .unwrap_or_else(|| known.clone())
 }

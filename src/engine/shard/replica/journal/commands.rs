@@ -31,7 +31,7 @@ struct PendingCommand {
     date_ms: Option<u64>,
     /// Describes the request and its outcome.
     wording: Wording,
-    since_ns: u64,
+    arrived_ns: u64,
     /// Whether to write a line even if the response only tells the client to retry. Such a response normally gets no
     /// line.
     ///
@@ -68,7 +68,7 @@ pub(super) struct CommandJournal {
 pub(crate) fn note_command<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
-    to: Requester,
+    requester: Requester,
     request: &OperatorRequest,
 ) {
     let Some(wording) = wording_of(request, &context.nodes) else {
@@ -80,10 +80,10 @@ pub(crate) fn note_command<S: Environment>(
         let oldest = waiting.remove(0);
         record_command(context, records, &oldest);
     }
-    let request = (to.connection, to.request);
+    let request = (requester.connection, requester.request);
     let from = context
         .origins
-        .address_of(to.connection)
+        .address_of(requester.connection)
         .unwrap_or("an unknown address");
     context.outbox.taps.add(request);
     context.journal.commands.waiting.push(PendingCommand {
@@ -91,26 +91,26 @@ pub(crate) fn note_command<S: Environment>(
         from: from.to_owned(),
         principal: context
             .origins
-            .principal(to.connection)
+            .principal(requester.connection)
             .map(|it| it.name.clone()),
         date_ms: context.clock.date_ms(),
         wording,
-        since_ns: context.now_ns,
+        arrived_ns: context.now_ns,
         must_log_any_refusal: false,
     });
 }
 
-/// Called after the handler of the request `to` has returned. Sets `must_log_any_refusal` if the client is subject to
-/// access control and has got no response yet.
-pub(crate) fn note_handled<S: Environment>(context: &mut ShardContext<S>, to: Requester) {
-    let request = (to.connection, to.request);
-    let is_limited = context
+/// Called after the handler of the request `requester` has returned. Sets `must_log_any_refusal` if the client is
+/// subject to access control and has got no response yet.
+pub(crate) fn note_handled<S: Environment>(context: &mut ShardContext<S>, requester: Requester) {
+    let request = (requester.connection, requester.request);
+    let is_access_checked = context
         .origins
-        .get(to.connection)
+        .get(requester.connection)
         .and_then(|it| it.principal_to_check())
         .is_some();
     let last = context.journal.commands.waiting.last_mut();
-    if let Some(last) = last.filter(|it| is_limited && it.request == request) {
+    if let Some(last) = last.filter(|it| is_access_checked && it.request == request) {
         last.must_log_any_refusal = !context.outbox.taps.is_answered(request);
     }
 }
@@ -132,7 +132,7 @@ pub(crate) fn note_proposed<S: Environment>(context: &mut ShardContext<S>) {
 ///
 /// If a waiting command has the same connection and request id, records that command now. Otherwise the response to the
 /// new request would be mistaken for the command's outcome.
-pub(crate) fn note_request_id<S: Environment>(
+pub(crate) fn flush_on_id_reuse<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
     request: TappedRequest,
@@ -166,23 +166,23 @@ pub(super) fn record_commands<S: Environment>(
     mode: FlushMode,
 ) {
     let (taps, now_ns) = (&context.outbox.taps, context.now_ns);
-    let is_late = |it: &mut PendingCommand| {
-        now_ns - it.since_ns >= JOURNAL_OUTCOME_TIMEOUT_NS || mode == FlushMode::Final
+    let has_timed_out = |it: &mut PendingCommand| {
+        now_ns - it.arrived_ns >= JOURNAL_OUTCOME_TIMEOUT_NS || mode == FlushMode::Final
     };
-    let is_over = |it: &mut PendingCommand| taps.is_answered(it.request) || is_late(it);
+    let is_finished = |it: &mut PendingCommand| taps.is_answered(it.request) || has_timed_out(it);
     let waiting = &mut context.journal.commands.waiting;
-    let over: Vec<PendingCommand> = waiting.extract_if(.., is_over).collect();
+    let finished: Vec<PendingCommand> = waiting.extract_if(.., is_finished).collect();
     // If several commands are in `proposed`, write all but the newest now, so that the lines have the same order as the
     // Raft log.
     let proposed = &mut context.journal.commands.proposed;
-    let followed = Vec::from_iter(proposed.drain(..proposed.len().saturating_sub(1)));
-    for command in &followed {
+    let older = Vec::from_iter(proposed.drain(..proposed.len().saturating_sub(1)));
+    for command in &older {
         write_line(context, records, command, UNANSWERED_TEXT.to_owned());
     }
-    for command in &over {
+    for command in &finished {
         record_command(context, records, command);
     }
-    if let Some(command) = context.journal.commands.proposed.pop_if(is_late) {
+    if let Some(command) = context.journal.commands.proposed.pop_if(has_timed_out) {
         write_line(context, records, &command, UNANSWERED_TEXT.to_owned());
     }
 }

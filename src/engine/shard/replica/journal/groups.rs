@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const SECOND_NS: u64 = 1_000_000_000;
 /// The minimum time between two batches of lines, except at shutdown.
-const GATHERING_NS: u64 = SECOND_NS;
+const BATCH_INTERVAL_NS: u64 = SECOND_NS;
 /// How long a replica must be without a known leader before its group is reported as leaderless.
 const LEADERLESS_NS: u64 = 3 * SECOND_NS;
 
@@ -30,14 +30,14 @@ pub(crate) struct GroupJournal {
     /// The node and term of the last leader that was reported.
     leader: Option<(NodeId, Term)>,
     /// The last index of the Raft log when the replica started. Entries up to this index are not reported.
-    last_at_start: Index,
+    last_index_at_start: Index,
 }
 
 impl GroupJournal {
     pub(crate) fn new(replica: &Replica) -> Self {
         Self {
             leader: None,
-            last_at_start: replica.last_index(),
+            last_index_at_start: replica.last_index(),
         }
     }
 }
@@ -54,7 +54,7 @@ struct Summary {
 /// The changes whose lines have not been written yet, in the order of their first occurrence.
 #[derive(Debug, Default)]
 pub(super) struct Summaries {
-    open: Vec<Summary>,
+    pending: Vec<Summary>,
     /// The earliest time at which the next batch of lines may be written.
     due_ns: u64,
 }
@@ -71,16 +71,22 @@ impl Journal {
     /// Queues a change of `group` for the next batch of lines. Merges it with the same change in other groups if
     /// possible.
     fn add(&mut self, code: Code, text: String, group: &Group) {
-        let (id, term, open) = (group.id(), group.replica.term(), &mut self.summaries.open);
+        let (id, term, pending) = (
+            group.id(),
+            group.replica.term(),
+            &mut self.summaries.pending,
+        );
         // Keep the lines about each group in order: merge only into a summary that comes after the last summary that
         // mentions this group.
-        let last_position = open.iter().rposition(|it| it.groups.contains_key(&id));
-        let mut later = open.iter_mut().skip(last_position.map_or(0, |it| it + 1));
+        let last_position = pending.iter().rposition(|it| it.groups.contains_key(&id));
+        let mut later = pending
+            .iter_mut()
+            .skip(last_position.map_or(0, |it| it + 1));
         if let Some(summary) = later.find(|it| it.code == code && it.text == text) {
             summary.groups.insert(id, term);
-        } else if open.len() < JOURNAL_SUMMARIES_MAX {
+        } else if pending.len() < JOURNAL_SUMMARIES_MAX {
             let groups = BTreeMap::from([(id, term)]);
-            open.push(Summary { code, text, groups });
+            pending.push(Summary { code, text, groups });
         } else {
             self.lines.count_dropped(code);
         }
@@ -116,9 +122,9 @@ impl Group {
         let Some(node) = self.routing().leader_node() else {
             return;
         };
-        let now = (node, self.replica.term());
-        let text = match self.journal.leader.replace(now) {
-            Some(before) if before == now => return,
+        let current = (node, self.replica.term());
+        let text = match self.journal.leader.replace(current) {
+            Some(before) if before == current => return,
             Some((before, _)) if before == node => format!("node {node} is elected again"),
             Some((before, _)) => format!("node {node} leads now, after node {before}"),
             None => format!("node {node} leads"),
@@ -132,12 +138,13 @@ impl Group {
         &self,
         context: &mut ShardContext<S>,
         index: Index,
-        now: &Configuration,
+        current: &Configuration,
     ) {
         let before = &self.machine.applied_configuration.1;
-        let is_same =
-            !before.is_joint() && before.voters == now.voters && before.learners == now.learners;
-        if !self.must_journal(index) || now.is_joint() || is_same {
+        let is_same = !before.is_joint()
+            && before.voters == current.voters
+            && before.learners == current.learners;
+        if !self.must_report(index) || current.is_joint() || is_same {
             return;
         }
         let nodes = |members: &[Member]| {
@@ -145,9 +152,9 @@ impl Group {
             nodes.sort_unstable();
             format_list("node", nodes.into_iter())
         };
-        let mut text = format!("the members change: voters on {}", nodes(&now.voters));
-        if !now.learners.is_empty() {
-            text += &format!(", without a vote on {}", nodes(&now.learners));
+        let mut text = format!("the members change: voters on {}", nodes(&current.voters));
+        if !current.learners.is_empty() {
+            text += &format!(", without a vote on {}", nodes(&current.learners));
         }
         context.journal.add(Code::MembersChanged, text, self);
     }
@@ -160,7 +167,7 @@ impl Group {
         context: &mut ShardContext<S>,
         index: Index,
     ) {
-        if self.must_journal(index) && self.machine.host.was_raised_at(index) {
+        if self.must_report(index) && self.machine.host.was_raised_at(index) {
             let (rules, (machine, version)) =
                 (self.machine.host.rules(), self.machine.host.machine());
             let text =
@@ -170,8 +177,8 @@ impl Group {
     }
 
     /// Returns whether this replica is the one that must report the entry at `index`.
-    fn must_journal(&self, index: Index) -> bool {
-        self.is_leading() && index > self.journal.last_at_start
+    fn must_report(&self, index: Index) -> bool {
+        self.is_leading() && index > self.journal.last_index_at_start
     }
 }
 
@@ -183,18 +190,18 @@ pub(super) fn check_leaderless<S: Environment>(groups: &Groups, context: &mut Sh
         since_ns,
         unreported,
     } = &mut journal.leaderless;
-    let here = |id: &GroupId| groups.get(id).filter(|it| !it.is_set_aside());
+    let active_group = |id: &GroupId| groups.get(id).filter(|it| !it.is_set_aside());
     since_ns.retain(|id, _| {
-        here(id).is_some_and(|it| it.replica.leader().is_none() && !it.awaits_backup())
+        active_group(id).is_some_and(|it| it.replica.leader().is_none() && !it.awaits_backup())
     });
-    let is_over = |id: &GroupId| {
+    let is_due_or_untracked = |id: &GroupId| {
         since_ns
             .get(id)
             .is_none_or(|it| now_ns - it >= LEADERLESS_NS)
     };
-    let over = unreported.extract_if(.., is_over);
-    let over: Vec<GroupId> = over.filter(|id| since_ns.contains_key(id)).collect();
-    for group in over.iter().filter_map(here) {
+    let overdue = unreported.extract_if(.., is_due_or_untracked);
+    let overdue: Vec<GroupId> = overdue.filter(|id| since_ns.contains_key(id)).collect();
+    for group in overdue.iter().filter_map(active_group) {
         let text = format!(
             "this node has known no leader for {} s",
             LEADERLESS_NS / SECOND_NS
@@ -208,19 +215,24 @@ pub(super) fn write_summaries<S: Environment>(context: &mut ShardContext<S>, mod
     let Journal {
         summaries, lines, ..
     } = &mut context.journal;
-    if summaries.open.is_empty()
+    if summaries.pending.is_empty()
         || (context.now_ns < summaries.due_ns && mode == FlushMode::Periodic)
     {
         return;
     }
-    summaries.due_ns = context.now_ns + GATHERING_NS;
-    for Summary { code, text, groups } in summaries.open.drain(..) {
-        let named = format_list("group", groups.keys());
-        let only = groups.first_key_value().filter(|_| groups.len() == 1);
-        let term = only
+    summaries.due_ns = context.now_ns + BATCH_INTERVAL_NS;
+    for Summary { code, text, groups } in summaries.pending.drain(..) {
+        let group_list = format_list("group", groups.keys());
+        let sole_group = groups.first_key_value().filter(|_| groups.len() == 1);
+        let term = sole_group
             .map(|(_, term)| format!(" (term {term})"))
             .unwrap_or_default();
-        let text = format!("{named}: {text}{term}");
-        lines.write(code, only.map(|(id, _)| *id), &text, &mut context.notices);
+        let text = format!("{group_list}: {text}{term}");
+        lines.write(
+            code,
+            sole_group.map(|(id, _)| *id),
+            &text,
+            &mut context.notices,
+        );
     }
 }

@@ -23,10 +23,10 @@ struct LineCounts {
     left_out: u64,
 }
 
-/// Counts the lines of each code in the current window, which began at `since_ns`.
+/// Counts the lines of each code in the current window, which began at `window_start_ns`.
 #[derive(Debug, Default)]
 pub(super) struct LineLimiter {
-    since_ns: u64,
+    window_start_ns: u64,
     counts: BTreeMap<Code, LineCounts>,
 }
 
@@ -71,15 +71,20 @@ impl LineLimiter {
 
     /// If the current window is over or `mode` is `Final`, reports how many lines were dropped in that window, and
     /// starts a new window.
-    pub(super) fn end_window(&mut self, now_ns: u64, mode: FlushMode, notices: &mut Notices) {
-        if now_ns < self.since_ns + JOURNAL_WINDOW_NS && mode == FlushMode::Periodic {
+    pub(super) fn end_window_if_due(
+        &mut self,
+        now_ns: u64,
+        mode: FlushMode,
+        notices: &mut Notices,
+    ) {
+        if now_ns < self.window_start_ns + JOURNAL_WINDOW_NS && mode == FlushMode::Periodic {
             return;
         }
-        self.since_ns = now_ns;
-        for (of, LineCounts { left_out, .. }) in std::mem::take(&mut self.counts) {
+        self.window_start_ns = now_ns;
+        for (dropped_code, LineCounts { left_out, .. }) in std::mem::take(&mut self.counts) {
             if left_out > 0 {
                 let noun = if left_out == 1 { "line" } else { "lines" };
-                let text = format!("left out {left_out} {noun} with code {of}");
+                let text = format!("left out {left_out} {noun} with code {dropped_code}");
                 let (code, group) = (Code::LinesLeftOut, None);
                 notices.push(Notice { code, group, text });
             }

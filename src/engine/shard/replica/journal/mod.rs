@@ -30,8 +30,8 @@ use margay_wire::admin::NodeRow;
 use margay_wire::admin::audit::AuditRecord;
 
 pub(crate) use commands::{
-    has_commands_to_record, has_many_commands, note_command, note_handled, note_proposed,
-    note_request_id,
+    flush_on_id_reuse, has_commands_to_record, has_many_commands, note_command, note_handled,
+    note_proposed,
 };
 pub(crate) use groups::GroupJournal;
 
@@ -66,7 +66,7 @@ pub(crate) fn write<S: Environment>(
     context
         .journal
         .lines
-        .end_window(context.now_ns, mode, &mut context.notices);
+        .end_window_if_due(context.now_ns, mode, &mut context.notices);
 }
 
 impl<S: Environment> ShardContext<S> {
@@ -80,7 +80,7 @@ impl<S: Environment> ShardContext<S> {
 
 /// Describes the differences between two versions of the cluster's table of nodes, with one text for each new or
 /// changed node. Omits a node that is absent from `before` and has already left in `after`.
-pub(crate) fn node_changes(before: &[NodeRow], after: &[NodeRow]) -> Vec<String> {
+pub(crate) fn describe_node_changes(before: &[NodeRow], after: &[NodeRow]) -> Vec<String> {
     let describe = |row: &NodeRow| {
         let end = row.end.map(|end| format!(": {end}")).unwrap_or_default();
         let (node, address, incarnation) = (row.node, &row.address, row.incarnation);
@@ -89,9 +89,14 @@ pub(crate) fn node_changes(before: &[NodeRow], after: &[NodeRow]) -> Vec<String>
             row.state
         )
     };
-    let is_new = |row: &&NodeRow| match before.iter().find(|it| it.incarnation == row.incarnation) {
-        Some(known) => (&known.address, known.state) != (&row.address, row.state),
-        None => !row.is_gone(),
-    };
-    after.iter().filter(is_new).map(describe).collect()
+    let is_new_or_changed =
+        |row: &&NodeRow| match before.iter().find(|it| it.incarnation == row.incarnation) {
+            Some(known) => (&known.address, known.state) != (&row.address, row.state),
+            None => !row.is_gone(),
+        };
+    after
+        .iter()
+        .filter(is_new_or_changed)
+        .map(describe)
+        .collect()
 }

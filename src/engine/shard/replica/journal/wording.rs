@@ -29,13 +29,13 @@ pub(super) struct Wording {
 impl Wording {
     /// Creates the wording for a request whose response is an enum. The outcome is described by the name of the
     /// response's variant. The first argument only selects the type `R`.
-    fn of<R: Request<Answer: Debug>>(_: &R, text: String) -> Self {
+    fn for_enum<R: Request<Answer: Debug>>(_: &R, text: String) -> Self {
         let outcome = |output: &[u8]| Some(variant_label(&read_answer::<R>(output).ok()?));
         Self { text, outcome }
     }
 
     /// Creates the wording for a request whose outcome is always described as "done", unless it is refused.
-    fn plain(text: String) -> Self {
+    fn always_done(text: String) -> Self {
         let outcome = |_: &[u8]| Some("done".to_owned());
         Self { text, outcome }
     }
@@ -58,7 +58,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
     use OperatorRequest as Operation;
     let group = request.group();
     // A dry run (`Intent::Plan`) is not logged.
-    let unless_planned = |intent: Intent| (intent == Intent::Begin).then_some(());
+    let skip_dry_run = |intent: Intent| (intent == Intent::Begin).then_some(());
     Some(match request {
         Operation::Map(_)
         | Operation::NodeInfo(_)
@@ -89,7 +89,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Operation::MovesConfirm(_)
         | Operation::HoldStep(_)
         | Operation::SessionList(_) => return None,
-        Operation::AccessChange(it) => Wording::of(
+        Operation::AccessChange(it) => Wording::for_enum(
             it,
             match it.role {
                 Some(role) => format!("grant {role} on {} to {}", it.keyspaces, it.principal),
@@ -99,13 +99,13 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         Operation::Bootstrap(it) => {
             let genesis = Genesis::decode(&it.genesis);
             let name = genesis.as_ref().map_or("?", Genesis::name);
-            Wording::of(it, format!("bootstrap cluster {name}"))
+            Wording::for_enum(it, format!("bootstrap cluster {name}"))
         }
-        Operation::KeyspaceCreate(it) => Wording::of(it, describe_creation(it)),
-        Operation::KeyspaceCreateSpread(it) => Wording::of(it, describe_creation(&it.asked)),
+        Operation::KeyspaceCreate(it) => Wording::for_enum(it, describe_creation(it)),
+        Operation::KeyspaceCreateSpread(it) => Wording::for_enum(it, describe_creation(&it.asked)),
         Operation::KeyspaceRestore(it) => {
-            unless_planned(it.intent)?;
-            Wording::of(it, format!("restore keyspace {}", it.asked.name))
+            skip_dry_run(it.intent)?;
+            Wording::for_enum(it, format!("restore keyspace {}", it.asked.name))
         }
         Operation::BackupStep(it) => {
             // Log one request for each backup. A backup begins by pinning a checkpoint of group 0, the metadata group.
@@ -113,60 +113,62 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
             (it.group == GroupId::SYSTEM && it.action == BackupAction::Release).then_some(())?;
             // Include the top 24 bits of the backup's run id. Otherwise the line of a second backup would be suppressed
             // as a duplicate.
-            Wording::plain(format!("begin a backup, run {:x}", it.run >> 40))
+            Wording::always_done(format!("begin a backup, run {:x}", it.run >> 40))
         }
         Operation::BackupFinished(it) => {
             let keyspaces = format_list("keyspace", it.keyspaces.iter().map(|(name, _)| name));
-            Wording::plain(format!("finish a backup of {keyspaces}"))
+            Wording::always_done(format!("finish a backup of {keyspaces}"))
         }
-        Operation::KeyspaceDelete(it) => Wording::of(it, format!("delete keyspace {}", it.name)),
+        Operation::KeyspaceDelete(it) => {
+            Wording::for_enum(it, format!("delete keyspace {}", it.name))
+        }
         Operation::Upgrade(it) => upgrade_wording(it)?,
-        Operation::NodeReplace(it) => Wording::of(it, describe_replace(it)),
+        Operation::NodeReplace(it) => Wording::for_enum(it, describe_replace(it)),
         Operation::NodeChange(it) => {
             let NodeChangeRequest::Make(change) = it else {
                 return None;
             };
-            Wording::of(it, node_change(change, nodes))
+            Wording::for_enum(it, describe_node_change(change, nodes))
         }
-        Operation::AddressesSet(it) => Wording::of(it, describe_addresses(&it.0)),
+        Operation::AddressesSet(it) => Wording::for_enum(it, describe_addresses(&it.0)),
         Operation::ChangeOrder(it) => {
-            unless_planned(it.intent)?;
-            Wording::of(it, order(&it.order))
+            skip_dry_run(it.intent)?;
+            Wording::for_enum(it, order(&it.order))
         }
         Operation::Settings(it) => match it.put.as_ref()? {
-            (name, Some(value)) => Wording::of(
+            (name, Some(value)) => Wording::for_enum(
                 it,
                 format!("set {name} to {}", describe_setting(name, *value)),
             ),
-            (name, None) => Wording::of(it, format!("set {name} to its default")),
+            (name, None) => Wording::for_enum(it, format!("set {name} to its default")),
         },
         Operation::GroupTransfer(it) => {
-            unless_planned(it.intent)?;
-            Wording::of(it, format!("transfer group {group} to node {}", it.to))
+            skip_dry_run(it.intent)?;
+            Wording::for_enum(it, format!("transfer group {group} to node {}", it.to))
         }
         Operation::ReplicaReplace(it) => {
-            unless_planned(it.intent)?;
-            Wording::of(
+            skip_dry_run(it.intent)?;
+            Wording::for_enum(
                 it,
                 format!("replace the replica of group {group} on node {}", it.node),
             )
         }
         Operation::GroupSkip(it) => {
-            unless_planned(it.intent)?;
-            Wording::of(
+            skip_dry_run(it.intent)?;
+            Wording::for_enum(
                 it,
                 format!("skip a call at entry {} of group {group}", it.callback.0),
             )
         }
         Operation::Options(it) => {
             it.change.as_ref().filter(|it| !it.is_plan)?;
-            Wording::of(it, format!("alter the options of group {group}"))
+            Wording::for_enum(it, format!("alter the options of group {group}"))
         }
         Operation::GroupAcknowledge(_) => {
-            Wording::plain(format!("acknowledge the losses of group {group}"))
+            Wording::always_done(format!("acknowledge the losses of group {group}"))
         }
         Operation::ReplicaRecover(it) => {
-            Wording::of(it, format!("recover group {group}, {}", step(&it.step)?))
+            Wording::for_enum(it, format!("recover group {group}, {}", step(&it.step)?))
         }
         Operation::RecoveryStep(it) => {
             let action = if let RecoveryAction::Step(recover_step)
@@ -176,17 +178,19 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
             } else {
                 variant_label(&it.action)
             };
-            Wording::of(it, format!("recover group {group}, {action}"))
+            Wording::for_enum(it, format!("recover group {group}, {action}"))
         }
         Operation::RecoveryPromise(_) => Wording {
             text: "begin a forced recovery".to_owned(),
             outcome: |_| None,
         },
         Operation::RecoveryRestart(it) => {
-            Wording::of(it, format!("start group {} again, empty", it.1))
+            Wording::for_enum(it, format!("start group {} again, empty", it.1))
         }
-        Operation::GroupsCountOn(it) => Wording::plain(format!("number new groups above {}", it.1)),
-        Operation::SessionExpire(it) => Wording::plain(format!(
+        Operation::GroupsCountOn(it) => {
+            Wording::always_done(format!("number new groups above {}", it.1))
+        }
+        Operation::SessionExpire(it) => Wording::always_done(format!(
             "expire session {group}/{} of client {}",
             it.session, it.client
         )),
@@ -243,8 +247,8 @@ fn upgrade_wording(request: &UpgradeRequest) -> Option<Wording> {
     Some(Wording { text, outcome })
 }
 
-fn node_change(change: &NodeChange, nodes: &NodeStates) -> String {
-    let name = |node: &Incarnation| match nodes.row_of(*node) {
+fn describe_node_change(change: &NodeChange, nodes: &NodeStates) -> String {
+    let name = |node: &Incarnation| match nodes.row_by_incarnation(*node) {
         Some(row) => format!("node {} ({})", row.node, row.address),
         None => format!("the node with incarnation {node}"),
     };
@@ -345,7 +349,7 @@ mod tests {
     use margay_wire::admin::{ChangeRefusal, KeyspaceCreated, KeyspaceRefusal, SpreadCreated};
 
     #[test]
-    fn an_answer_is_told_by_its_names_alone() {
+    fn a_label_has_variant_names_but_no_data() {
         let refused = KeyspaceCreated::Refused(KeyspaceRefusal::BadGroupCount { max: 3 });
         assert_eq!(
             variant_label(&SpreadCreated::Answered(refused)),

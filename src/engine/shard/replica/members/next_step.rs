@@ -57,7 +57,7 @@ pub(super) struct StepPlanner<'a> {
 
 /// Returns whether the requested members are valid: there is at least one voter, there are not too many voters or
 /// members, and no node appears twice.
-pub(super) fn are_valid(request: &Wishes) -> bool {
+pub(super) fn is_valid_request(request: &Wishes) -> bool {
     let mut nodes = [&request.voters[..], &request.passive].concat();
     nodes.sort_unstable();
     (1..=VOTERS_MAX).contains(&request.voters.len())
@@ -106,10 +106,10 @@ impl StepPlanner<'_> {
     /// number. If the node has a learner, only that learner is considered, and it is returned if it is `Demoted`.
     /// Otherwise returns the node's voter, if any.
     fn voter_or_demoted_at(&self, node: NodeId) -> Option<Member> {
-        let has_voted =
+        let is_demoted =
             |it: &Member| self.configuration.intent_of(it.number) == Some(LearnerIntent::Demoted);
         match self.learner_at(node) {
-            Some(learner) => Some(learner).filter(has_voted),
+            Some(learner) => Some(learner).filter(is_demoted),
             None => self.voter_at(node),
         }
     }
@@ -152,8 +152,10 @@ impl StepPlanner<'_> {
             } else if let (None, Some(learner)) = (voter, learner) {
                 // Change the intent only to `Passive`. A passive learner that is to become a voter needs no new intent,
                 // because `voter_step` promotes any up-to-date learner on a node in `request.voters`.
-                let known = self.configuration.intent_of(learner.number);
-                if intent == LearnerIntent::Passive && known != Some(LearnerIntent::Demoted) {
+                let current_intent = self.configuration.intent_of(learner.number);
+                if intent == LearnerIntent::Passive
+                    && current_intent != Some(LearnerIntent::Demoted)
+                {
                     target.set_learner(learner, Some(intent));
                 }
             }
@@ -168,13 +170,14 @@ impl StepPlanner<'_> {
     /// itself, hands over leadership first. Returns `None` if no replacement can advance.
     fn replacement_step(&self) -> Option<NextStep> {
         let learners = self.configuration.learners.iter().copied();
-        let mut new = learners.filter(|it| self.configuration.intent_of(it.number).is_none());
-        let newest = new.clone().next_back()?;
+        let mut replacements =
+            learners.filter(|it| self.configuration.intent_of(it.number).is_none());
+        let newest = replacements.clone().next_back()?;
         if self.voter_at(newest.node).map(|it| it.number) == Some(self.leader) {
             let voters = self.configuration.voters.iter();
             return Some(NextStep::HandOver(voters.map(|it| it.number).collect()));
         }
-        let ready = new.find(|it| self.has_fitness(*it, Fitness::UpToDate))?;
+        let ready = replacements.find(|it| self.has_fitness(*it, Fitness::UpToDate))?;
         let mut target = TargetMembers::of(self.configuration);
         if let Some(old) = self.voter_at(ready.node) {
             target.remove(old.number);
@@ -192,11 +195,11 @@ impl StepPlanner<'_> {
         } = self.configuration;
         // A node shuts down its voter when it creates the replacement, which can happen at any moment. So wait while a
         // responsive voter has a replacement, because no other change can rely on that voter.
-        let may_end = |it: &Member| {
+        let may_shut_down = |it: &Member| {
             self.learner_at(it.node).is_some() && !self.has_fitness(*it, Fitness::Silent)
         };
-        if voters.iter().any(may_end) {
-            return self.wait_step(request);
+        if voters.iter().any(may_shut_down) {
+            return self.wait_or_done(request);
         }
         let is_wanted = |it: &Member| request.voters.contains(&it.node);
         let joining = learners.iter().copied();
@@ -206,19 +209,19 @@ impl StepPlanner<'_> {
         let mut leaving: Vec<Member> = voters.iter().copied().filter(|it| !is_wanted(it)).collect();
         // Silent voters come first. The leader counts as up to date, so it comes last.
         leaving.sort_by_key(|it| ((self.fitness)(*it), it.number == self.leader));
-        let silent = leaving.partition_point(|it| self.has_fitness(*it, Fitness::Silent));
+        let silent_count = leaving.partition_point(|it| self.has_fitness(*it, Fitness::Silent));
         if !unready.is_empty() {
             // Some learners are not ready, but do not let that delay the removal of failed voters. Swap silent voters
             // for ready learners, one for one.
-            let count = ready.len().min(silent);
+            let count = ready.len().min(silent_count);
             return self.joint_step(request, &ready[..count], &leaving[..count]);
         }
         match self.joint_step(request, &ready, &leaving) {
             // Too few of the resulting voters are up to date. The silent voters may be the cause: a voter that has lost
             // data counts as up to date only after it has heard from all other voters. So remove the silent voters
             // first.
-            NextStep::Wait(Some(Hold::NoQuorum { .. })) if silent > 0 => {
-                self.joint_step(request, &[], &leaving[..silent])
+            NextStep::Wait(Some(Hold::NoQuorum { .. })) if silent_count > 0 => {
+                self.joint_step(request, &[], &leaving[..silent_count])
             }
             next @ (NextStep::Done
             | NextStep::Wait(_)
@@ -231,7 +234,7 @@ impl StepPlanner<'_> {
     /// it must be the last element.
     fn joint_step(&self, request: &Wishes, joining: &[Member], leaving: &[Member]) -> NextStep {
         if joining.is_empty() && leaving.is_empty() {
-            return self.wait_step(request);
+            return self.wait_or_done(request);
         }
         let mut target = TargetMembers::of(self.configuration);
         for member in leaving {
@@ -240,19 +243,22 @@ impl StepPlanner<'_> {
                 target.set_learner(*member, Some(LearnerIntent::Demoted));
             }
         }
-        let fit = target.voters.iter();
-        let fit = fit.filter(|it| self.has_fitness(**it, Fitness::UpToDate));
-        let fit: Vec<ReplicaNumber> = fit.map(|it| it.number).collect();
+        let successors = target.voters.iter();
+        let successors = successors.filter(|it| self.has_fitness(**it, Fitness::UpToDate));
+        let successors: Vec<ReplicaNumber> = successors.map(|it| it.number).collect();
         joining.iter().for_each(|it| target.set_voter(*it));
-        let (up_to_date, needed) = (fit.len() + joining.len(), target.voters.len() / 2 + 1);
+        let (up_to_date, needed) = (
+            successors.len() + joining.len(),
+            target.voters.len() / 2 + 1,
+        );
         if up_to_date < needed {
             let count = |count| u16::try_from(count).expect("a group has few voters");
             let (up_to_date, needed) = (count(up_to_date), count(needed));
             return NextStep::Wait(Some(Hold::NoQuorum { up_to_date, needed }));
         }
         match leaving.split_last() {
-            Some((last, _)) if last.number == self.leader && !fit.is_empty() => {
-                NextStep::HandOver(fit)
+            Some((last, _)) if last.number == self.leader && !successors.is_empty() => {
+                NextStep::HandOver(successors)
             }
             // The leader is leaving, but no other current voter that stays is up to date, so none can take over. Keep
             // the leader for one more step, and promote as many learners as fit. If that step would change nothing,
@@ -272,7 +278,7 @@ impl StepPlanner<'_> {
 
     /// Called when no step is possible. Returns `Wait` if the change still depends on some member, and otherwise
     /// `Done`.
-    fn wait_step(&self, request: &Wishes) -> NextStep {
+    fn wait_or_done(&self, request: &Wishes) -> NextStep {
         let learners = self.configuration.learners.iter().copied();
         let awaited = learners.filter(|it| {
             request.voters.contains(&it.node) || !self.configuration.is_passive(it.number)

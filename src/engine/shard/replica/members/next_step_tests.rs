@@ -191,7 +191,7 @@ fn what_cannot_be_is_named() {
         request(&[1, 2], &[2]),
         request(&eight, &[]),
     ] {
-        assert!(!are_valid(&it), "{it:?}");
+        assert!(!is_valid_request(&it), "{it:?}");
     }
     let mut walk = Walk::of(1);
     walk.configuration = walk.configuration.with_plan(Plan {

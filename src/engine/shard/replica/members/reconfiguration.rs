@@ -20,7 +20,7 @@
 
 use crate::limits::{INVITATION_PAUSE_NS, TICK_NS};
 use crate::shard::parts::Environment;
-use crate::shard::replica::members::next_step::{Fitness, NextStep, StepPlanner, are_valid};
+use crate::shard::replica::members::next_step::{Fitness, NextStep, StepPlanner, is_valid_request};
 use crate::shard::replica::{Group, Leader, ShardContext, Task};
 use margay_raft::{ChangeError, LearnerIntent, Member, MemberProgress, TargetMembers};
 use margay_types::mutant::{self, Mutant};
@@ -29,11 +29,11 @@ use margay_wire::peer::{Filling, Hold, Report, StepWord, Wishes};
 
 /// For this long after an invitation, the leader probes the new replica at every tick instead of only with its
 /// heartbeats.
-const NEW_REPLICA_HURRY_NS: u64 = 20 * TICK_NS;
+const FAST_PROBE_NS: u64 = 20 * TICK_NS;
 /// For this many ticks after a new request or configuration, the leader checks at every tick whether the next step is
 /// possible.
 /// Test: `an_empty_group_moves_in_a_few_round_trips`.
-const CHANGE_HURRY_TICKS: u64 = 100;
+const FAST_POLL_TICKS: u64 = 100;
 /// The number of ticks between two reports of a configuration that group 0 has not acknowledged.
 const REPORT_INTERVAL_TICKS: u64 = 100;
 /// An upper bound on the size of an encoded configuration. It allows for the maximum number of members, and of recorded
@@ -62,14 +62,14 @@ struct MembershipChange {
     invited_ns: Option<u64>,
     /// The nodes that had a member before the latest configuration change. If such a node no longer has a member, it is
     /// sent a proof of the removal.
-    former: Vec<NodeId>,
+    former_nodes: Vec<NodeId>,
 }
 
 /// The progress of a request, as it is reported to group 0.
 #[derive(Default)]
 struct ChangeOutcome {
     /// The version of the request, if the request has been fulfilled.
-    settled: Option<Revision>,
+    fulfilled: Option<Revision>,
     /// The obstacle that blocks the request, or the reason why it was refused.
     hold: Option<Hold>,
 }
@@ -100,23 +100,26 @@ impl Group {
             return;
         };
         // There is nothing to do if the group still has its initial configuration, in the oldest encoding.
-        let is_plain = leader.replica.configuration().fits_version_1();
-        if is_plain && leader.replica.configuration_index() == Index::ZERO {
+        let has_old_encoding = leader.replica.configuration().fits_version_1();
+        if has_old_encoding && leader.replica.configuration_index() == Index::ZERO {
             return;
         }
         // Reports and proofs of removal need the cluster version (*rules*) `MEMBERS`. A configuration that needs the
         // newer encoding implies that version.
-        let is_known = !is_plain || context.versions.rules() >= Rules::MEMBERS;
-        let former = leader.replica.committed_configuration().members();
-        let former: Vec<NodeId> = former.map(|it| it.node).filter(|_| is_known).collect();
+        let are_reports_supported = !has_old_encoding || context.versions.rules() >= Rules::MEMBERS;
+        let former_nodes = leader.replica.committed_configuration().members();
+        let former_nodes: Vec<NodeId> = former_nodes
+            .map(|it| it.node)
+            .filter(|_| are_reports_supported)
+            .collect();
         let id = leader.id();
         let change = leader.ensure_change(context);
-        change.former.extend(former);
-        change.is_unacknowledged = is_known && id != GroupId::SYSTEM;
+        change.former_nodes.extend(former_nodes);
+        change.is_unacknowledged = are_reports_supported && id != GroupId::SYSTEM;
         change.invited_ns = None;
         context
             .steps
-            .hurry(id, context.alarms.tick() + CHANGE_HURRY_TICKS);
+            .hurry(id, context.alarms.tick() + FAST_POLL_TICKS);
     }
 
     /// Called when the connection to a node is restored. `members` are the group's replicas on that node.
@@ -156,8 +159,8 @@ impl Group {
         }) {
             Ok(()) => self.advance_change(context, Some(from)),
             Err(hold) => {
-                let (settled, hold) = (None, Some(hold));
-                leader.report(context, Some(from), ChangeOutcome { settled, hold });
+                let (fulfilled, hold) = (None, Some(hold));
+                leader.report(context, Some(from), ChangeOutcome { fulfilled, hold });
             }
         }
     }
@@ -176,7 +179,7 @@ impl Group {
 
     /// Continues the membership change. Called at every tick for a short time after a new request or configuration, so
     /// that a small group moves within a few round trips. Returns whether further calls are needed.
-    pub(crate) fn hurry_change<S: Environment>(&mut self, context: &mut ShardContext<S>) -> bool {
+    pub(crate) fn poll_change<S: Environment>(&mut self, context: &mut ShardContext<S>) -> bool {
         let state = self.leader_state();
         let Some(change) = state.and_then(|it| it.reconfiguration.0.as_deref()) else {
             return false;
@@ -187,8 +190,8 @@ impl Group {
             change.is_unacknowledged && change.reported.is_none_or(|it| it.0 != index);
         self.advance_ticks(context);
         if has_request {
-            if invited_ns.is_some_and(|it| context.now_ns < it + NEW_REPLICA_HURRY_NS) {
-                self.call_core(context, margay_raft::Replica::probe_new_learners);
+            if invited_ns.is_some_and(|it| context.now_ns < it + FAST_PROBE_NS) {
+                self.step_and_mark_ready(context, margay_raft::Replica::probe_new_learners);
             }
             self.advance_change(context, None);
         } else if let Some(mut leader) = self.as_leader().filter(|it| it.is_report_due(context)) {
@@ -211,7 +214,7 @@ impl Group {
         match leader.next_step(context) {
             None => {}
             Some(NextStep::Done) => {
-                outcome.settled = leader
+                outcome.fulfilled = leader
                     .ensure_change(context)
                     .request
                     .take()
@@ -229,7 +232,7 @@ impl Group {
         let Some(mut leader) = self.as_leader() else {
             return;
         };
-        if requester.is_some() || outcome.settled.is_some() || leader.is_report_due(context) {
+        if requester.is_some() || outcome.fulfilled.is_some() || leader.is_report_due(context) {
             leader.report(context, requester, outcome);
         }
         if !leader.has_change_left(context) {
@@ -267,7 +270,7 @@ impl Group {
             return Err(ChangeError::NoCommitInTerm);
         }
         let expected = self.replica.configuration_index();
-        let changed = self.call_core(context, |core, effects| {
+        let changed = self.step_and_mark_ready(context, |core, effects| {
             core.change_members(expected, target, effects)
         });
         changed.map(|_| ())
@@ -281,7 +284,7 @@ impl Leader<'_> {
         &mut self,
         context: &mut ShardContext<S>,
     ) -> &mut MembershipChange {
-        context.housekeeping.add(self.id());
+        context.housekeeping.add_periodic(self.id());
         self.state.reconfiguration.0.get_or_insert_default()
     }
 
@@ -311,17 +314,26 @@ impl Leader<'_> {
         from: NodeId,
         request: Wishes,
     ) -> Result<(), Hold> {
-        let written = &self.replica.configuration().plan().wanted_at;
-        let taken = self.change_request().map_or(written, |it| &it.wanted_at);
-        let own = context.nodes.revision().history.number();
+        let stored_version = &self.replica.configuration().plan().wanted_at;
+        let accepted_version = self
+            .change_request()
+            .map_or(stored_version, |it| &it.wanted_at);
+        let known_history = context.nodes.revision().history.number();
         let is_current = match self.id() {
             // This group is group 0, and this replica leads it. So a request from another node comes from a deposed
             // leader.
             GroupId::SYSTEM => from == context.node,
             // Accept only requests from the history of group 0 that this node knows, or from a continuation of that
             // history.
-            _ if request.wanted_at.history.recoveries_since(own).is_none() => false,
-            _ => match request.wanted_at.partial_cmp(taken) {
+            _ if request
+                .wanted_at
+                .history
+                .recoveries_since(known_history)
+                .is_none() =>
+            {
+                false
+            }
+            _ => match request.wanted_at.partial_cmp(accepted_version) {
                 Some(order) => order.is_ge(),
                 // The new and the previous request come from forked histories of group 0, so their versions cannot be
                 // compared. The previous sender may be gone forever, so accept the new request if it was made for the
@@ -334,12 +346,13 @@ impl Leader<'_> {
             return Err(Hold::Outdated);
         }
         let actual = self.committed_revision();
-        let is_repeated = request.wanted_at == *taken && request.expected.history == actual.history;
+        let is_repeated =
+            request.wanted_at == *accepted_version && request.expected.history == actual.history;
         let (id, tick) = (self.id(), context.alarms.tick());
         let change = self.ensure_change(context);
         // The previous request is obsolete, even if the new request is refused below.
         let before = change.request.take();
-        if !are_valid(&request) {
+        if !is_valid_request(&request) {
             return Err(Hold::Invalid);
         }
         if request.expected != actual && !is_repeated {
@@ -349,7 +362,7 @@ impl Leader<'_> {
             change.requested_tick = tick;
         }
         if !is_repeated || change.requested_tick == tick {
-            context.steps.hurry(id, tick + CHANGE_HURRY_TICKS);
+            context.steps.hurry(id, tick + FAST_POLL_TICKS);
         }
         change.request = Some(request);
         Ok(())
@@ -364,11 +377,15 @@ impl Leader<'_> {
             return None;
         }
         let change = self.ensure_change(context);
-        let (mut former, requested_tick) =
-            (std::mem::take(&mut change.former), change.requested_tick);
-        former.sort_unstable();
-        former.dedup();
-        former.iter().for_each(|it| self.send_proof(context, *it));
+        let (mut former_nodes, requested_tick) = (
+            std::mem::take(&mut change.former_nodes),
+            change.requested_tick,
+        );
+        former_nodes.sort_unstable();
+        former_nodes.dedup();
+        former_nodes
+            .iter()
+            .for_each(|it| self.send_proof(context, *it));
         let configuration = self.replica.configuration();
         // When group 0 changes its own members, keep the request's version out of its configuration. Storing the
         // version would append an entry to group 0, which would give the next request a newer version, and so on
@@ -402,14 +419,15 @@ impl Leader<'_> {
         let configuration = self.replica.configuration();
         // Do not promote a learner whose state machine is not running, because it could not serve as a leader. Promote
         // it anyway if the leader's own machine has stopped too, or if the learner replaces the voter on its node.
-        let runs = member.applies
+        let is_machine_ok = member.applies
             || self.machine.has_stopped()
             || configuration.intent_of(number).is_none();
-        let is_filled = member.match_index >= self.replica.configuration_index() && runs;
+        let is_promotable =
+            member.match_index >= self.replica.configuration_index() && is_machine_ok;
         let is_fit = self.is_up_to_date(&member)
             && !member.is_fenced
             && u64::from(member.silent.number()) < since_ticks
-            && (configuration.is_voter(number) || is_filled);
+            && (configuration.is_voter(number) || is_promotable);
         let is_fit = is_fit
             || mutant::is(Mutant::PromotedTooEarly)
                 && member.match_index >= self.replica.configuration_index();
@@ -438,17 +456,21 @@ impl Leader<'_> {
             None | Some(LearnerIntent::Vote) => true,
             Some(LearnerIntent::Demoted) => false,
             Some(LearnerIntent::Passive) => {
-                let is_unproven = |it: MemberProgress| {
+                let has_no_entries = |it: MemberProgress| {
                     it.number == learner.number && it.match_index == Index::ZERO
                 };
                 context.peers.is_up(learner.node, self.id())
-                    && self.replica.progress().any(is_unproven)
+                    && self.replica.progress().any(has_no_entries)
             }
         };
-        let is_open = |it: &MembershipChange| {
-            it.request.is_some() || it.is_unacknowledged || !it.former.is_empty()
+        let has_work = |it: &MembershipChange| {
+            it.request.is_some() || it.is_unacknowledged || !it.former_nodes.is_empty()
         };
-        self.state.reconfiguration.0.as_deref().is_some_and(is_open)
+        self.state
+            .reconfiguration
+            .0
+            .as_deref()
+            .is_some_and(has_work)
             || !self.is_between_steps()
             || configuration.learners.iter().any(is_awaited)
     }
@@ -477,9 +499,9 @@ impl Leader<'_> {
         report.actual = self.committed_revision();
         report.leader = context.node;
         report.is_joint = configuration.is_joint();
-        report.is_settled = outcome.settled.is_some();
-        let written = || configuration.plan().wanted_at.clone();
-        report.wanted_at = outcome.settled.unwrap_or_else(written);
+        report.is_settled = outcome.fulfilled.is_some();
+        let stored_version = || configuration.plan().wanted_at.clone();
+        report.wanted_at = outcome.fulfilled.unwrap_or_else(stored_version);
         report.hold = outcome.hold;
         for member in configuration.members() {
             if configuration.is_voter(member.number) {
@@ -487,22 +509,22 @@ impl Leader<'_> {
             } else if configuration.is_passive(member.number) {
                 report.passive.push((member.number, member.node));
             } else {
-                report.learners.push(self.fill_progress_of(member));
+                report.learners.push(self.catch_up_progress_of(member));
             }
         }
         if let Some(change) = &mut self.state.reconfiguration.0 {
             change.reported = Some((report.actual.index, context.alarms.tick()));
         }
-        context.steps.send(to, StepWord::Report(report));
+        context.steps.queue_message(to, StepWord::Report(report));
     }
 
     /// Estimates how many bytes the learner `member` has received, and how many it still needs in order to catch up.
-    fn fill_progress_of(&self, member: Member) -> Filling {
-        let known = self
+    fn catch_up_progress_of(&self, member: Member) -> Filling {
+        let progress = self
             .replica
             .progress()
             .find(|it| it.number == member.number);
-        let has = known.map_or(Index::ZERO, |it| it.match_index);
+        let match_index = progress.map_or(Index::ZERO, |it| it.match_index);
         let floor = self.replica.log_floor().index;
         // If the log has been compacted, the learner needs a checkpoint, and also the older entries that the checkpoint
         // still refers to (the *kept* entries).
@@ -517,9 +539,9 @@ impl Leader<'_> {
         let mut filling = Filling::default();
         (filling.replica, filling.node) = (member.number, member.node);
         // Received entries do not count as progress while the learner's machine cannot apply them.
-        let runs = known.is_some_and(|it| it.applies) || self.machine.has_stopped();
-        filling.done_bytes = match has >= floor && runs {
-            true => bytes_up_to(has),
+        let is_machine_ok = progress.is_some_and(|it| it.applies) || self.machine.has_stopped();
+        filling.done_bytes = match match_index >= floor && is_machine_ok {
+            true => bytes_up_to(match_index),
             false => {
                 self.streamed_bytes(member.number)
                     + self.state.kept.done_bytes(member.number, live_bytes)

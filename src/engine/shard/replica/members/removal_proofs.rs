@@ -51,11 +51,11 @@ impl Group {
     /// * The replica's *lineage* (the terms of its committed entries) contradicts the lineage in `proof`.
     /// * The replica leads as the sole voter. Only this replica could then have committed its removal, yet it does not
     ///   know of the removal. So its disk must have been rolled back.
-    pub(crate) fn has_committed_separately(&self, proof: &Proof) -> bool {
+    pub(crate) fn has_diverged(&self, proof: &Proof) -> bool {
         let lineage = Lineage::decode(&proof.lineage).unwrap_or_default();
-        let own = self.replica.committed_lineage();
+        let own_lineage = self.replica.committed_lineage();
         let configuration = self.replica.configuration();
-        lineage.find_divergence(&own).is_some()
+        lineage.find_divergence(&own_lineage).is_some()
             || self.replica.is_leader() && configuration.is_only_voter(self.replica.number())
     }
 }

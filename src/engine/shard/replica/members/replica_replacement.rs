@@ -63,17 +63,17 @@ impl PendingReplacement {
         };
         let new = to.iter().filter(|new| !from.contains(new)).copied();
         let new = new.filter(|new| configuration.intent_of(new.number).is_none());
-        let exchanges = new.map(|new| Self {
+        let replacements = new.map(|new| Self {
             old: from.iter().find(|old| old.node == new.node).copied(),
             new,
         });
-        exchanges.collect()
+        replacements.collect()
     }
 
     /// Returns the replacement that is in progress on `node`, if any.
     fn at(configuration: &Configuration, node: NodeId) -> Option<Self> {
         let all = Self::all_of(configuration);
-        all.into_iter().find(|exchange| exchange.new.node == node)
+        all.into_iter().find(|pending| pending.new.node == node)
     }
 
     /// Returns the number of the old replica, or the default number if `old` is `None`.
@@ -84,10 +84,10 @@ impl PendingReplacement {
 
 /// Returns whether `learner` is to replace a voter, but must wait for a newer replacement (one with a higher replica
 /// number). While it waits, the voter on the learner's node must not be shut down.
-pub(crate) fn is_overtaken(configuration: &Configuration, learner: ReplicaNumber) -> bool {
+pub(crate) fn waits_for_newer(configuration: &Configuration, learner: ReplicaNumber) -> bool {
     let all = PendingReplacement::all_of(configuration);
-    let is_it = |it: &PendingReplacement| it.new.number == learner && it.old.is_some();
-    all.iter().any(is_it) && all.iter().any(|it| it.new.number > learner)
+    let is_for_learner = |it: &PendingReplacement| it.new.number == learner && it.old.is_some();
+    all.iter().any(is_for_learner) && all.iter().any(|it| it.new.number > learner)
 }
 
 /// The leader's decision on a request to replace a replica: either just respond, or begin a replacement.
@@ -106,7 +106,7 @@ impl Group {
     ) -> Result<Replacement, Refusal> {
         match self.require_leader()?.plan_replacement(context, request)? {
             Plan::Answer(answer) => Ok(answer),
-            Plan::Begin(exchange) => self.begin_replacing(context, exchange),
+            Plan::Begin(pending) => self.begin_replacing(context, pending),
         }
     }
 
@@ -142,24 +142,24 @@ impl Group {
     fn begin_replacing<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        exchange: PendingReplacement,
+        pending: PendingReplacement,
     ) -> Result<Replacement, Refusal> {
-        if exchange.old_number() == self.replica.number() {
+        if pending.old_number() == self.replica.number() {
             self.hand_over_to_any(context, |_| true);
             return Err(NOT_READY);
         }
         let configuration = self.replica.configuration();
-        let (mut target, old) = (TargetMembers::of(configuration), exchange.old_number());
+        let (mut target, old) = (TargetMembers::of(configuration), pending.old_number());
         if !configuration.is_voter(old) {
             target.remove(old);
         }
-        let purpose = configuration.intent_of(old).map(|purpose| match purpose {
+        let intent = configuration.intent_of(old).map(|intent| match intent {
             Purpose::Vote => Purpose::Vote,
             Purpose::Passive | Purpose::Demoted => Purpose::Passive,
         });
-        target.set_learner(exchange.new, purpose);
+        target.set_learner(pending.new, intent);
         match self.change_members_to(context, target) {
-            Ok(()) => Ok(self.require_leader()?.progress_of(exchange)),
+            Ok(()) => Ok(self.require_leader()?.progress_of(pending)),
             Err(ChangeError::Invalid(_)) => {
                 Ok(Replacement::Refused(ReplaceRefusal::TooManyMembers))
             }
@@ -177,19 +177,19 @@ impl Leader<'_> {
         request: &ReplicaReplace,
     ) -> Result<Plan, Refusal> {
         let configuration = self.replica.configuration();
-        let exchange = PendingReplacement::at(configuration, request.node);
+        let pending = PendingReplacement::at(configuration, request.node);
         // If a replacement is in progress on that node, just report its progress. The exception is that the new replica
         // must itself be replaced, because the request names it or because `must_restart` holds.
-        let is_requested = |exchange: &PendingReplacement| match request.replica {
-            Some(replica) => replica < exchange.new.number,
-            None => !self.must_restart(exchange),
+        let only_reports_progress = |pending: &PendingReplacement| match request.replica {
+            Some(replica) => replica < pending.new.number,
+            None => !self.must_restart(pending),
         };
-        if let Some(exchange) = exchange.filter(is_requested) {
-            return Ok(Plan::Answer(self.progress_of(exchange)));
+        if let Some(pending) = pending.filter(only_reports_progress) {
+            return Ok(Plan::Answer(self.progress_of(pending)));
         }
-        let last = exchange.map(|exchange| exchange.new);
+        let pending_new = pending.map(|pending| pending.new);
         let member = || configuration.members().find(|it| it.node == request.node);
-        let old = last.or_else(member);
+        let old = pending_new.or_else(member);
         let old = match old.map(|old| (old, request.replica.unwrap_or(old.number))) {
             Some((old, wanted)) if wanted == old.number => old,
             // The node already has a newer replica than the one that the request names.
@@ -223,17 +223,17 @@ impl Leader<'_> {
         Ok(Plan::Begin(PendingReplacement { old, new }))
     }
 
-    /// Returns whether the replacement `exchange` must be restarted under a new replica number. The pending replacement
+    /// Returns whether the replacement `pending` must be restarted under a new replica number. The pending replacement
     /// with the highest number goes first, so a restart gives it priority. A restart is needed if all of these hold:
     ///
     /// * It waits for a newer replacement.
     /// * Its new replica does not respond yet.
     /// * Its old voter no longer counts for a quorum.
-    fn must_restart(&self, exchange: &PendingReplacement) -> bool {
+    fn must_restart(&self, pending: &PendingReplacement) -> bool {
         let is_lost = |old: Member| !self.counts_for_quorum(&old, Index::ZERO);
-        is_overtaken(self.replica.configuration(), exchange.new.number)
-            && self.step_of(*exchange) == ReplaceStep::Birth
-            && exchange.old.is_some_and(is_lost)
+        waits_for_newer(self.replica.configuration(), pending.new.number)
+            && self.stage_of(*pending) == ReplaceStep::Birth
+            && pending.old.is_some_and(is_lost)
     }
 
     fn is_silent_at(&self, node: NodeId) -> bool {
@@ -262,25 +262,25 @@ impl Leader<'_> {
                 && voters
                     .any(|it| it.node == learner.node && self.counts_for_quorum(it, Index::ZERO))
         };
-        let has_purpose = |it: &&Member| configuration.intent_of(it.number).is_some();
+        let has_intent = |it: &&Member| configuration.intent_of(it.number).is_some();
         // An ordinary learner has no vote, so replacing it does not endanger the quorum.
-        let mut learners = configuration.learners.iter().filter(has_purpose);
+        let mut learners = configuration.learners.iter().filter(has_intent);
         if learners.any(|it| it.node == node) && !configuration.is_joint() {
             return Ok(Ok(()));
         }
-        let others = configuration.learners.iter().filter(|it| !has_purpose(it));
+        let others = configuration.learners.iter().filter(|it| !has_intent(it));
         let mut others = others.filter(|it| it.node != node);
         if !others.all(can_wait) || configuration.is_joint() {
             return Ok(Err(ReplaceRefusal::ChangeUnderWay));
         }
         // A newly elected leader does not know yet which members respond. `sticky_ticks` is `None` until a member's
         // first response.
-        let is_unheard = |member: MemberProgress| {
+        let is_status_unknown = |member: MemberProgress| {
             member.sticky_ticks.is_none()
                 && member.silent < self.replica.election_timeout()
                 && configuration.intent_of(member.number).is_none()
         };
-        if self.replica.progress().any(is_unheard) {
+        if self.replica.progress().any(is_status_unknown) {
             return Err(NOT_READY);
         }
         let (others, needed) = self.voters_without(node, Index::ZERO);
@@ -293,12 +293,12 @@ impl Leader<'_> {
         // Too few other voters are up to date. But a voter that responds is only temporarily behind, for example during
         // a slow write. If enough voters respond, let the requester retry.
         let voters = configuration.voters.iter().filter(|it| it.node != node);
-        let heard = voters.filter(|voter| {
+        let responsive = voters.filter(|voter| {
             let mut progress = self.replica.progress();
             let found = progress.find(|it| it.number == voter.number);
             found.is_none_or(|it| !it.is_fenced && it.silent < self.replica.election_timeout())
         });
-        match heard.count() >= usize::from(needed) {
+        match responsive.count() >= usize::from(needed) {
             true => Err(NOT_READY),
             false => Ok(Err(ReplaceRefusal::QuorumLost { others, needed })),
         }
@@ -339,16 +339,16 @@ impl Leader<'_> {
         member.sticky_ticks.is_some()
             && member.silent < self.replica.election_timeout()
             && member.mode == ReplicationMode::Replicate
-            && !self.state.is_behind(member.match_index)
+            && !self.state.is_member_behind(member.match_index)
     }
 
-    fn progress_of(&self, exchange: PendingReplacement) -> Replacement {
+    fn progress_of(&self, pending: PendingReplacement) -> Replacement {
         let mut progress = self.replica.progress();
-        let found = progress.find(|member| member.number == exchange.new.number);
+        let found = progress.find(|member| member.number == pending.new.number);
         Replacement::UnderWay {
-            old: exchange.old_number(),
-            new: exchange.new.number,
-            step: self.step_of(exchange),
+            old: pending.old_number(),
+            new: pending.new.number,
+            step: self.stage_of(pending),
             match_index: found.map_or(Index::ZERO, |member| member.match_index),
             commit: self.replica.commit_index(),
         }
@@ -358,28 +358,28 @@ impl Leader<'_> {
     /// of a learner also counts as a replacement. Returns `None` if neither is in progress.
     pub(crate) fn describe_replacement(&self) -> Option<String> {
         let all = PendingReplacement::all_of(self.replica.configuration());
-        let exchange = *all.first()?;
-        let PendingReplacement { old, new } = exchange;
-        let how = match self.step_of(exchange) {
+        let pending = *all.first()?;
+        let PendingReplacement { old, new } = pending;
+        let stage = match self.stage_of(pending) {
             ReplaceStep::Birth => "its node has not created it yet",
             ReplaceStep::Filling => "it receives the log",
             ReplaceStep::Voters => "it has the log, and is about to vote",
         };
-        let whose = match old {
+        let role_text = match old {
             Some(old) => format!("takes the place of replica {}", old.number),
             None => "joins the group".to_owned(),
         };
         Some(format!(
-            "replica {} on node {} {whose}: {how}",
+            "replica {} on node {} {role_text}: {stage}",
             new.number, new.node
         ))
     }
 
     /// Returns the stage of a replacement: `Birth` while the new replica does not respond, `Filling` while it catches
     /// up, and `Voters` once it can be promoted or the configuration is joint.
-    fn step_of(&self, exchange: PendingReplacement) -> ReplaceStep {
+    fn stage_of(&self, pending: PendingReplacement) -> ReplaceStep {
         let mut progress = self.replica.progress();
-        let found = progress.find(|member| member.number == exchange.new.number);
+        let found = progress.find(|member| member.number == pending.new.number);
         let is_there = |member: &MemberProgress| {
             member.sticky_ticks.is_some() && member.silent < self.replica.election_timeout()
         };
@@ -400,14 +400,14 @@ impl Leader<'_> {
     pub(super) fn invite_all<S: Environment>(&self, context: &mut ShardContext<S>) -> bool {
         let configuration = self.replica.configuration();
         let is_missing = |new: &&Member| {
-            let exchange = PendingReplacement {
+            let pending = PendingReplacement {
                 old: None,
                 new: **new,
             };
-            self.step_of(exchange) == ReplaceStep::Birth
+            self.stage_of(pending) == ReplaceStep::Birth
                 && configuration.intent_of(new.number) != Some(Purpose::Demoted)
                 // Shut down only one voter at a time, so invite only for the newest replacement.
-                && !is_overtaken(configuration, new.number)
+                && !waits_for_newer(configuration, new.number)
         };
         let missing = configuration.learners.iter().filter(is_missing);
         let missing: Vec<Member> = missing.copied().collect();
@@ -452,10 +452,10 @@ mod tests {
 
     /// A new leader must recognize a replacement from the configuration alone.
     #[test]
-    fn the_configuration_says_which_replica_takes_whose_place() {
+    fn a_replacement_is_recognized_from_the_configuration() {
         let voters = members(&[(1, 1), (2, 2), (3, 3)]);
         let learners = members(&[(4, 3)]);
-        let exchange = PendingReplacement {
+        let pending = PendingReplacement {
             old: Some(voters[2]),
             new: learners[0],
         };
@@ -465,14 +465,14 @@ mod tests {
         };
         assert_eq!(PendingReplacement::all_of(&configuration), []);
         configuration.learners = learners;
-        assert_eq!(PendingReplacement::all_of(&configuration), [exchange]);
+        assert_eq!(PendingReplacement::all_of(&configuration), [pending]);
         let joint = Configuration {
             voters: members(&[(1, 1), (2, 2), (4, 3)]),
             outgoing_voters: voters,
             learners: Vec::new(),
             ..Configuration::default()
         };
-        assert_eq!(PendingReplacement::all_of(&joint), [exchange]);
+        assert_eq!(PendingReplacement::all_of(&joint), [pending]);
         assert_eq!(PendingReplacement::all_of(&joint.without_outgoing()), []);
     }
 

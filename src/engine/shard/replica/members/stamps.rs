@@ -38,9 +38,9 @@ pub(crate) struct PeerStamps {
     /// The number that identifies this replica's history. It is 0 if no forced recovery is recorded.
     history: u32,
     /// The nodes that have reported the same stamp and the same history.
-    same: SmallVec<[NodeId; 4]>,
+    matching: SmallVec<[NodeId; 4]>,
     /// The nodes that have reported a different stamp or a different history, each with its stamp.
-    others: Vec<(NodeId, Stamp)>,
+    mismatches: Vec<(NodeId, Stamp)>,
     /// Whether the replica is set aside (quarantined) because group 0 does not know its group. It then exchanges no
     /// Raft messages.
     is_aside: bool,
@@ -60,8 +60,8 @@ impl PeerStamps {
         Self {
             own,
             history: 0,
-            same: SmallVec::new(),
-            others: Vec::new(),
+            matching: SmallVec::new(),
+            mismatches: Vec::new(),
             is_aside: false,
         }
     }
@@ -74,58 +74,60 @@ impl PeerStamps {
     /// Returns whether this replica may accept messages from `node`. The node must have reported a matching stamp and
     /// history. As an exception, a group with the stamp 0 that was never recovered trusts each node that has not
     /// reported a mismatch. A replica that is set aside trusts no node.
-    pub(crate) fn is_same(&self, node: NodeId) -> bool {
+    pub(crate) fn is_trusted(&self, node: NodeId) -> bool {
         if mutant::is(Mutant::StampsIgnored) {
             return true;
         }
         !self.is_aside
             && if self.own == Stamp::new(0) && self.history == 0 {
-                self.others.iter().all(|(other, _)| *other != node)
+                self.mismatches.iter().all(|(other, _)| *other != node)
             } else {
-                self.same.contains(&node)
+                self.matching.contains(&node)
             }
     }
 
     /// Returns whether `node` is neither trusted nor known to have a mismatch.
     fn is_unreported(&self, node: NodeId) -> bool {
-        !self.is_same(node) && self.others.iter().all(|(other, _)| *other != node)
+        !self.is_trusted(node) && self.mismatches.iter().all(|(other, _)| *other != node)
     }
 
     /// Called when a forced recovery continues the group from this replica's log, which begins a new history. Forgets
     /// all reports, because the other nodes still belong to the old history.
     pub(crate) fn on_recovered(&mut self, history: u32) {
         self.history = history;
-        self.same.clear();
-        self.others.clear();
+        self.matching.clear();
+        self.mismatches.clear();
     }
 
     /// Records the stamp and history that `node` has reported. Returns whether this is a newly found mismatch.
     fn on_reported(&mut self, node: NodeId, stamp: Stamp, history: u32) -> bool {
         let known = self
-            .others
+            .mismatches
             .iter()
             .find(|(other, _)| *other == node)
             .copied();
         self.forget(node);
         if (stamp, history) == (self.own, self.history) {
-            self.same.push(node);
+            self.matching.push(node);
             return false;
         }
-        self.others.push((node, stamp));
+        self.mismatches.push((node, stamp));
         known != Some((node, stamp))
     }
 
     /// Forgets what `node` has reported. This is necessary after a reconnection, because the node may have come back
     /// with a different disk.
     pub(crate) fn forget(&mut self, node: NodeId) {
-        self.same.retain(|known| *known != node);
-        self.others.retain(|(known, _)| *known != node);
+        self.matching.retain(|known| *known != node);
+        self.mismatches.retain(|(known, _)| *known != node);
     }
 
     /// Returns the nodes that have a different group with this id, each with that group's stamp. Nodes that differ only
     /// in their history are left out.
-    pub(crate) fn others(&self) -> impl Iterator<Item = &(NodeId, Stamp)> {
-        self.others.iter().filter(|(_, stamp)| *stamp != self.own)
+    pub(crate) fn mismatches(&self) -> impl Iterator<Item = &(NodeId, Stamp)> {
+        self.mismatches
+            .iter()
+            .filter(|(_, stamp)| *stamp != self.own)
     }
 
     /// Quarantines the replica, because group 0 knows no group with this id and stamp.
@@ -153,8 +155,8 @@ impl Group {
     ///   mismatch, but may have got a new replica since then.
     pub(crate) fn must_ask_stamp(&self, envelope: &Envelope, node: NodeId) -> bool {
         let stamps = &self.stamps;
-        let is_for_this = envelope.to == self.replica.number() && stamps.history != 0;
-        stamps.is_unreported(node) || is_for_this && !stamps.is_same(node)
+        let may_be_new_replica = envelope.to == self.replica.number() && stamps.history != 0;
+        stamps.is_unreported(node) || may_be_new_replica && !stamps.is_trusted(node)
     }
 
     /// Asserts that `stamps` has the replica's real stamp and history, and that no node is listed as both matching and
@@ -171,9 +173,9 @@ impl Group {
         );
         assert!(
             stamps
-                .others
+                .mismatches
                 .iter()
-                .all(|(node, _)| !stamps.same.contains(node)),
+                .all(|(node, _)| !stamps.matching.contains(node)),
             "a node has both the same group as {group} and another one: {stamps:?}"
         );
     }
@@ -187,12 +189,12 @@ pub(crate) fn send_stamps_to<S: Environment>(
     damaged: &[DamagedGroup],
     peer: PeerId,
 ) {
-    let is_known = context.rules() >= Rules::HEALING;
+    let are_stamps_supported = context.rules() >= Rules::HEALING;
     let shared = groups.iter().filter(|(id, group)| {
         // A group with the stamp 0 is compared only if the rules support stamps. From then on, the peer may have a
         // group with the same id and a real stamp.
-        let is_compared =
-            *id != GroupId::SYSTEM && (is_known || group.stamps.stamp() != Stamp::new(0));
+        let is_compared = *id != GroupId::SYSTEM
+            && (are_stamps_supported || group.stamps.stamp() != Stamp::new(0));
         // A recovered group is announced even to nodes without a member, because any node may still have a replica from
         // an earlier history.
         (is_compared && has_member_at(group, peer.node) || group.stamps.history != 0)
@@ -309,8 +311,8 @@ pub(crate) fn on_peer_stamps<S: Environment>(
     let Ok(reported) = stamps(body) else { return };
     let reported = reported
         .filter(|reported| on_stamp(groups, context, peer, *reported, History::FIRST.number()));
-    let answered: Vec<GroupId> = reported.map(|reported| reported.group).collect();
-    send_stamps(groups, context, damaged, peer, &answered, false);
+    let to_answer: Vec<GroupId> = reported.map(|reported| reported.group).collect();
+    send_stamps(groups, context, damaged, peer, &to_answer, false);
 }
 
 /// Handles the stamp and history that a peer has sent for a recovered group. Returns the decoded message, so that the
@@ -367,7 +369,7 @@ fn on_stamp<S: Environment>(
     let is_new_mismatch = group.stamps.on_reported(peer.node, reported.stamp, history);
     let own = group.stamps.stamp();
     if is_new_mismatch && own != reported.stamp {
-        let notice = Notice::of_other_group(reported.group, own, (peer.node, reported.stamp));
+        let notice = Notice::of_stamp_mismatch(reported.group, own, (peer.node, reported.stamp));
         context.notices.push(notice);
     }
     reported.asks || is_new_mismatch
@@ -397,25 +399,28 @@ mod tests {
     const TWO: NodeId = NodeId::new(2);
 
     #[test]
-    fn a_stamped_group_hears_only_who_told_the_same_stamp() {
+    fn a_stamped_group_trusts_only_nodes_with_the_same_stamp() {
         let mut stamps = PeerStamps::new(Stamp::new(7));
-        assert!(!stamps.is_same(ONE) && stamps.is_unreported(ONE));
+        assert!(!stamps.is_trusted(ONE) && stamps.is_unreported(ONE));
         assert!(!stamps.on_reported(ONE, Stamp::new(7), 0));
         assert!(stamps.on_reported(TWO, Stamp::new(8), 0));
         assert!(!stamps.on_reported(TWO, Stamp::new(8), 0), "it is known");
-        assert!(stamps.is_same(ONE) && !stamps.is_same(TWO));
-        assert_eq!(stamps.others().collect::<Vec<_>>(), [&(TWO, Stamp::new(8))]);
+        assert!(stamps.is_trusted(ONE) && !stamps.is_trusted(TWO));
+        assert_eq!(
+            stamps.mismatches().collect::<Vec<_>>(),
+            [&(TWO, Stamp::new(8))]
+        );
         stamps.forget(ONE);
-        assert!(!stamps.is_same(ONE));
+        assert!(!stamps.is_trusted(ONE));
     }
 
     #[test]
-    fn a_group_older_than_stamps_hears_everybody_but_another_group() {
+    fn an_unstamped_group_trusts_a_node_until_a_mismatch() {
         let mut stamps = PeerStamps::new(Stamp::new(0));
-        assert!(stamps.is_same(ONE));
+        assert!(stamps.is_trusted(ONE));
         assert!(stamps.on_reported(ONE, Stamp::new(7), 0));
-        assert!(!stamps.is_same(ONE) && stamps.is_same(TWO));
+        assert!(!stamps.is_trusted(ONE) && stamps.is_trusted(TWO));
         stamps.set_aside();
-        assert!(!stamps.is_same(TWO));
+        assert!(!stamps.is_trusted(TWO));
     }
 }

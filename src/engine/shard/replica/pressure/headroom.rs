@@ -50,7 +50,7 @@ impl Headroom {
         // Every log keeps a segment in reserve, so checkpoints of up to one segment always have space. For those, skip
         // measuring the disk, and report unlimited space.
         if self.needed_bytes > log.segment_bytes() || log.checkpoint_reserve_bytes() > 0 {
-            ask_for_free_bytes(context);
+            measure_free_bytes(context);
         } else {
             log.on_free_bytes(u64::MAX);
         }
@@ -89,7 +89,7 @@ impl Headroom {
         let Some(space_bytes) = self.space_if_below(log, 150) else {
             return Vec::new();
         };
-        let is_worth = |group: &Group| {
+        let is_worth_checkpoint = |group: &Group| {
             let bytes = group.next_checkpoint_bytes();
             disk::is_early_checkpoint_useful(bytes, group.bytes_since_checkpoint(), space_bytes)
                 && !group.is_writing_checkpoint()
@@ -98,7 +98,7 @@ impl Headroom {
         // Ask the log which groups could free an old segment with a checkpoint at their applied index. `Index::ZERO`
         // excludes a group.
         log.entry_holders(|id| {
-            let group = groups.get(&id).filter(|it| is_worth(it));
+            let group = groups.get(&id).filter(|it| is_worth_checkpoint(it));
             group.map_or(Index::ZERO, |it| it.machine.host.applied_index())
         })
     }
@@ -122,7 +122,7 @@ impl Headroom {
 
 /// Starts to measure in the background by how much the log can grow. The result is passed to
 /// [`Headroom::on_free_bytes`].
-pub(crate) fn ask_for_free_bytes<S: Environment>(context: &ShardContext<S>) {
+pub(crate) fn measure_free_bytes<S: Environment>(context: &ShardContext<S>) {
     let (free, inbox) = (context.log.free_bytes(), context.cold.clone());
     context.log.disk().spawn(Box::pin(async move {
         if let Ok(bytes) = free.await {

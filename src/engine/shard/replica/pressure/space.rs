@@ -12,7 +12,7 @@
 
 use crate::codes::Code;
 use crate::limits::{FULL_MEMORY_HAND_OVER_NS, RECENTLY_FULL_NS};
-use crate::shard::parts::reason::{HOLDERS_NAMED_MAX, format_entry_count, reason};
+use crate::shard::parts::reason::{BLOCKING_GROUPS_MAX, format_entry_count, reason};
 use crate::shard::parts::{Environment, Notice, PeerId};
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};
 use crate::shard::stored::recovery::DamagedGroup;
@@ -83,10 +83,10 @@ impl SpaceStatus {
         }
         // Wait before handing over for lack of memory. All replicas of a group hold the same state, so the other
         // members' memory may be about to fill up too.
-        let is_lasting = self
+        let has_wait_passed = self
             .changed_ns
             .is_none_or(|it| context.now_ns - it >= FULL_MEMORY_HAND_OVER_NS);
-        if (!self.has_log_space || (!self.has_memory && is_lasting))
+        if (!self.has_log_space || (!self.has_memory && has_wait_passed))
             && context.peers.has_any_space()
         {
             for group in groups.values_mut() {
@@ -99,7 +99,7 @@ impl SpaceStatus {
 
     /// Returns whether the log or memory is full, or was full recently. The current status alone would mislead, because
     /// a log on a full disk briefly has space whenever it reuses a segment.
-    pub(crate) fn was_lately_full<S: Environment>(&self, context: &ShardContext<S>) -> bool {
+    pub(crate) fn was_recently_full<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         let is_recent = |at_ns: u64| context.now_ns - at_ns < RECENTLY_FULL_NS;
         let is_full = !self.takes_commands() || !takes_commands(&context.log);
         is_full || self.changed_ns.is_some_and(is_recent)
@@ -230,21 +230,21 @@ pub(crate) fn little_space_reason<S: Environment>(
     context: &ShardContext<S>,
     damaged: &[DamagedGroup],
 ) -> Option<HealthReason> {
-    let mark = match context.log.space_level() {
+    let effect = match context.log.space_level() {
         SpaceLevel::Free => return None,
         SpaceLevel::Soft => "ordinary commands are refused",
         SpaceLevel::Hard => "appends are refused",
         SpaceLevel::Reserve => "only the reserve is left",
     };
-    let mut holders = context.log.oldest_holders();
+    let mut holders = context.log.oldest_segment_holders();
     holders.extend(context.log.groups_keeping_oldest());
     holders.sort_unstable();
     holders.dedup();
     let damaged = damaged.iter().map(|damaged| damaged.group);
     let damaged = damaged
-        .take(HOLDERS_NAMED_MAX)
+        .take(BLOCKING_GROUPS_MAX)
         .map(|id| format!("group {id}, which is damaged"));
-    let holding = holders.iter().take(HOLDERS_NAMED_MAX).map(|id| {
+    let holder_texts = holders.iter().take(BLOCKING_GROUPS_MAX).map(|id| {
         let group = groups.get(id);
         let keyspace = group
             .map(|it| it.identity.description().keyspace())
@@ -252,22 +252,22 @@ pub(crate) fn little_space_reason<S: Environment>(
         let keyspace = keyspace
             .map(|it| format!(" of keyspace {it}"))
             .unwrap_or_default();
-        match group.and_then(|group| laggard(group)) {
+        match group.and_then(|group| describe_slowest_member(group)) {
             Some(member) => format!("group {id} ({member}){keyspace}"),
             None => format!("group {id}{keyspace}"),
         }
     });
-    let holding: Vec<String> = damaged.chain(holding).collect();
+    let holder_texts: Vec<String> = damaged.chain(holder_texts).collect();
     let used = context.log.used_bytes() >> 20;
-    let mut text = format!("{mark}; the log uses {used} MiB");
+    let mut text = format!("{effect}; the log uses {used} MiB");
     let reserved = context.log.checkpoint_reserve_bytes() >> 20;
     if reserved > 0 {
         text += &format!(", and keeps {reserved} MiB for the next checkpoints");
     }
-    if !holding.is_empty() {
+    if !holder_texts.is_empty() {
         text += &format!(
             "; its oldest segment is still needed by {}",
-            holding.join(", ")
+            holder_texts.join(", ")
         );
     }
     Some(reason(context.facts.shard, Code::LittleSpace, None, text))
@@ -275,13 +275,13 @@ pub(crate) fn little_space_reason<S: Environment>(
 
 /// Describes the member that is furthest behind, not counting passive (non-voting) members. Returns `None` if no member
 /// is behind, or if this replica is not the leader.
-fn laggard(group: &Group) -> Option<String> {
-    let least = group
+fn describe_slowest_member(group: &Group) -> Option<String> {
+    let slowest = group
         .replica
         .progress()
         .filter(|member| !group.replica.configuration().is_passive(member.number))
         .min_by_key(|member| member.match_index)?;
-    let node = group.routing().node_of(least.number)?;
-    let behind = group.replica.last_index().since(least.match_index);
+    let node = group.routing().node_of(slowest.number)?;
+    let behind = group.replica.last_index().since(slowest.match_index);
     (behind > 0).then(|| format!("node {node} is {} behind", format_entry_count(behind)))
 }

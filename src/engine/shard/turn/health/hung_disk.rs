@@ -29,7 +29,7 @@ pub(super) struct DiskWatch {
     /// The tick at which the disk was last seen to be idle or to have completed a write.
     tick: u64,
     /// The length of the current stall as of the last check, or 0 if there was no stall.
-    silent_ns: u64,
+    stalled_ns: u64,
 }
 
 impl DiskWatch {
@@ -44,19 +44,19 @@ impl DiskWatch {
         if !is_writing || durable != self.durable {
             (self.durable, self.tick) = (durable, tick);
         }
-        self.silent_ns = (tick - self.tick) * TICK_NS;
+        self.stalled_ns = (tick - self.tick) * TICK_NS;
         Ticks::new(u32::try_from(tick - self.tick).unwrap_or(u32::MAX))
     }
 
     /// Returns a problem for `margay health` if writes are in flight and none has completed for `HUNG_NS`.
     pub(super) fn reason<S: Environment>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
         let (log, watch) = (&context.log, self);
-        let silent_ns = (context.alarms.tick() - watch.tick) * TICK_NS;
-        let is_hung = log.is_writing() && log.durable() == watch.durable && silent_ns >= HUNG_NS;
+        let stalled_ns = (context.alarms.tick() - watch.tick) * TICK_NS;
+        let is_hung = log.is_writing() && log.durable() == watch.durable && stalled_ns >= HUNG_NS;
         is_hung.then(|| {
             let text = "a durable write to the log is under way, and the disk has finished none";
             HealthReason {
-                since_ms: silent_ns / 1_000_000,
+                since_ms: stalled_ns / 1_000_000,
                 ..reason(context.facts.shard, Code::DiskHangs, None, text.to_owned())
             }
         })
@@ -71,21 +71,21 @@ impl DiskWatch {
     ) {
         let log = &context.log;
         let tick = context.alarms.tick();
-        let before_ns = self.silent_ns;
-        let silent = self.record_progress(log.durable(), log.is_writing(), tick);
-        if self.silent_ns == 0 && before_ns >= SLOW_NS {
-            let (shard, ms) = (context.facts.shard, before_ns / 1_000_000);
+        let previous_stall_ns = self.stalled_ns;
+        let stalled_ticks = self.record_progress(log.durable(), log.is_writing(), tick);
+        if self.stalled_ns == 0 && previous_stall_ns >= SLOW_NS {
+            let (shard, ms) = (context.facts.shard, previous_stall_ns / 1_000_000);
             let text = format!(
                 "the disk answers again: a write to the log of shard {shard} took about {ms} ms"
             );
             context.record(Code::SlowWrite, &text);
         }
-        if silent < context.timing.options().election_ticks_max {
+        if stalled_ticks < context.timing.options().election_ticks_max {
             return;
         }
         for group in groups.values_mut() {
             if group.is_leading() {
-                group.on_stalled_disk(context, silent);
+                group.on_stalled_disk(context, stalled_ticks);
             }
         }
     }

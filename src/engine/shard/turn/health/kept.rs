@@ -28,7 +28,7 @@ pub(crate) fn report_kept<S: Environment>(
     let mut report = KeptReport::default();
     report.live = host
         .live()
-        .map(|it| it.operations().map(live_commands).collect());
+        .map(|it| it.operations().map(summarize_kept).collect());
     report.rebuilding_at = host.next_to_reinstate().map(|it| it.index);
     report.is_stopped = !group.machine.state.is_running();
     report.applied = host.applied_index();
@@ -51,7 +51,7 @@ pub(super) fn logs_part<S: Environment>(
     space: &SpaceStatus,
 ) -> LogsReport {
     let mut part = LogsReport::default();
-    if space.was_lately_full(context) {
+    if space.was_recently_full(context) {
         part.lately_full.push(context.facts.shard);
     }
     for (id, group) in groups.iter() {
@@ -69,8 +69,12 @@ pub(super) fn merge_logs<S: Environment>(
     parts: Vec<LogsReport>,
 ) -> LogsReport {
     let (mut all, registry) = (LogsReport::default(), &context.registry);
-    let keeps = |name: &&str| registry.keeps(name, u32::MAX);
-    all.keeping_machines = registry.names().filter(keeps).map(str::to_owned).collect();
+    let can_keep_entries = |name: &&str| registry.keeps(name, u32::MAX);
+    all.keeping_machines = registry
+        .names()
+        .filter(can_keep_entries)
+        .map(str::to_owned)
+        .collect();
     all.is_partial = parts.len() < usize::from(context.facts.shard_count);
     for part in parts {
         all.lately_full.extend(part.lately_full);
@@ -82,7 +86,7 @@ pub(super) fn merge_logs<S: Environment>(
 }
 
 /// Converts the summary of the kept entries of one command type into the type that reports use.
-pub(crate) fn live_commands(live: LiveOperation) -> LiveCommands {
+pub(crate) fn summarize_kept(live: LiveOperation) -> LiveCommands {
     let mut commands = LiveCommands::default();
     commands.operation = live.operation.number();
     (commands.count, commands.bytes) = (live.count, live.bytes);

@@ -9,7 +9,7 @@
 
 use crate::codes::Code;
 use crate::shard::parts::Environment;
-use crate::shard::parts::reason::{format_duration, reason, seconds_at_pace};
+use crate::shard::parts::reason::{estimate_seconds, format_duration, reason};
 use crate::shard::replica::{Groups, ShardContext};
 use crate::shard::turn::health::Health;
 use margay_types::NodeId;
@@ -41,10 +41,10 @@ impl Laggards {
     /// Estimates how many seconds a node needs to catch up, at its rate since the last check. Returns `None` if the
     /// node was not behind then, or if its lag has not shrunk.
     pub(super) fn seconds_left(&self, now_ns: u64, node: NodeId, lag: NodeLag) -> Option<u64> {
-        let watched_ns = now_ns.saturating_sub(self.sampled_ns?);
+        let elapsed_ns = now_ns.saturating_sub(self.sampled_ns?);
         let before = self.lags.get(&node)?.entries;
-        let gained = before.checked_sub(lag.entries)?;
-        seconds_at_pace(lag.entries, gained, watched_ns)
+        let caught_up = before.checked_sub(lag.entries)?;
+        estimate_seconds(lag.entries, caught_up, elapsed_ns)
     }
 
     /// Returns a problem for `margay health` for each node that is behind, with an estimate of the remaining time if
@@ -99,7 +99,7 @@ impl Health {
         };
         for group in groups.values_mut() {
             if let Some(mut leader) = group.as_leader() {
-                leader.note_commit();
+                leader.sample_commit();
             }
         }
         let mut lasting: Vec<HealthReason> = self.forecast.reason(context).into_iter().collect();
@@ -124,7 +124,7 @@ fn measure_lags<S: Environment>(
         };
         for member in group.replica.progress() {
             let is_silent = member.silent.number() >= SILENT_TICKS;
-            if is_silent || !state.is_behind(member.match_index) {
+            if is_silent || !state.is_member_behind(member.match_index) {
                 continue;
             }
             let node = group.routing().node_of(member.number);
@@ -144,18 +144,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_left_follows_from_what_was_gained() {
+    fn the_time_left_is_estimated_from_the_catch_up_rate() {
         let node = NodeId::new(3);
         let lags = |entries| NodeLag { entries, groups: 1 };
-        let seen = Laggards {
+        let laggards = Laggards {
             sampled_ns: Some(0),
             lags: BTreeMap::from([(node, lags(1_000))]),
         };
-        let left = |entries| seen.seconds_left(2_000_000_000, node, lags(entries));
+        let left = |entries| laggards.seconds_left(2_000_000_000, node, lags(entries));
         assert_eq!(left(900), Some(18));
         assert_eq!(left(1_000), None, "it gains nothing");
         assert_eq!(left(1_100), None, "it falls behind");
         let other = NodeId::new(2);
-        assert_eq!(seen.seconds_left(1, other, lags(9)), None);
+        assert_eq!(laggards.seconds_left(1, other, lags(9)), None);
     }
 }

@@ -115,7 +115,7 @@ impl<S: Environment> Shard<S> {
     /// Returns all current problems of this shard.
     fn health_reasons(&mut self) -> Vec<HealthReason> {
         let mut reasons: Vec<HealthReason> = Vec::new();
-        let own = self.context.facts.shard;
+        let shard = self.context.facts.shard;
         let stopped = self.groups.iter().filter_map(|(id, group)| {
             group
                 .unloaded_notice(&self.context)
@@ -124,37 +124,37 @@ impl<S: Environment> Shard<S> {
         });
         let now_ns = self.context.now_ns;
         let slow = self.groups.values();
-        let slow = slow.filter_map(|group| group.machine.slow.reason(now_ns).cloned());
+        let slow = slow.filter_map(|group| group.machine.slow_entries.reason(now_ns).cloned());
         let damaged = self.repairs.damaged().iter().map(Notice::of_damaged);
         let damaged = damaged.chain(self.history_problems());
-        let forgot = self.groups.values();
-        let forgot = forgot.filter_map(|group| group.standing_notice());
-        let forgot = forgot.chain(self.groups.values().flat_map(|it| it.loss_notices()));
-        let forgot = forgot.chain(self.context.rollback.notices(&self.groups));
-        let lost = self.groups.values().filter_map(|it| {
+        let data_loss = self.groups.values();
+        let data_loss = data_loss.filter_map(|group| group.quorum_exclusion_notice());
+        let data_loss = data_loss.chain(self.groups.values().flat_map(|it| it.loss_notices()));
+        let data_loss = data_loss.chain(self.context.rollback.notices(&self.groups));
+        let kept_entries = self.groups.values().filter_map(|it| {
             it.lost_entries_notice(now_ns)
                 .or_else(|| it.rebuild_notice())
                 .or_else(|| it.replay_notice())
         });
         for notice in damaged
-            .chain(lost)
+            .chain(kept_entries)
             .chain(stopped)
             .chain(slow)
-            .chain(forgot)
-            .chain(self.context.memory.notice(own))
+            .chain(data_loss)
+            .chain(self.context.memory.notice(shard))
             .chain(self.repacking.advice(self.context.memory.usage()))
             .chain(self.context.notices.transient(now_ns))
         {
-            reasons.push(reason(own, notice.code, notice.group, notice.text));
+            reasons.push(reason(shard, notice.code, notice.group, notice.text));
         }
         if self.is_stopping() {
-            reasons.push(reason(own, Code::NodeStopping, None, String::new()));
+            reasons.push(reason(shard, Code::NodeStopping, None, String::new()));
         }
         if self.repairs.is_rewriting(&self.context) {
             let text =
                 "segments of its log are damaged or deleted; what they held is being written again"
                     .to_owned();
-            reasons.push(reason(own, Code::DamageFound, None, text));
+            reasons.push(reason(shard, Code::DamageFound, None, text));
         }
         reasons.extend(self.health.disk_watch.reason(&self.context));
         reasons.extend(
@@ -163,28 +163,32 @@ impl<S: Environment> Shard<S> {
         );
         reasons.extend(self.health.headroom.reason(&self.context));
         reasons.extend(self.health.laggards.reasons(&self.groups, &self.context));
-        reasons.extend(self.twins.reasons(&self.context));
+        reasons.extend(self.twins.health_reasons(&self.context));
         reasons.extend(self.changes.stuck_warnings());
         reasons.extend(self.changes.lacking_voter_warning());
-        reasons.extend(self.groups.values().filter_map(|it| full_reason(own, it)));
         reasons.extend(
             self.groups
                 .values()
-                .filter_map(|it| stalled_reason(own, it)),
+                .filter_map(|it| size_limit_reason(shard, it)),
+        );
+        reasons.extend(
+            self.groups
+                .values()
+                .filter_map(|it| stalled_reason(shard, it)),
         );
         reasons.extend(self.access_and_child_reasons());
         for (id, group) in self.groups.iter_mut() {
             let text = group.as_leader().and_then(|it| it.describe_replacement());
-            reasons.extend(text.map(|text| reason(own, Code::ReplicaReplaced, Some(id), text)));
+            reasons.extend(text.map(|text| reason(shard, Code::ReplicaReplaced, Some(id), text)));
         }
         reasons
     }
 
     /// Returns the problems with certificates and role grants. Shard 0 adds the problems of the node's child processes.
     fn access_and_child_reasons(&self) -> impl Iterator<Item = HealthReason> + use<S> {
-        let own = self.context.facts.shard;
+        let shard = self.context.facts.shard;
         let mut problems = self.access.problems(!self.context.cluster.is_zero());
-        if own == ShardId::FIRST {
+        if shard == ShardId::FIRST {
             // A child that uses the node's certificate reports the same problems as the node, prefixed with its own
             // name. Drop these duplicates.
             let mut of_children = S::child_problems();
@@ -193,7 +197,7 @@ impl<S: Environment> Shard<S> {
         }
         problems
             .into_iter()
-            .map(move |(code, text)| reason(own, code, None, text))
+            .map(move |(code, text)| reason(shard, code, None, text))
     }
 
     /// Returns the groups that have or had a replica on this shard. Each group is paired with:
@@ -207,16 +211,16 @@ impl<S: Environment> Shard<S> {
         let damaged = self.repairs.damaged().iter().map(|damaged| damaged.group);
         let intact = self.groups.keys();
         let here = intact.chain(damaged).map(|group| (group, None));
-        let left = self.tombstones.removed_groups();
-        let left = left.map(|(group, greatest)| (group, Some(greatest)));
-        left.chain(here).collect()
+        let removed = self.tombstones.removed_groups();
+        let removed = removed.map(|(group, greatest)| (group, Some(greatest)));
+        removed.chain(here).collect()
     }
 }
 
 /// Returns a problem if the group's state machine is at or near one of its limits. Only the leader reports it.
-fn full_reason(shard: ShardId, group: &Group) -> Option<HealthReason> {
-    let is_known = group.is_leading() && !group.is_rebuilding();
-    let ratio = is_known.then(|| group.machine.host.fullness()?.ratio)??;
+fn size_limit_reason(shard: ShardId, group: &Group) -> Option<HealthReason> {
+    let should_report = group.is_leading() && !group.is_rebuilding();
+    let ratio = should_report.then(|| group.machine.host.fullness()?.ratio)??;
     (ratio >= FULL_RATIO).then(|| {
         let (keyspace, percent) = (group.identity.description().keyspace(), ratio * 100.0);
         let text = format!(
@@ -241,9 +245,10 @@ impl<S: Environment> Shard<S> {
     /// failed or is ready to stop, first flushes its audit records.
     pub fn take_notices(&mut self) -> Vec<Notice> {
         if self.has_failed() || self.is_ready_to_stop() {
-            self.audit.collect(&mut self.context, |context, records| {
-                journal::write(&self.groups, context, records, FlushMode::Final);
-            });
+            self.audit
+                .record_from(&mut self.context, |context, records| {
+                    journal::write(&self.groups, context, records, FlushMode::Final);
+                });
         }
         self.context.notices.take()
     }

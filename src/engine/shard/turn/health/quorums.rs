@@ -28,7 +28,7 @@ pub(super) struct LinkWatch {
 impl LinkWatch {
     /// Returns the nodes whose links have all been silent for `SILENT_TICKS`, each with the length of the silence in
     /// milliseconds. The result is empty except on shard 0.
-    pub(super) fn silences<S: Environment>(
+    pub(super) fn silent_nodes<S: Environment>(
         &self,
         context: &ShardContext<S>,
     ) -> BTreeMap<NodeId, u64> {
@@ -55,7 +55,7 @@ impl LinkWatch {
     /// Updates the tick at which each peer was last heard. Called periodically, and before each report.
     pub(super) fn refresh<S: Environment>(&mut self, context: &ShardContext<S>) {
         let tick = context.alarms.tick();
-        let heard = |peer: PeerId| match context.peers.link_heard_tick(peer) {
+        let last_heard_tick = |peer: PeerId| match context.peers.link_heard_tick(peer) {
             // Under `Rules::FIRST`, the cluster's oldest protocol version, links carry no heartbeats. Any open link
             // then counts as heard.
             Some(_) if context.rules() == Rules::FIRST => tick,
@@ -63,7 +63,9 @@ impl LinkWatch {
             None => self.heard_ticks.get(&peer).copied().unwrap_or(tick),
         };
         let peers = context.peers.addresses().iter();
-        self.heard_ticks = peers.map(|it| (it.peer, heard(it.peer))).collect();
+        self.heard_ticks = peers
+            .map(|it| (it.peer, last_heard_tick(it.peer)))
+            .collect();
     }
 }
 
@@ -87,11 +89,11 @@ pub(super) fn quorums_part<S: Environment>(
         let configuration = group.replica.configuration();
         if !configuration.outgoing_voters.is_empty() {
             let nodes = |voters: &[Member]| voters.iter().map(|it| it.node).collect();
-            let halves = [
+            let voter_sets = [
                 nodes(&configuration.outgoing_voters),
                 nodes(&configuration.voters),
             ];
-            report.joint.push(JointVoters::new(id, halves));
+            report.joint.push(JointVoters::new(id, voter_sets));
         }
     }
     report

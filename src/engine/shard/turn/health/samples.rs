@@ -132,7 +132,7 @@ impl Inventory {
     }
 
     /// Adds the replica of `group` to the totals. The metadata group counts towards no keyspace.
-    fn count<S: Environment>(&mut self, group: &Group, context: &ShardContext<S>) {
+    fn add_replica<S: Environment>(&mut self, group: &Group, context: &ShardContext<S>) {
         let (replica, host) = (&group.replica, &group.machine.host);
         let mut sessions = 0;
         self.replicas += 1;
@@ -160,7 +160,7 @@ impl Inventory {
         let now = group
             .log_time_now(context)
             .filter(|_| !group.is_rebuilding());
-        let own = KeyspaceInventory {
+        let totals = KeyspaceInventory {
             gauges: now.map(|it| host.gauges(it)).unwrap_or_default(),
             replicas: 1,
             sessions,
@@ -169,8 +169,8 @@ impl Inventory {
         };
         let name = group.identity.description().keyspace();
         match self.keyspaces.get_mut(name) {
-            Some(keyspace) => keyspace.add(own),
-            None => _ = self.keyspaces.insert(name.to_owned(), own),
+            Some(keyspace) => keyspace.add(totals),
+            None => _ = self.keyspaces.insert(name.to_owned(), totals),
         }
     }
 }
@@ -211,7 +211,7 @@ impl<S: Environment> Shard<S> {
             memory: context.memory.usage(),
             expiry_seconds: self.access.report().expiry_seconds,
             lacks_grants: !context.cluster.is_zero() && self.access.lacks_grants(),
-            silent_ms: self.health.links.silences(context),
+            silent_ms: self.health.links.silent_nodes(context),
             address: self.known_address().map(str::to_owned),
         }
     }
@@ -225,7 +225,7 @@ impl<S: Environment> Shard<S> {
             ..Inventory::default()
         };
         for group in self.groups.values().filter(|group| !group.is_set_aside()) {
-            inventory.count(group, &self.context);
+            inventory.add_replica(group, &self.context);
         }
         for reason in self.health_reasons() {
             *inventory.reasons.entry(reason.code).or_default() += 1;

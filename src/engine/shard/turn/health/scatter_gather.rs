@@ -45,7 +45,10 @@ pub(super) struct ScatterGather {
 
 impl ScatterGather {
     /// Returns a problem for `margay health` for each of `siblings` that has not answered.
-    pub(super) fn silent(&self, siblings: impl Iterator<Item = ShardId>) -> Vec<HealthReason> {
+    pub(super) fn silent_shards(
+        &self,
+        siblings: impl Iterator<Item = ShardId>,
+    ) -> Vec<HealthReason> {
         let silent = siblings.filter(|shard| !self.parts.contains_key(shard));
         silent
             .map(|shard| reason(shard, Code::ShardSilent, None, SILENT_TEXT.to_owned()))
@@ -57,7 +60,7 @@ impl ScatterGather {
 #[derive(Debug)]
 pub(super) struct ScatterGathers {
     /// The id of the next gather.
-    next: u64,
+    next_id: u64,
     open: BTreeMap<u64, ScatterGather>,
     /// The number of queries that each sibling has not answered, including the queries of gathers that have timed out.
     pub(super) unanswered: SiblingWindow,
@@ -66,7 +69,7 @@ pub(super) struct ScatterGathers {
 impl Default for ScatterGathers {
     fn default() -> Self {
         Self {
-            next: 0,
+            next_id: 0,
             open: BTreeMap::new(),
             unanswered: SiblingWindow::new(SCATTER_GATHERS_MAX),
         }
@@ -81,10 +84,10 @@ impl ScatterGathers {
                 retry_after_ms: OVERLOADED_RETRY_MS,
             });
         }
-        let number = self.next;
-        self.next += 1;
-        self.open.insert(number, gather);
-        Ok(number)
+        let gather_id = self.next_id;
+        self.next_id += 1;
+        self.open.insert(gather_id, gather);
+        Ok(gather_id)
     }
 }
 
@@ -122,13 +125,13 @@ impl<S: Environment> Shard<S> {
                 self.context.send_sibling(shard, SiblingMessage(message));
             }
         }
-        let own = self.part_of(&query);
-        self.on_part(gather_id, self.context.facts.shard, own);
+        let own_part = self.local_part(&query);
+        self.on_part(gather_id, self.context.facts.shard, own_part);
         Ok(())
     }
 
     /// Returns this shard's part of the response to `query`.
-    pub(crate) fn part_of(&mut self, query: &GatherQuery) -> GatherPart {
+    pub(crate) fn local_part(&mut self, query: &GatherQuery) -> GatherPart {
         match query {
             GatherQuery::Status(request) => GatherPart::Status(self.status_part(request)),
             GatherQuery::Usage(_) => {
@@ -136,8 +139,8 @@ impl<S: Environment> Shard<S> {
             }
             GatherQuery::Times => GatherPart::Times(self.context.meters.stages().times()),
             GatherQuery::Leaders => GatherPart::Leaders(cluster_map::leader_hints(&self.groups)),
-            GatherQuery::Behind => {
-                GatherPart::Behind(upgrade::count_behind(&self.groups, &self.context))
+            GatherQuery::OutdatedReplicas => {
+                GatherPart::OutdatedReplicas(upgrade::count_behind(&self.groups, &self.context))
             }
             GatherQuery::Quorums => GatherPart::Quorums(quorums_part(
                 &mut self.health.links,
@@ -166,33 +169,34 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Ends the gathers that have timed out, and responds with the parts that have arrived.
-    pub(crate) fn end_late_gathers(&mut self) {
+    pub(crate) fn expire_gathers(&mut self) {
         let now = self.context.alarms.tick();
         let late = self.health.gathers.open.iter();
         let late: Vec<u64> = late
             .filter(|(_, gather)| gather.deadline_tick <= now)
-            .map(|(number, _)| *number)
+            .map(|(gather_id, _)| *gather_id)
             .collect();
-        late.into_iter().for_each(|number| self.end_gather(number));
+        late.into_iter()
+            .for_each(|gather_id| self.end_gather(gather_id));
     }
 
-    fn end_if_complete(&mut self, number: u64) {
+    fn end_if_complete(&mut self, gather_id: u64) {
         let count = usize::from(self.context.facts.shard_count);
-        let gather = self.health.gathers.open.get(&number);
+        let gather = self.health.gathers.open.get(&gather_id);
         if gather.is_some_and(|gather| gather.parts.len() == count) {
-            self.end_gather(number);
+            self.end_gather(gather_id);
         }
     }
 
     /// Ends a gather: merges the parts that have arrived, and sends the response.
-    fn end_gather(&mut self, number: u64) {
-        let Some(gather) = self.health.gathers.open.remove(&number) else {
+    fn end_gather(&mut self, gather_id: u64) {
+        let Some(gather) = self.health.gathers.open.remove(&gather_id) else {
             return;
         };
-        let silent = gather.silent(self.context.siblings());
+        let silent = gather.silent_shards(self.context.siblings());
         let to = gather.to[0];
         let parts = gather.parts.into_values();
-        let answered = match gather.query {
+        let result = match gather.query {
             GatherQuery::Status(request) => {
                 let status = self.merge_status(
                     &request,
@@ -207,7 +211,7 @@ impl<S: Environment> Shard<S> {
                 cluster_map::map(system, &hints)
                     .and_then(|map| cluster_map::send_maps(system, &gather.to, map))
             }
-            GatherQuery::Behind => {
+            GatherQuery::OutdatedReplicas => {
                 // The answer is the number of replicas that still use old versions. A silent shard may have such
                 // replicas, so it adds one to the count.
                 let silent = u32::try_from(silent.len()).unwrap_or(u32::MAX);
@@ -248,7 +252,7 @@ impl<S: Environment> Shard<S> {
                 self.context.send_answer::<QuorumsRequest>(to, &report)
             }
         };
-        if let Err(refusal) = answered {
+        if let Err(refusal) = result {
             refuse_all(&mut self.context, &gather.to, &refusal);
         }
     }
@@ -256,7 +260,7 @@ impl<S: Environment> Shard<S> {
     /// Starts one gather for all pending requests for the cluster map, which lists the locations and leaders of the
     /// groups.
     pub(crate) fn gather_for_maps(&mut self) {
-        let due = self.context.deferred.take_maps();
+        let due = self.context.deferred_reads.take_map_requests();
         if !due.is_empty() {
             self.gather_or_refuse(due, GatherQuery::Leaders);
         }
@@ -294,30 +298,32 @@ mod tests {
     }
 
     #[test]
-    fn an_operator_who_asks_without_end_finds_an_end() {
-        let mut surveys = ScatterGathers::default();
-        assert!((0..SCATTER_GATHERS_MAX).all(|_| surveys.begin(gather()).is_ok()));
-        let refused = surveys.begin(gather());
+    fn too_many_open_gathers_are_refused() {
+        let mut gathers = ScatterGathers::default();
+        assert!((0..SCATTER_GATHERS_MAX).all(|_| gathers.begin(gather()).is_ok()));
+        let refused = gathers.begin(gather());
         assert!(matches!(refused, Err(Refusal::Overloaded { .. })));
-        surveys.open.pop_first();
-        assert!(surveys.begin(gather()).is_ok());
+        gathers.open.pop_first();
+        assert!(gathers.begin(gather()).is_ok());
     }
 
     #[test]
-    fn a_shard_that_does_not_answer_is_a_reason() {
+    fn a_silent_shard_is_reported_as_a_health_problem() {
         let mut request = gather();
         let [answers, hangs] = [1, 2].map(ShardId::new);
-        request.parts.insert(answers, GatherPart::Behind(0));
-        let silent = request.silent([answers, hangs].into_iter());
+        request
+            .parts
+            .insert(answers, GatherPart::OutdatedReplicas(0));
+        let silent = request.silent_shards([answers, hangs].into_iter());
         let reasons: Vec<_> = silent.iter().map(|it| (it.code, it.shard)).collect();
         assert_eq!(reasons, [(Code::ShardSilent.number(), Some(hangs))]);
     }
 
     #[test]
-    fn a_shard_that_hangs_is_not_asked_without_end() {
-        let mut surveys = ScatterGathers::default();
+    fn unanswered_queries_to_a_shard_are_limited() {
+        let mut gathers = ScatterGathers::default();
         let hung = ShardId::new(1);
-        assert!((0..SCATTER_GATHERS_MAX).all(|_| surveys.unanswered.try_reserve(hung, 1)));
-        assert!(!surveys.unanswered.try_reserve(hung, 1));
+        assert!((0..SCATTER_GATHERS_MAX).all(|_| gathers.unanswered.try_reserve(hung, 1)));
+        assert!(!gathers.unanswered.try_reserve(hung, 1));
     }
 }

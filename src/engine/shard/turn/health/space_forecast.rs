@@ -7,9 +7,9 @@
 
 use crate::codes::Code;
 use crate::shard::parts::Environment;
-use crate::shard::parts::reason::{HOLDERS_NAMED_MAX, format_duration, reason, seconds_at_pace};
+use crate::shard::parts::reason::{BLOCKING_GROUPS_MAX, estimate_seconds, format_duration, reason};
 use crate::shard::repair::Repairs;
-use crate::shard::replica::pressure::headroom::ask_for_free_bytes;
+use crate::shard::replica::pressure::headroom::measure_free_bytes;
 use crate::shard::replica::{Groups, ShardContext};
 use margay_types::{GroupId, NodeId};
 use margay_wire::admin::HealthReason;
@@ -71,17 +71,17 @@ pub(super) struct SpaceForecast {
 impl SpaceForecast {
     /// Records the size of the log. If the log grows again after a pause of more than `NO_GROWTH_NS`, the measurement
     /// restarts, because growth before the pause says nothing about the current rate.
-    fn record_size(&mut self, now: LogSize) {
-        let baseline = *self.baseline.get_or_insert(now);
+    fn record_size(&mut self, current: LogSize) {
+        let baseline = *self.baseline.get_or_insert(current);
         let last_growth = *self.last_growth.get_or_insert(baseline);
-        if now.used_bytes > last_growth.used_bytes {
-            if now.at_ns - last_growth.at_ns > NO_GROWTH_NS {
+        if current.used_bytes > last_growth.used_bytes {
+            if current.at_ns - last_growth.at_ns > NO_GROWTH_NS {
                 self.baseline = Some(LogSize {
                     used_bytes: last_growth.used_bytes,
-                    ..now
+                    ..current
                 });
             }
-            self.last_growth = Some(now);
+            self.last_growth = Some(current);
         }
     }
 
@@ -90,19 +90,19 @@ impl SpaceForecast {
     /// * The log is not growing.
     /// * The measurement is younger than `CHECK_INTERVAL_NS`.
     /// * The result would exceed `HORIZON_SECONDS`.
-    fn seconds_left(&self, now: LogSize, free_bytes: u64) -> Option<u64> {
+    fn seconds_left(&self, current: LogSize, free_bytes: u64) -> Option<u64> {
         let baseline = self.baseline?;
-        let watched_ns = now.at_ns.saturating_sub(baseline.at_ns);
-        if watched_ns < CHECK_INTERVAL_NS
-            || now.at_ns.saturating_sub(self.last_growth?.at_ns) > NO_GROWTH_NS
+        let elapsed_ns = current.at_ns.saturating_sub(baseline.at_ns);
+        if elapsed_ns < CHECK_INTERVAL_NS
+            || current.at_ns.saturating_sub(self.last_growth?.at_ns) > NO_GROWTH_NS
         {
             return None;
         }
         // `used_bytes` counts whole segment files, so a small write that begins a new file looks like large growth. Cap
         // the growth at the bytes that were actually written.
-        let grown_bytes = now.used_bytes.saturating_sub(baseline.used_bytes);
-        let grown_bytes = grown_bytes.min(now.written_bytes - baseline.written_bytes);
-        let seconds = seconds_at_pace(free_bytes, grown_bytes, watched_ns);
+        let grown_bytes = current.used_bytes.saturating_sub(baseline.used_bytes);
+        let grown_bytes = grown_bytes.min(current.written_bytes - baseline.written_bytes);
+        let seconds = estimate_seconds(free_bytes, grown_bytes, elapsed_ns);
         seconds.filter(|seconds| *seconds <= HORIZON_SECONDS)
     }
 
@@ -127,8 +127,8 @@ impl SpaceForecast {
             .iter()
             .filter_map(|(id, group)| group.machine.state.needs_attention().then_some(id));
         let damaged = repairs.damaged().iter().map(|damaged| damaged.group);
-        let kept = damaged.chain(stopped).map(LogHolder::Group);
-        self.holders = kept
+        let holding_groups = damaged.chain(stopped).map(LogHolder::Group);
+        self.holders = holding_groups
             .chain(disconnected_nodes(groups, context).map(LogHolder::Node))
             .collect();
         self.sampled_ns = Some(now_ns);
@@ -136,16 +136,16 @@ impl SpaceForecast {
             (self.baseline, self.last_growth) = (None, None);
             return;
         }
-        let now = log_size(context);
-        self.record_size(now);
-        ask_for_free_bytes(context);
+        let current = log_size(context);
+        self.record_size(current);
+        measure_free_bytes(context);
     }
 
     /// Returns a problem for `margay health`, with the remaining time, if the log is filling up because old entries
     /// cannot be freed.
     pub(super) fn reason<S: Environment>(&self, context: &ShardContext<S>) -> Option<HealthReason> {
         let seconds = self.seconds_left(log_size(context), self.free_bytes?)?;
-        let named = self.holders.iter().take(HOLDERS_NAMED_MAX);
+        let named = self.holders.iter().take(BLOCKING_GROUPS_MAX);
         let named: Vec<String> = named.map(LogHolder::to_string).collect();
         let text = format!(
             "the log keeps growing, because it cannot free what {} still needs; at this rate it is full in {}",
@@ -185,7 +185,7 @@ fn disconnected_nodes<S: Environment>(
 mod tests {
     use super::*;
 
-    fn reading(at_ns: u64, used_bytes: u64) -> LogSize {
+    fn size_at(at_ns: u64, used_bytes: u64) -> LogSize {
         LogSize {
             at_ns,
             used_bytes,
@@ -194,23 +194,23 @@ mod tests {
     }
 
     #[test]
-    fn the_time_left_follows_from_what_was_seen() {
+    fn the_time_left_is_estimated_from_the_growth_rate() {
         let mut log = SpaceForecast::default();
         let left =
-            |log: &SpaceForecast, at_ns, bytes| log.seconds_left(reading(at_ns, bytes), 5_000);
-        log.record_size(reading(0, 100));
+            |log: &SpaceForecast, at_ns, bytes| log.seconds_left(size_at(at_ns, bytes), 5_000);
+        log.record_size(size_at(0, 100));
         assert_eq!(left(&log, CHECK_INTERVAL_NS - 1, 200), None, "too early");
         assert_eq!(left(&log, CHECK_INTERVAL_NS, 100), None, "it does not grow");
-        log.record_size(reading(CHECK_INTERVAL_NS, 200));
+        log.record_size(size_at(CHECK_INTERVAL_NS, 200));
         assert_eq!(left(&log, CHECK_INTERVAL_NS, 200), Some(500));
         let later_ns = 2 * CHECK_INTERVAL_NS + NO_GROWTH_NS;
         assert_eq!(left(&log, later_ns, 200), None, "it grows no more");
-        log.record_size(reading(later_ns, 300));
+        log.record_size(size_at(later_ns, 300));
         assert_eq!(left(&log, later_ns + CHECK_INTERVAL_NS, 300), Some(500));
     }
 
     #[test]
-    fn an_idle_log_that_begins_another_segment_does_not_grow_by_all_of_it() {
+    fn a_new_segment_of_an_idle_log_does_not_count_as_growth() {
         let mut log = SpaceForecast::default();
         let [before, after] =
             [(0, 8, 400), (CHECK_INTERVAL_NS, 16, 600)].map(|(at_ns, mib, kib)| LogSize {

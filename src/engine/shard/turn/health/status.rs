@@ -27,11 +27,11 @@ impl<S: Environment> Shard<S> {
             .take(count_max)
             .map(|(_, group)| group_status(&self.context, group))
             .collect();
-        let more_from = page.next().map(|(id, _)| id);
+        let next_page_from = page.next().map(|(id, _)| id);
         drop(page);
         StatusPart {
             groups,
-            more_from,
+            next_page_from,
             shard: self.shard_status(),
             health: self.health_reasons(),
             known: self.known_groups(),
@@ -55,7 +55,7 @@ impl<S: Environment> Shard<S> {
         );
         // `more_from` is the first group id of the next page. Take the lowest id that did not fit into its shard's
         // page. With a higher id, that group would appear on no page.
-        let mut more_from = parts.iter().filter_map(|part| part.more_from).min();
+        let mut more_from = parts.iter().filter_map(|part| part.next_page_from).min();
         let (mut shards, mut groups, mut health) = (Vec::new(), Vec::new(), silent);
         for part in parts {
             shards.push(part.shard);
@@ -196,7 +196,7 @@ mod tests {
     use margay_types::GroupId;
 
     #[test]
-    fn a_page_has_so_many_groups_whatever_is_asked() {
+    fn the_page_size_is_capped() {
         let request = |groups_max| StatusRequest {
             from_group: GroupId::SYSTEM,
             groups_max,

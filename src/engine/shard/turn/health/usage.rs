@@ -51,7 +51,7 @@ pub(super) fn usage_part<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
 ) -> UsageReport {
-    let is_complete = |it: &&Group| {
+    let is_reportable = |it: &&Group| {
         it.id() != GroupId::SYSTEM && it.machine.state.is_running() && !it.is_rebuilding()
     };
     let mut part = UsageReport::default();
@@ -65,7 +65,7 @@ pub(super) fn usage_part<S: Environment>(
     part.groups = groups
         .values()
         .map(|it| &**it)
-        .filter(is_complete)
+        .filter(is_reportable)
         .map(usage_of)
         .collect();
     part

@@ -16,7 +16,7 @@ const DEVICE_CAUSE: &str =
 #[derive(Debug, Default)]
 pub(super) struct WriteDelays {
     /// The start of the current measurement window.
-    since_ns: u64,
+    window_start_ns: u64,
     /// The cause that was reported last, and the time of that report.
     reported: Option<(&'static str, u64)>,
 }
@@ -26,17 +26,17 @@ impl WriteDelays {
     /// delayed writes for at least a fifth of the window. Two successive warnings with the same cause are at least
     /// `WRITE_DELAYS_REPEAT_NS` apart.
     pub(super) fn check(&mut self, meters: &mut Meters, now_ns: u64) -> Option<String> {
-        let window_ns = now_ns - self.since_ns;
+        let window_ns = now_ns - self.window_start_ns;
         if window_ns < WRITE_DELAYS_WINDOW_NS {
             return None;
         }
-        self.since_ns = now_ns;
+        self.window_start_ns = now_ns;
         let (budget_ns, device_ns) = meters.take_delays_ns();
         let (delayed_ns, cause) = (budget_ns, BUDGET_CAUSE).max((device_ns, DEVICE_CAUSE));
-        let is_known = self
+        let is_repeat = self
             .reported
             .is_some_and(|it| it.0 == cause && now_ns - it.1 < WRITE_DELAYS_REPEAT_NS);
-        (delayed_ns >= window_ns / 5 && !is_known).then(|| {
+        (delayed_ns >= window_ns / 5 && !is_repeat).then(|| {
             self.reported = Some((cause, now_ns));
             let percent = (delayed_ns * 100 / window_ns).min(100);
             format!("for {percent} % of the last seconds, the log waited for {cause}")

@@ -80,9 +80,10 @@ impl<S: Environment> Shard<S> {
                 request: frame.request,
                 purpose: Purpose::Output,
             };
-            self.audit.collect(&mut self.context, |context, records| {
-                journal::note_request_id(context, records, (connection, frame.request));
-            });
+            self.audit
+                .record_from(&mut self.context, |context, records| {
+                    journal::flush_on_id_reuse(context, records, (connection, frame.request));
+                });
             self.context.refuse(to, ResponseHead::default(), &refusal);
         }
     }
@@ -144,9 +145,10 @@ impl<S: Environment> Shard<S> {
             purpose,
         };
         if self.context.origins.has_limited() {
-            self.audit.collect(&mut self.context, |context, records| {
-                journal::note_request_id(context, records, (connection, frame.request));
-            });
+            self.audit
+                .record_from(&mut self.context, |context, records| {
+                    journal::flush_on_id_reuse(context, records, (connection, frame.request));
+                });
             if let Err(refusal) =
                 self.access
                     .check(&self.groups, &mut self.context, connection, &decoded)
@@ -154,20 +156,20 @@ impl<S: Environment> Shard<S> {
                 return self.context.refuse(to, ResponseHead::default(), &refusal);
             }
         }
-        let taken = match decoded {
+        let result = match decoded {
             DecodedRequest::Client(request) => match request {
                 ClientRequest::Command(command) => self.on_command(to, command),
                 ClientRequest::Listen(listen) => self.on_listen(to, EventRoute::Leader, listen),
                 ClientRequest::LooseCommand(command) => {
                     let group = command.group;
-                    let taken = self.on_sessionless_command(to, command);
-                    taken.map_err(|refusal| self.tombstones.redirect_refusal(group, refusal))
+                    let result = self.on_sessionless_command(to, command);
+                    result.map_err(|refusal| self.tombstones.redirect_refusal(group, refusal))
                 }
                 ClientRequest::Query(query) => self.on_query(to, query, QueryOption::Plain),
-                ClientRequest::Open(open, overflow) => self.on_open(to, open, overflow),
+                ClientRequest::Open(open, overflow) => self.on_open_session(to, open, overflow),
                 ClientRequest::Attach(attach) => self.on_attach(to, attach),
                 ClientRequest::KeepAlive(items) => self.on_keep_alive(to, items),
-                ClientRequest::Close(close) => self.on_close(to, close),
+                ClientRequest::Close(close) => self.on_close_session(to, close),
                 ClientRequest::Renew(renew) => self.on_renew(to, renew),
                 ClientRequest::ReaderAttach(attach) => self.on_reader_attach(to, attach),
                 ClientRequest::ReaderListen(listen) => {
@@ -185,12 +187,12 @@ impl<S: Environment> Shard<S> {
                 _ => Err(Refusal::BadRequest),
             },
             DecodedRequest::Operator(request) => {
-                let taken = self.on_operator_frame(to, *request);
-                taken.inspect(|()| journal::note_handled(&mut self.context, to))
+                let result = self.on_operator_request(to, *request);
+                result.inspect(|()| journal::note_handled(&mut self.context, to))
             }
             DecodedRequest::Malformed => Err(Refusal::BadRequest),
         };
-        if let Err(refusal) = taken {
+        if let Err(refusal) = result {
             self.context.refuse(to, ResponseHead::default(), &refusal);
         }
     }
@@ -270,8 +272,8 @@ impl<S: Environment> Shard<S> {
         query: Query<'_>,
         option: QueryOption,
     ) -> Result<(), Refusal> {
-        let taken = self.try_query(to, query, option);
-        taken.map_err(|refusal| self.tombstones.redirect_refusal(query.group, refusal))
+        let result = self.try_query(to, query, option);
+        result.map_err(|refusal| self.tombstones.redirect_refusal(query.group, refusal))
     }
 
     fn try_query(
@@ -297,7 +299,12 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    fn on_open(&mut self, to: Requester, open: Open, overflow: Overflow) -> Result<(), Refusal> {
+    fn on_open_session(
+        &mut self,
+        to: Requester,
+        open: Open,
+        overflow: Overflow,
+    ) -> Result<(), Refusal> {
         let (group, context) = self.client_group(open.group)?;
         group.on_open(context, to, &open, overflow);
         Ok(())
@@ -309,7 +316,7 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    fn on_close(&mut self, to: Requester, close: Close) -> Result<(), Refusal> {
+    fn on_close_session(&mut self, to: Requester, close: Close) -> Result<(), Refusal> {
         let attachment = self.find_attachment(to, close.attachment)?;
         let (group, context) = self.group_for_request(attachment.group)?;
         group.on_close(context, to, &attachment);
@@ -322,11 +329,11 @@ impl<S: Environment> Shard<S> {
         let mut detached: Vec<Detached> = Vec::new();
         for item in keep_alive(body) {
             let item = item.map_err(|_| Refusal::BadRequest)?;
-            let known = self
+            let found = self
                 .context
                 .attachments
                 .find(to.connection, item.attachment.0);
-            let Some(attachment) = known else {
+            let Some(attachment) = found else {
                 detached.push(Detached {
                     attachment: item.attachment,
                     code: Code::UnknownAttachment,

@@ -68,7 +68,7 @@ impl Siblings {
     ) {
         if self.ready.contains(&shard) && self.unacked_bytes.try_reserve(shard, STEP_MESSAGE_BYTES)
         {
-            let message = SiblingPayload::Step(node, Box::new(message));
+            let message = SiblingPayload::MembershipStep(node, Box::new(message));
             context.send_sibling(shard, SiblingMessage(message));
         }
     }

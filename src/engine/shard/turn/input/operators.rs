@@ -30,14 +30,15 @@ impl<S: Environment> Shard<S> {
     /// Handles an operator's request, or a client's request about the cluster. The caller sends the refusal if this
     /// fails.
     #[expect(clippy::too_many_lines, reason = "a table: one arm for each request")]
-    pub(crate) fn on_operator_frame(
+    pub(crate) fn on_operator_request(
         &mut self,
         to: Requester,
         request: Operation,
     ) -> Result<(), Refusal> {
-        self.audit.collect(&mut self.context, |context, records| {
-            journal::note_command(context, records, to, &request);
-        });
+        self.audit
+            .record_from(&mut self.context, |context, records| {
+                journal::note_command(context, records, to, &request);
+            });
         let Self {
             groups,
             context,
@@ -80,7 +81,7 @@ impl<S: Environment> Shard<S> {
             Operation::ServiceState(request) => {
                 respond(to, request, |it| Ok(service_state(context, it.member_of())))
             }
-            Operation::Map(fields) => return self.route_map(to, fields),
+            Operation::Map(fields) => return self.on_map_request(to, fields),
             // The nodes of the cluster
             Operation::Claim(request) => {
                 respond(to, request, |it| Ok(founding.claim(context, manifest, &it)))
@@ -174,7 +175,7 @@ impl<S: Environment> Shard<S> {
             }),
             Operation::Options(request) => respond(to, request, |it| {
                 let (group, context) = self.group_for_request(it.group)?;
-                options::answer(group, context, it)
+                options::handle_request(group, context, it)
             }),
             Operation::GroupAcknowledge(request) => respond(to, request, |it| {
                 let (group, context) = self.group_for_request(it.group)?;
@@ -192,7 +193,7 @@ impl<S: Environment> Shard<S> {
                 let (group, context) = self.group_for_request(request.group)?;
                 return group
                     .require_serving()?
-                    .expire_session(context, to, &request);
+                    .revoke_session(context, to, &request);
             }
             // Forced recovery, with which an operator lets a group continue without its quorum
             Operation::RecoveryPromise(request) => respond(to, request, |it| {
@@ -202,7 +203,7 @@ impl<S: Environment> Shard<S> {
                 respond(to, request, |it| self.on_recovery_step(it))
             }
             Operation::ReplicaRecover(request) => respond(to, request, |it| {
-                let replicas = &mut Replicas::of(groups, context, repairs);
+                let replicas = &mut Replicas::new(groups, context, repairs);
                 self.take_overs
                     .on_step_without_ballot(replicas, &self.histories, it)
             }),
@@ -210,7 +211,7 @@ impl<S: Environment> Shard<S> {
                 respond(to, request, |it| self.restart_lost_group(it))
             }
             Operation::GroupsCountOn(request) => {
-                return lost_groups::skip_group_numbers(system, to, request);
+                return lost_groups::skip_group_ids(system, to, request);
             }
             // The enum is non-exhaustive, so this arm is required. Clippy warns if it matches a known request.
             _ => Err(Refusal::BadRequest),
@@ -223,11 +224,11 @@ impl<S: Environment> Shard<S> {
     ///
     /// Shard 0 normally answers these requests. Another shard handles one only if shard 0 does not respond. That shard
     /// queues the request, and later answers it from its own copy of the map.
-    fn route_map(&mut self, to: Requester, fields: MapFields) -> Result<(), Refusal> {
+    fn on_map_request(&mut self, to: Requester, fields: MapFields) -> Result<(), Refusal> {
         if self.context.facts.shard == ShardId::FIRST {
-            return cluster_map::confirm(&mut self.system(), to, fields);
+            return cluster_map::begin_map_request(&mut self.system(), to, fields);
         }
-        self.map_fallback.on_map(to, fields);
+        self.map_fallback.queue_map_request(to, fields);
         Ok(())
     }
 
@@ -254,7 +255,7 @@ impl<S: Environment> Shard<S> {
             JoinOutcome::Answered(answer) => return Ok(answer),
             // Entries of group 0 up to `since` predate the join, and must create no replicas here. Record this now:
             // peers may contact the node before the operator repeats the request.
-            JoinOutcome::Begun(since) => self.membership.begin_after(since),
+            JoinOutcome::WriteStarted(since) => self.membership.begin_after(since),
             JoinOutcome::Waiting => {}
         }
         Err(NOT_READY)
@@ -264,16 +265,16 @@ impl<S: Environment> Shard<S> {
     /// operator retries, while the replica is being created or removed.
     fn on_recovery_step(&mut self, request: RecoveryStep) -> Result<RecoveryAnswer, Refusal> {
         let id = request.group;
-        let greater = self
+        let higher_ballot = self
             .recovery_ballot
             .observe_run(&self.context, request.run)?;
         if self.membership.is_in_flux(&self.context, id) {
             return Err(NOT_READY);
         }
-        let replicas = &mut Replicas::of(&mut self.groups, &mut self.context, &mut self.repairs);
+        let replicas = &mut Replicas::new(&mut self.groups, &mut self.context, &mut self.repairs);
         match self
             .take_overs
-            .on_step(replicas, &self.histories, request, greater)?
+            .on_step(replicas, &self.histories, request, higher_ballot)?
         {
             StepOutcome::Answer(answer) => Ok(answer),
             StepOutcome::Discard => {
@@ -293,8 +294,8 @@ impl<S: Environment> Shard<S> {
         let planned = lost_groups::plan_restart(system, &mut self.recovery_ballot, request);
         // The forced recovery may just have replaced this node's replica of group 0 too. Until the new replica has
         // caught up, `UnknownGroup` may be wrong, so ask the operator to retry instead.
-        let is_early = |it: &Refusal| *it == Refusal::UnknownGroup && !system.is_current();
-        match planned.map_err(|it| if is_early(&it) { NOT_READY } else { it })? {
+        let may_be_stale = |it: &Refusal| *it == Refusal::UnknownGroup && !system.is_caught_up();
+        match planned.map_err(|it| if may_be_stale(&it) { NOT_READY } else { it })? {
             Err(answer) => return Ok(answer),
             Ok(new_replica) if owner == self.context.facts.shard => self.create_empty(new_replica),
             Ok(new_replica) => {
@@ -322,14 +323,14 @@ impl<S: Environment> Shard<S> {
     /// If some nodes lack support for the requested versions, the response names those nodes. Otherwise each shard is
     /// first asked how many of its replicas still use older versions.
     fn on_upgrade(&mut self, to: Requester, request: &UpgradeRequest) -> Result<(), Refusal> {
-        let lacking = match &request.raise {
+        let lacking_nodes = match &request.raise {
             Some(raise) => upgrade::raise(&mut self.system(), raise)?,
             None => Vec::new(),
         };
-        if lacking.is_empty() {
-            return self.gather(to, GatherQuery::Behind);
+        if lacking_nodes.is_empty() {
+            return self.gather(to, GatherQuery::OutdatedReplicas);
         }
-        upgrade::answer(&mut self.context, to, 0, lacking)
+        upgrade::answer(&mut self.context, to, 0, lacking_nodes)
     }
 }
 

@@ -77,7 +77,7 @@ impl<S: Environment> Shard<S> {
             self.twins
                 .on_given_up_answered(row, self.context.alarms.tick());
         }
-        if let Some(row) = self.context.nodes.row_of(incarnation) {
+        if let Some(row) = self.context.nodes.row_by_incarnation(incarnation) {
             self.twins.on_probed(&self.context, row.node, boot_id);
         }
     }
@@ -86,7 +86,7 @@ impl<S: Environment> Shard<S> {
     /// replica on the peer's node would be on the peer's shard.
     pub fn on_peer_up(&mut self, peer: PeerId, boot_id: ProcessLife) {
         let (groups, context) = (&mut self.groups, &mut self.context);
-        quiescence::wake_groups_with(groups, context, peer);
+        quiescence::wake_groups_relying_on(groups, context, peer);
         context.peers.on_up(peer, context.alarms.tick());
         // A *stamp* distinguishes groups that have had the same id. Send the stamps first, because the peer needs a
         // group's stamp before any other message about the group.
@@ -113,7 +113,7 @@ impl<S: Environment> Shard<S> {
 
     /// Called when the connection to a peer has closed.
     pub fn on_peer_down(&mut self, peer: PeerId) {
-        quiescence::wake_groups_with(&mut self.groups, &mut self.context, peer);
+        quiescence::wake_groups_relying_on(&mut self.groups, &mut self.context, peer);
         self.context.peers.on_down(peer);
         self.context
             .peers
@@ -145,11 +145,11 @@ impl<S: Environment> Shard<S> {
                     let Some(group) = self.groups.get_mut(&envelope.group) else {
                         continue;
                     };
-                    if group.accepts(&envelope, peer.node)
+                    if group.accept_message(&envelope, peer.node)
                         && self.context.peers.peer_of(peer.node, envelope.group) == peer
                     {
                         let from = envelope.from;
-                        let from = group.counted_as(from);
+                        let from = group.attributed_sender(from);
                         group.on_message(&mut self.context, from, message);
                         self.serve_if_many();
                     } else if group.must_ask_stamp(&envelope, peer.node) {
@@ -161,7 +161,7 @@ impl<S: Environment> Shard<S> {
                             envelope.group,
                         );
                     } else if envelope.to > group.replica.number()
-                        && group.stamps.is_same(peer.node)
+                        && group.stamps.is_trusted(peer.node)
                     {
                         self.repairs.on_outdated(envelope.group);
                     }
@@ -211,7 +211,7 @@ impl<S: Environment> Shard<S> {
         if let Some(reported) =
             stamps::on_peer_history(groups, context, repairs.damaged(), peer, body)
         {
-            let replicas = &mut Replicas::of(groups, context, repairs);
+            let replicas = &mut Replicas::new(groups, context, repairs);
             self.histories.compare(replicas, peer.node, &reported);
         }
     }
@@ -252,7 +252,7 @@ impl<S: Environment> Shard<S> {
     fn on_node_message(&mut self, from: PeerId, body: &[u8]) {
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         match NodeWord::decode(body) {
-            Ok(NodeWord::Table(table)) => self.on_table(table),
+            Ok(NodeWord::Table(table)) => self.on_node_table(table),
             Ok(NodeWord::Empty(revision)) => {
                 nodes::on_node_empty(system, &self.changes, from.node, &revision)
             }
@@ -262,7 +262,7 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Handles a table of nodes that another node has sent.
-    fn on_table(&mut self, table: NodeTable) {
+    fn on_node_table(&mut self, table: NodeTable) {
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         let promised = self.recovery_ballot.ballot();
         self.nodes
@@ -280,7 +280,7 @@ impl<S: Environment> Shard<S> {
         if frame.kind == AnyKind::PeerNodes
             && let Ok(NodeWord::Table(table)) = NodeWord::decode(frame.body)
         {
-            self.on_table(table);
+            self.on_node_table(table);
         }
     }
 
@@ -300,7 +300,7 @@ impl<S: Environment> Shard<S> {
 
     /// Records the newest cluster protocol version (`Rules`) that a peer supports. Called before `on_peer_up`.
     pub fn on_peer_offer(&mut self, peer: PeerId, newest: Rules) {
-        self.context.peers.on_offer(peer.node, newest);
+        self.context.peers.on_newest_rules(peer.node, newest);
     }
 }
 
@@ -312,7 +312,7 @@ fn on_peer_stream<S: Environment>(
 ) {
     let id = message.envelope.group;
     if let Some(group) = groups.get_mut(&id)
-        && group.accepts(&message.envelope, peer.node)
+        && group.accept_message(&message.envelope, peer.node)
         && context.peers.peer_of(peer.node, id) == peer
     {
         group.on_stream_message(context, message);

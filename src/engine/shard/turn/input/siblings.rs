@@ -52,16 +52,16 @@ impl<S: Environment> Shard<S> {
         match message.0 {
             Payload::Ready => {
                 self.siblings.ready.insert(from);
-                self.map_fallback.on_copied(from, Index::ZERO);
+                self.map_fallback.on_copy_acknowledged(from, Index::ZERO);
             }
             Payload::Frame { connection, bytes } => {
                 self.siblings.consumed.entry(from).or_default().requests += bytes.len();
                 self.on_forwarded_frames(connection, &bytes);
             }
             // Flow control: the sibling has handled this many of the bytes that this shard sent to it.
-            Payload::Consumed(taken) => {
-                self.siblings.unacked_bytes.release(from, taken.requests);
-                context.outbox.on_answers_consumed(from, taken.answers);
+            Payload::Consumed(consumed) => {
+                self.siblings.unacked_bytes.release(from, consumed.requests);
+                context.outbox.on_answers_consumed(from, consumed.answers);
             }
             Payload::Origin(connection, origin) => context.origins.on_open(connection, *origin),
             Payload::Disconnected(connection) => {
@@ -86,12 +86,12 @@ impl<S: Environment> Shard<S> {
             Payload::LargestStates(largest) => context.memory.on_largest_states(from, largest),
             Payload::DiskRollback => context.rollback.on_rollback_reported_by_sibling(),
             // A disk rollback may have erased the replicas that the metadata group created up to this index.
-            Payload::CreationsDoubted(up_to) => context.rollback.doubt_up_to(up_to),
+            Payload::ReplicasMaybeErased(up_to) => context.rollback.doubt_up_to(up_to),
             Payload::Access(table) => self.access.enforce(context, table),
             Payload::Audit(record) => self.audit.record(context, *record),
-            Payload::Timing(order) => timeouts::on_order(groups, context, order),
+            Payload::Timing(order) => timeouts::apply_settings(groups, context, order),
             Payload::TimingChanged(change) => {
-                self.timeouts.on_changed(&context.timing, from, change)
+                self.timeouts.on_completed(&context.timing, from, change)
             }
             Payload::RaiseFormat(wanted) => upgrade::on_format_wanted(context, wanted),
             Payload::FormatRaised(written) => {
@@ -102,16 +102,16 @@ impl<S: Environment> Shard<S> {
             Payload::CreateEmpty(new_replica) => self.create_empty(*new_replica),
             Payload::CreationsLogged(groups) => self.on_logged(&groups),
             Payload::CreationsRecorded(groups) => self.on_recorded(&groups),
-            Payload::Step(node, message) => {
+            Payload::MembershipStep(node, message) => {
                 self.siblings.consumed.entry(from).or_default().requests += STEP_MESSAGE_BYTES;
                 self.on_sibling_step_message(node, *message);
             }
             Payload::MapCopy(copy) => self.map_fallback.on_map_copy(context, copy),
-            Payload::MapCopied(version) => self.map_fallback.on_copied(from, version),
+            Payload::MapCopied(version) => self.map_fallback.on_copy_acknowledged(from, version),
             Payload::Ping => context.send_sibling(from, SiblingMessage(Payload::Pong)),
             Payload::Pong => self.map_fallback.on_pong(context, &mut self.siblings),
             Payload::GatherRequest { gather_id, query } => {
-                let part = Box::new(self.part_of(&query));
+                let part = Box::new(self.local_part(&query));
                 let message = Payload::GatherResponse { gather_id, part };
                 self.context.send_sibling(from, SiblingMessage(message));
             }
@@ -178,7 +178,7 @@ impl<S: Environment> Shard<S> {
                 Ok(true)
             }
             OwningShard::Several(items) => {
-                let mut refused = None;
+                let mut first_refusal = None;
                 for (shard, items) in items {
                     let mut bytes = Vec::new();
                     KeepAlive::write(&mut bytes, frame.request, items.into_iter());
@@ -195,10 +195,10 @@ impl<S: Environment> Shard<S> {
                             .forward_to(&mut self.context, shard, connection, bytes)
                     {
                         // Continue after a refusal, because the sessions on the other shards must still be kept alive.
-                        refused.get_or_insert(refusal);
+                        first_refusal.get_or_insert(refusal);
                     }
                 }
-                refused.map_or(Ok(true), Err)
+                first_refusal.map_or(Ok(true), Err)
             }
         }
     }
@@ -240,19 +240,19 @@ impl<S: Environment> Shard<S> {
     }
 
     fn owner_of_keep_alive(&self, body: &[u8]) -> OwningShard {
-        let mut spread: BTreeMap<ShardId, Vec<KeepAliveItem>> = BTreeMap::new();
+        let mut by_shard: BTreeMap<ShardId, Vec<KeepAliveItem>> = BTreeMap::new();
         for item in keep_alive(body) {
             let Ok(item) = item else {
                 return OwningShard::Here;
             };
             if let Some(shard) = self.owner_of_attachment(item.attachment) {
-                spread.entry(shard).or_default().push(item);
+                by_shard.entry(shard).or_default().push(item);
             }
         }
-        let own = self.context.facts.shard;
-        match spread.keys().all(|shard| *shard == own) {
+        let own_shard = self.context.facts.shard;
+        match by_shard.keys().all(|shard| *shard == own_shard) {
             true => OwningShard::Here,
-            false => OwningShard::Several(spread),
+            false => OwningShard::Several(by_shard),
         }
     }
 

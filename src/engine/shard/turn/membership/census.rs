@@ -33,20 +33,21 @@ impl<S: Environment> Shard<S> {
     ///
     /// Does nothing while group 0 replays its log after a restart, and has not yet reached the last creation on this
     /// node. A census from that time would lack groups that exist.
-    pub(super) fn learn_census(&mut self) {
+    pub(super) fn refresh_census(&mut self) {
         let Some(system) = self.groups.get(&GroupId::SYSTEM) else {
             return;
         };
-        let is_early = system.machine.host.applied_index() < self.manifest.current().created_up_to;
-        if is_early || system.machine.host.rules() < Rules::HEALING {
+        let is_replaying =
+            system.machine.host.applied_index() < self.manifest.current().created_up_to;
+        if is_replaying || system.machine.host.rules() < Rules::HEALING {
             return;
         }
         let last_group = match self.manifest.current().created_history {
             0 => GroupId::SYSTEM,
             _ => self.system().ask(&LastGroup).unwrap_or_default(),
         };
-        let known = self.context.inventory.last_change(last_group);
-        let Ok(Some(census)) = self.system().ask(&CensusRequest { known }) else {
+        let last_change = self.context.inventory.last_change(last_group);
+        let Ok(Some(census)) = self.system().ask(&CensusRequest { known: last_change }) else {
             return;
         };
         self.membership
@@ -72,27 +73,29 @@ impl<S: Environment> Shard<S> {
         }
         let damaged = self.repairs.damaged().iter();
         let damaged = damaged.filter_map(|damaged| Some((damaged.group, damaged.origin?)));
-        let unused: Vec<_> = self
+        let not_running: Vec<_> = self
             .membership
             .pending
             .interrupted()
             .chain(damaged)
             .collect();
-        for (group, origin) in unused {
-            if self.context.inventory.standing_of(group, origin) == Some(Standing::Deleted) {
+        for (group, origin) in not_running {
+            if self.context.inventory.status_of(group, origin) == Some(Standing::Deleted) {
                 self.remove_replica(group);
             }
         }
         // If the creation record of a damaged replica is unreadable, its stamp is unknown. Match it by group id alone.
         // That is safe because the id of a deleted group is not reused.
         let is_deleted = |group| self.context.inventory.is_deleted(group);
-        let nameless = self
+        let without_stamp = self
             .repairs
             .damaged()
             .iter()
             .filter(|it| it.origin.is_none());
-        let nameless = nameless.map(|it| it.group).filter(|it| is_deleted(*it));
-        for group in nameless.collect::<Vec<_>>() {
+        let without_stamp = without_stamp
+            .map(|it| it.group)
+            .filter(|it| is_deleted(*it));
+        for group in without_stamp.collect::<Vec<_>>() {
             self.remove_replica(group);
         }
         self.membership.has_pending_removals |=
@@ -125,13 +128,13 @@ impl<S: Environment> Shard<S> {
             return;
         };
         let origin = group.identity.description().origin();
-        match self.context.inventory.standing_of(id, origin) {
+        match self.context.inventory.status_of(id, origin) {
             Some(Standing::Living) | None => {}
             Some(Standing::Deleted) => self.remove_replica(id),
             Some(Standing::Unknown) if group.is_set_aside() => {}
             Some(Standing::Unknown) => {
                 group.set_aside(&mut self.context);
-                self.context.notices.push(Notice::of_set_aside(id));
+                self.context.notices.push(Notice::of_unknown_replica(id));
             }
         }
     }
@@ -154,7 +157,7 @@ impl<S: Environment> Shard<S> {
             Ok(removed) => {
                 self.context.inventory.on_removed(group, removed);
                 let bytes = self.groups.get(&group).map_or(0, |it| it.state_bytes());
-                self.context.log.on_deleted(bytes);
+                self.context.log.on_group_deleted(bytes);
                 self.drop_replica(group);
             }
             Err(error) => self.context.fail(error.into()),
@@ -219,7 +222,9 @@ impl Membership {
         }
         let text = format!("entry {created} is another one than when this node carried it out");
         if self.history_conflict.is_none() {
-            context.notices.push(Notice::of_other_history(text.clone()));
+            context
+                .notices
+                .push(Notice::of_history_mismatch(text.clone()));
         }
         self.history_conflict = Some(text);
     }

@@ -16,7 +16,7 @@
 use crate::shard::parts::{Environment, PeerId};
 use crate::shard::repair::forced_recovery::Succession;
 use crate::shard::replica::ShardContext;
-use crate::shard::replica::members::replica_replacement::is_overtaken;
+use crate::shard::replica::members::replica_replacement::waits_for_newer;
 use crate::shard::replica::members::stamps::ask_for_stamp;
 use crate::shard::stored::NewReplica;
 use crate::shard::turn::shard::Shard;
@@ -45,17 +45,19 @@ impl<S: Environment> Shard<S> {
             _ => Rules::MEMBERS,
         };
         let new_replica = NewReplica::of_invitation(&invitation, self.context.facts.incarnation);
-        let first = new_replica.as_ref().map(|it| it.description.rules());
+        let initial_rules = new_replica.as_ref().map(|it| it.description.rules());
         if !self
             .context
             .format
-            .request(rules.max(first.unwrap_or(rules)))
+            .request(rules.max(initial_rules.unwrap_or(rules)))
         {
             return;
         }
         let new_replica = new_replica.filter(|new_replica| self.admit_invited(peer, new_replica));
         if new_replica.is_some() && !self.has_slot_for(group) && self.rules() >= Rules::MEMBERS {
-            self.context.steps.send(None, StepWord::NoSlot(group));
+            self.context
+                .steps
+                .queue_message(None, StepWord::NoSlot(group));
         }
         let Some(new_replica) = new_replica.filter(|new_replica| self.make_space_for(new_replica))
         else {
@@ -63,8 +65,8 @@ impl<S: Environment> Shard<S> {
         };
         self.repairs.on_replaced(group);
         self.take_overs.forget(group);
-        if let Some(ended) = self.groups.remove(&group) {
-            ended.shut_down(&mut self.context);
+        if let Some(old_replica) = self.groups.remove(&group) {
+            old_replica.shut_down(&mut self.context);
         }
         match self.tombstones.log_replica(&mut self.context, &new_replica) {
             Ok(sequence) => self.membership.pending.on_invited(sequence, new_replica),
@@ -82,14 +84,14 @@ impl<S: Environment> Shard<S> {
         let (groups, context, repairs) = (&self.groups, &mut self.context, &self.repairs);
         let histories = &mut self.histories;
         match histories.check_invitation(groups, context, repairs, peer.node, invited) {
-            succession @ (Succession::Same | Succession::Descendant) => {
+            succession @ (Succession::SameHistory | Succession::Descendant) => {
                 return self.may_replace_with(invited, succession);
             }
             Succession::SameReplicaNumber => _ = self.discard_replica(invited.group),
             Succession::Unknown => {
                 ask_for_stamp(groups, context, repairs.damaged(), peer, invited.group)
             }
-            Succession::Barred => {}
+            Succession::Forbidden => {}
         }
         false
     }
@@ -106,9 +108,9 @@ impl<S: Environment> Shard<S> {
         // The *origin* distinguishes groups that have had the same id. If it differs, the local replica belongs to
         // another group, and may hold the only copy of that group's data.
         let origin = new_replica.description.origin();
-        let known = intact.map(|group| group.identity.description().origin());
-        let known = known.or_else(|| damaged?.origin);
-        if known.is_some_and(|known| known != origin) {
+        let local = intact.map(|group| group.identity.description().origin());
+        let local = local.or_else(|| damaged?.origin);
+        if local.is_some_and(|local| local != origin) {
             return false;
         }
         if succession == Succession::Descendant {
@@ -117,7 +119,7 @@ impl<S: Environment> Shard<S> {
         // The invited learner must wait for a newer replacement in the group. Keep the local voter until then, because
         // that replacement may need its vote.
         if let Some(group) = intact
-            && is_overtaken(group.replica.configuration(), number)
+            && waits_for_newer(group.replica.configuration(), number)
         {
             return false;
         }
@@ -133,7 +135,7 @@ impl<S: Environment> Shard<S> {
         // Find the number that the invitation must exceed. If a damaged replica's number is unknown, use 0, so that any
         // invitation passes. That is safe because an invited replica starts as a learner, whose acknowledgements count
         // towards no quorum.
-        let known = match (intact, damaged) {
+        let local = match (intact, damaged) {
             (Some(group), _) => group.replica.number(),
             (None, Some(damaged)) => damaged.replica.unwrap_or_default(),
             // This node is one of the group's initial members, but has not created its initial replica yet. Ignore
@@ -152,9 +154,9 @@ impl<S: Environment> Shard<S> {
             (None, None) => ReplicaNumber::default(),
         };
         if mutant::is(Mutant::BornTwice) {
-            return number >= known;
+            return number >= local;
         }
-        number > known
+        number > local
     }
 
     /// Starts the invited replicas whose `created` records have become durable.
@@ -198,6 +200,5 @@ fn is_existing_group<S: Environment>(
     group: GroupId,
     origin: (Index, Stamp),
 ) -> bool {
-    group == GroupId::SYSTEM
-        || context.inventory.standing_of(group, origin) == Some(Standing::Living)
+    group == GroupId::SYSTEM || context.inventory.status_of(group, origin) == Some(Standing::Living)
 }

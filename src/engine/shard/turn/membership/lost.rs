@@ -31,12 +31,12 @@ impl Membership {
         // Check only the groups whose creation entries this node has already processed. Do not use `created_up_to` from
         // the node's manifest file for this limit. That index advances only for groups of which this node is an initial
         // member, so groups that it joined later could be missed.
-        let taken_up_to = self.pending.started_up_to;
-        let here = self.created_here(system);
+        let processed_up_to = self.pending.started_up_to;
+        let expected = self.expected_groups(system);
         let mut reasons = Vec::new();
-        for (group, created) in here.iter().copied() {
+        for (group, created) in expected.iter().copied() {
             let owner = system.context.owning_shard(group);
-            let is_lost = created <= taken_up_to
+            let is_lost = created <= processed_up_to
                 && answered.contains(&owner)
                 && !self.pending.has(group)
                 && known.get(&group).is_none_or(|tombstone| {
@@ -55,20 +55,22 @@ impl Membership {
     ///
     /// The list is expensive to build, and each page of the node's status needs it. It is therefore cached until group
     /// 0 applies another entry.
-    fn created_here<S: Environment>(
+    fn expected_groups<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,
     ) -> Rc<[(GroupId, Index)]> {
-        let Ok((group, _)) = system.enter() else {
+        let Ok((group, _)) = system.advance_and_get() else {
             return Rc::default();
         };
         let applied = group.machine.host.applied_index();
-        if self.created_here.0 != applied {
-            let here = groups_on(system, system.context.node);
-            let Ok(here) = here else { return Rc::default() };
-            self.created_here = (applied, here.into());
+        if self.expected_groups.0 != applied {
+            let expected = groups_on(system, system.context.node);
+            let Ok(expected) = expected else {
+                return Rc::default();
+            };
+            self.expected_groups = (applied, expected.into());
         }
-        Rc::clone(&self.created_here.1)
+        Rc::clone(&self.expected_groups.1)
     }
 }
 
@@ -95,7 +97,7 @@ fn groups_on<S: Environment>(
         return system.ask(&GroupsOn(node));
     }
     let list = system.ask(&Creations { above: Index::ZERO })?;
-    let is_there = |creation: &Creation| creation.members.iter().any(|it| it.node == node);
-    let there = list.creations.into_iter().filter(is_there);
-    Ok(there.map(|it| (it.group, it.created)).collect())
+    let is_on_node = |creation: &Creation| creation.members.iter().any(|it| it.node == node);
+    let on_node = list.creations.into_iter().filter(is_on_node);
+    Ok(on_node.map(|it| (it.group, it.created)).collect())
 }

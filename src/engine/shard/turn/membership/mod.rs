@@ -56,7 +56,7 @@ pub(crate) use tombstones::Tombstones;
 pub(crate) struct Membership {
     pending: PendingReplicas,
     /// A cache for `lost`: an applied index of group 0, and the groups that had a replica on this node at that index.
-    created_here: (Index, Rc<[(GroupId, Index)]>),
+    expected_groups: (Index, Rc<[(GroupId, Index)]>),
     /// The groups whose replicas have just started, and have not been announced to the other members yet.
     unannounced: Vec<GroupId>,
     /// Whether the log lacked the space to remove a replica of a deleted group. All replicas are then checked again
@@ -75,7 +75,7 @@ impl Membership {
     pub(crate) fn new(created_up_to: Index) -> Self {
         Self {
             pending: PendingReplicas::starting_after(created_up_to),
-            created_here: Default::default(),
+            expected_groups: Default::default(),
             unannounced: Vec::new(),
             has_pending_removals: false,
             unreported_deletions: 0,
@@ -137,7 +137,7 @@ impl<S: Environment> Shard<S> {
         }
         let has_system =
             self.groups.contains_key(&GroupId::SYSTEM) || self.repairs.is_damaged(GroupId::SYSTEM);
-        if self.manifest.can_write() && self.membership().is_some() && !has_system {
+        if self.manifest.can_write() && self.cluster_and_node().is_some() && !has_system {
             self.context.notices.push(Notice::of_lost_group_0());
         }
     }
@@ -145,9 +145,9 @@ impl<S: Environment> Shard<S> {
     /// Carries out the changes in group 0: created and deleted groups, and changed or replaced nodes. Called after
     /// group 0 has applied entries.
     pub(crate) fn apply_system_changes(&mut self) {
-        let is_followed = self.follow_system_history();
-        if is_followed {
-            self.learn_census();
+        let is_current = self.sync_with_system_history();
+        if is_current {
+            self.refresh_census();
         }
         let system = &mut SystemGroup::of(&mut self.groups, &mut self.context);
         let (manifest, repairs, promised) = (
@@ -157,7 +157,7 @@ impl<S: Environment> Shard<S> {
         );
         self.nodes.learn_table(system, manifest, repairs, promised);
         self.nodes.learn_replacements(system, manifest, repairs);
-        if is_followed {
+        if is_current {
             self.carry_out_creations();
         }
     }
@@ -168,14 +168,14 @@ impl<S: Environment> Shard<S> {
     /// The node's manifest file stores the index of the last entry of group 0 that created replicas here. A forced
     /// recovery of group 0 can replace entries up to that index. This function then starts to move the stored index
     /// back, and returns `false` until that is done.
-    fn follow_system_history(&mut self) -> bool {
+    fn sync_with_system_history(&mut self) -> bool {
         let system = SystemGroup::of(&mut self.groups, &mut self.context);
         let is_creating = !self.membership.pending.is_idle();
         match SystemHistory::reconcile(&system, &mut self.manifest, is_creating) {
             SystemHistory::Current => return true,
             SystemHistory::Waiting => {}
             SystemHistory::RollingBack(index) => {
-                self.membership.pending.go_back_to(index);
+                self.membership.pending.rewind_to(index);
                 self.context.inventory.forget_census();
                 self.membership.history_conflict = None;
             }
@@ -200,7 +200,7 @@ impl<S: Environment> Shard<S> {
 
     /// Retries the creations for which the log had no space. Called periodically.
     pub(crate) fn retry_creations(&mut self) {
-        if !self.follow_system_history() {
+        if !self.sync_with_system_history() {
             return;
         }
         if !self.membership.pending.waiting.is_empty() {
@@ -214,17 +214,19 @@ impl<S: Environment> Shard<S> {
     /// group's history or about which group an id denotes.
     pub(crate) fn history_problems(&self) -> impl Iterator<Item = Notice> {
         let history_conflict = self.membership.history_conflict.clone();
-        let others = self.groups.iter().flat_map(|(id, group)| {
+        let mismatches = self.groups.iter().flat_map(|(id, group)| {
             let stamps = &group.stamps;
-            let aside = stamps.is_aside().then(|| Notice::of_set_aside(id));
-            let others = stamps.others();
-            aside
-                .into_iter()
-                .chain(others.map(move |other| Notice::of_other_group(id, stamps.stamp(), *other)))
+            let aside = stamps.is_aside().then(|| Notice::of_unknown_replica(id));
+            let mismatches = stamps.mismatches();
+            aside.into_iter().chain(
+                mismatches.map(move |other| Notice::of_stamp_mismatch(id, stamps.stamp(), *other)),
+            )
         });
-        let history_conflict = history_conflict.map(Notice::of_other_history).into_iter();
+        let history_conflict = history_conflict
+            .map(Notice::of_history_mismatch)
+            .into_iter();
         history_conflict
-            .chain(others)
+            .chain(mismatches)
             .chain(
                 self.histories
                     .problems(&self.groups, &self.context, &self.repairs),

@@ -74,7 +74,7 @@ impl PendingReplicas {
 
     /// Makes the node process group 0's entries after `index` again. Called when those entries were replaced, because
     /// an operator forced group 0 to continue without its quorum.
-    pub(super) fn go_back_to(&mut self, index: Index) {
+    pub(super) fn rewind_to(&mut self, index: Index) {
         self.started_up_to = index;
         self.is_stalled = false;
     }
@@ -82,8 +82,8 @@ impl PendingReplicas {
     /// Returns whether no creation is in `logging`, `logged` or `recording`, and shard 0 waits neither for a sibling's
     /// record nor for a manifest write that covers one. Invited replicas are not considered.
     pub(super) fn is_idle(&self) -> bool {
-        let is_here = self.logging.is_empty() && self.recording.is_empty();
-        is_here && self.siblings.is_settled() && self.logged.is_empty()
+        let no_local_write = self.logging.is_empty() && self.recording.is_empty();
+        no_local_write && self.siblings.is_settled() && self.logged.is_empty()
     }
 
     /// Returns whether a replica of this group is being created. The creations in `interrupted` and `waiting` do not
@@ -120,8 +120,8 @@ impl PendingReplicas {
 
     /// Takes the invited replicas whose records are durable. The caller may start them.
     pub(super) fn take_invited(&mut self, durable: Sequence) -> Vec<NewReplica> {
-        let returned = self.invited.extract_if(.., |_, (at, _)| *at <= durable);
-        returned.map(|(_, (_, new_replica))| new_replica).collect()
+        let finished = self.invited.extract_if(.., |_, (at, _)| *at <= durable);
+        finished.map(|(_, (_, new_replica))| new_replica).collect()
     }
 
     /// Records a replica whose `created` record was found at startup, but which the manifest does not cover. Such a
@@ -159,11 +159,11 @@ impl PendingReplicas {
 
     /// Moves the replicas whose records are in batches up to `durable` from `logging` to `logged`.
     pub(crate) fn on_durable(&mut self, durable: Sequence) {
-        let returned = self
+        let finished = self
             .logging
             .extract_if(.., |_, (sequence, _)| *sequence <= durable);
-        let returned: Vec<NewReplica> = returned.map(|(_, (_, new_replica))| new_replica).collect();
-        self.mark_logged(returned);
+        let finished: Vec<NewReplica> = finished.map(|(_, (_, new_replica))| new_replica).collect();
+        self.mark_logged(finished);
     }
 
     /// On a sibling: reports `group` to shard 0 as logged without creating a replica, so that shard 0 does not wait for
@@ -198,11 +198,11 @@ impl PendingReplicas {
         }
         self.recording = std::mem::take(&mut self.logged);
         self.unreported.clear();
-        let here = self.recording.values();
-        let here = here
+        let local = self.recording.values();
+        let local = local
             .map(|new_replica| new_replica.description.created)
             .max();
-        here.max(self.siblings.begin_recording())
+        local.max(self.siblings.begin_recording())
     }
 
     /// Takes the groups that this sibling must report to shard 0 as logged.

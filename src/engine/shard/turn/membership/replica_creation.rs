@@ -90,14 +90,14 @@ impl<S: Environment> Shard<S> {
             return;
         };
         self.membership.pending.is_stalled = false;
-        let mut elsewhere = Vec::new();
+        let mut for_siblings = Vec::new();
         // Caches the initial settings (`BirthSettings`) of the last keyspace that was looked up.
         let mut settings: Option<(String, Option<Vec<u8>>)> = None;
         for creation in list.creations {
-            let is_here = self.groups.contains_key(&creation.group)
+            let exists = self.groups.contains_key(&creation.group)
                 || self.repairs.is_damaged(creation.group)
                 || self.membership.pending.has(creation.group);
-            if is_here || self.membership.pending.resume(creation.group) {
+            if exists || self.membership.pending.resume(creation.group) {
                 continue;
             }
             let new_replica = NewReplica::of_creation(&creation, self.context.node);
@@ -112,7 +112,9 @@ impl<S: Environment> Shard<S> {
             }
             let keyspace = creation.keyspace;
             match &settings {
-                Some((known, settings)) if *known == keyspace => new_replica.set_settings(settings),
+                Some((cached, settings)) if *cached == keyspace => {
+                    new_replica.set_settings(settings)
+                }
                 Some(_) | None => {
                     let request = BirthSettings { keyspace };
                     let found = self.system().ask(&request).unwrap_or_default();
@@ -121,7 +123,7 @@ impl<S: Environment> Shard<S> {
                 }
             }
             if self.context.owning_shard(new_replica.group) != self.context.facts.shard {
-                elsewhere.push(new_replica);
+                for_siblings.push(new_replica);
             } else if self.make_space_for(&new_replica) {
                 self.log_creation(new_replica);
             } else {
@@ -129,7 +131,8 @@ impl<S: Environment> Shard<S> {
                 break;
             }
         }
-        self.membership.send_creations(&mut self.context, elsewhere);
+        self.membership
+            .send_creations(&mut self.context, for_siblings);
         if !self.membership.pending.is_stalled {
             self.membership.pending.started_up_to = applied;
             self.record_creations();
@@ -171,8 +174,8 @@ impl<S: Environment> Shard<S> {
     /// Starts the new replicas that the manifest covers, and completes the formation of the cluster if it was in
     /// progress. Called when a write of the manifest is durable.
     fn on_creations_recorded(&mut self, manifest: NodeManifest) {
-        let has_gone_back = self.manifest.current().created_history != manifest.created_history;
-        self.manifest.set(&mut self.context, manifest);
+        let history_changed = self.manifest.current().created_history != manifest.created_history;
+        self.manifest.adopt(&mut self.context, manifest);
         for new_replica in self.membership.pending.take_recorded() {
             if let Err(error) = self.start_replica(&new_replica) {
                 self.context.fail(error);
@@ -193,7 +196,7 @@ impl<S: Environment> Shard<S> {
             }
             self.founding.answer_waiting(&mut self.context);
         }
-        if has_gone_back {
+        if history_changed {
             self.apply_system_changes();
         }
         self.record_creations();
@@ -211,7 +214,7 @@ impl<S: Environment> Shard<S> {
             .ok_or(ShardError::UnreadableCreation { group: id })?;
         let host = new_replica
             .description
-            .host_of(&self.context.registry, &new_replica.created);
+            .host_for_replica(&self.context.registry, &new_replica.created);
         let host = host.unwrap_or_else(|error| {
             Host::refused(&new_replica.created.machine, Index::ZERO, &error)
         });

@@ -18,7 +18,7 @@ use crate::shard::stored::identity::{Description, Identity, is_tombstone};
 use crate::shard::stored::recovery::{BaseState, RecoveredReplica, ReplicaError};
 use crate::shard::turn::shard::Shard;
 use crate::storage::payload::CreatedRecord;
-use crate::storage::{EntryId, memory_left_for_states};
+use crate::storage::{EntryId, memory_left_for_group};
 use margay_machine::{Host, HostError, LiveSet, Registry, Stream};
 use margay_raft::Replica;
 use margay_types::{GroupId, Index, Term};
@@ -39,7 +39,7 @@ impl<S: Environment> Shard<S> {
                 description: found.description,
             });
         }
-        let is_first = found.description.is_first_member(found.created.replica);
+        let is_initial = found.description.is_first_member(found.created.replica);
         let manifest = &self.manifest.current();
         // Detect a creation that a restart interrupted. `created_up_to` is the last entry of the metadata group whose
         // creations have finished on this node. An initial replica from a later entry has normally never run. There are
@@ -48,9 +48,9 @@ impl<S: Environment> Shard<S> {
         // * A forced recovery of the metadata group has moved `created_up_to` back. A nonzero term then shows that the
         //   replica has run.
         // * The replica's own group has been through a forced recovery, which may have created the replica.
-        let has_acted = manifest.created_history != 0 && found.raft.hard_state.term > Term::ZERO
+        let may_have_run = manifest.created_history != 0 && found.raft.hard_state.term > Term::ZERO
             || found.created.recovery_number != 0;
-        if is_first && found.description.created > manifest.created_up_to && !has_acted {
+        if is_initial && found.description.created > manifest.created_up_to && !may_have_run {
             self.membership.pending.on_interrupted(NewReplica {
                 group: id,
                 created: found.created,
@@ -81,7 +81,7 @@ impl<S: Environment> Shard<S> {
         group
             .checkpoints
             .on_restored(checkpoint, found.checkpoint_bytes);
-        group.on_live_set_found(&mut self.context, live);
+        group.on_live_set_loaded(&mut self.context, live);
         group.on_new_machine(&mut self.context);
         self.add_group(group);
         self.builds.on_recovered(id);
@@ -98,7 +98,7 @@ impl<S: Environment> Shard<S> {
         if let Some(stopped) = group.machine.host.stopped().cloned() {
             group.on_stopped(&mut self.context, stopped);
         }
-        group.count_ticks_from(self.context.alarms.tick());
+        group.skip_ticks_until(self.context.alarms.tick());
         if let Some(preferred) = group.preferred_leader(&self.context) {
             group.replica.set_preferred_leader(preferred);
         }
@@ -160,8 +160,8 @@ fn recovered_host<S: Environment>(
     context: &ShardContext<S>,
     found: &mut RecoveredReplica,
 ) -> (Host, Option<LiveSet>) {
-    let (id, pieces) = (found.group, found.host.take());
-    let spare = pieces
+    let (id, host_chunks) = (found.group, found.host.take());
+    let saved_chunks = host_chunks
         .as_ref()
         .filter(|_| context.log.last_kept(id).is_some())
         .cloned();
@@ -173,14 +173,14 @@ fn recovered_host<S: Environment>(
     );
     let was_cut = Rc::clone(&is_cut);
     let has_memory = move |_: &Vec<u8>| {
-        is_cut.set(is_cut.get() || memory_left_for_states(&disk, id) == 0);
+        is_cut.set(is_cut.get() || memory_left_for_group(&disk, id) == 0);
         !is_cut.get()
     };
-    let state = pieces.map(|it| Stream::new(it.into_iter().take_while(has_memory)));
+    let state = host_chunks.map(|it| Stream::new(it.into_iter().take_while(has_memory)));
     let (machine, commit) = (&found.created.machine, found.raft.commit_index);
-    let made = (!found.is_built_later)
+    let built = (!found.is_built_later)
         .then(|| build_host(&context.registry, &found.created, &found.description, state));
-    let host = match made {
+    let host = match built {
         None => Host::being_built(machine, commit),
         Some(_) if was_cut.get() => Host::without_memory(machine, commit),
         Some(Ok(host)) => {
@@ -193,7 +193,7 @@ fn recovered_host<S: Environment>(
     // checkpoint.
     (
         host,
-        spare.and_then(|it| LiveSet::of_checkpoint(&mut Stream::new(it.into_iter())).ok()),
+        saved_chunks.and_then(|it| LiveSet::of_checkpoint(&mut Stream::new(it.into_iter())).ok()),
     )
 }
 
@@ -209,7 +209,7 @@ fn build_host(
 ) -> Result<Host, HostError> {
     match checkpoint {
         Some(mut state) => Host::restore_from(registry, &mut state),
-        None => description.host_of(registry, created),
+        None => description.host_for_replica(registry, created),
     }
 }
 
@@ -236,10 +236,10 @@ pub fn trial_restore(
         Ok(base) => base,
         Err(error) => return (Some(error.to_string()), Vec::new()),
     };
-    let pieces = base.host.map(Arc::new);
+    let host_chunks = base.host.map(Arc::new);
     // The live set precedes the state in a checkpoint. Clone the chunks lazily, so that only the first ones are copied.
-    let live = pieces.clone().and_then(|pieces| {
-        let copies = (0..pieces.len()).map(move |at| pieces[at].clone());
+    let live = host_chunks.clone().and_then(|host_chunks| {
+        let copies = (0..host_chunks.len()).map(move |at| host_chunks[at].clone());
         LiveSet::of_checkpoint(&mut Stream::new(copies)).ok()
     });
     let live = live.iter().flat_map(|it| it.from(Index::ZERO)).map(id_of);
@@ -247,7 +247,7 @@ pub fn trial_restore(
         registry,
         &base.created,
         &base.description,
-        pieces.map(|it| Stream::new(Arc::unwrap_or_clone(it).into_iter())),
+        host_chunks.map(|it| Stream::new(Arc::unwrap_or_clone(it).into_iter())),
     );
     (host.err().map(|error| error.to_string()), live.collect())
 }

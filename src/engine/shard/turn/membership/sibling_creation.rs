@@ -138,10 +138,10 @@ impl<S: Environment> Shard<S> {
             if self.membership.pending.resume(new_replica.group) {
                 continue;
             }
-            let is_replaced = self.groups.contains_key(&new_replica.group)
+            let is_superseded = self.groups.contains_key(&new_replica.group)
                 || self.tombstones.forbids(&new_replica)
                 || self.membership.pending.has_invited_in(new_replica.group);
-            if is_replaced || self.repairs.is_damaged(new_replica.group) {
+            if is_superseded || self.repairs.is_damaged(new_replica.group) {
                 self.membership.pending.skip_creation(new_replica.group);
                 continue;
             }

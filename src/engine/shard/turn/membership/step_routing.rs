@@ -72,7 +72,7 @@ impl<S: Environment> Shard<S> {
     pub(crate) fn on_sibling_step_message(&mut self, node: Option<NodeId>, message: StepWord) {
         match node.filter(|_| self.context.facts.shard != ShardId::FIRST) {
             Some(from) => self.on_step_message(from, message),
-            None => self.context.steps.send(node, message),
+            None => self.context.steps.queue_message(node, message),
         }
     }
 
@@ -106,7 +106,7 @@ impl<S: Environment> Shard<S> {
                 ) =>
             {
                 let noted = StepWord::Noted(report.group, report.actual);
-                self.context.steps.send(Some(from), noted);
+                self.context.steps.queue_message(Some(from), noted);
             }
             StepWord::Hint(hint) => self.changes.on_group_hint(&mut self.context, from, hint),
             StepWord::NoSlot(group) => self.changes.on_no_slot(&self.context, from, group),
@@ -123,7 +123,7 @@ impl<S: Environment> Shard<S> {
 pub(crate) fn hurry_changes<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
     for (id, until_tick) in context.steps.take_hurried() {
         if let Some(group) = groups.get_mut(&id)
-            && group.hurry_change(context)
+            && group.poll_change(context)
             && context.alarms.tick() < until_tick
         {
             context.steps.keep_hurrying(id, until_tick);
@@ -149,7 +149,7 @@ fn deliver_step<S: Environment>(
         other @ (Some(_) | None) => {
             let leader = other.and_then(|group| group.routing().leader_node());
             let hint = StepWord::Hint(Hint::new(step.group, leader));
-            context.steps.send(Some(from), hint);
+            context.steps.queue_message(Some(from), hint);
         }
     }
 }

@@ -39,7 +39,7 @@ use margay_wire::refusal::Refusal;
 use std::collections::BTreeMap;
 
 /// The number of ticks between two removal queries.
-const REMOVAL_QUERY_PAUSE_TICKS: u64 = 100;
+const REMOVAL_QUERY_INTERVAL_TICKS: u64 = 100;
 /// Maximum number of groups in one removal query. The other groups follow in later queries. The proofs for this many
 /// groups fit into one frame, however long their histories are.
 const REMOVAL_QUERY_GROUPS_MAX: usize = 128;
@@ -80,11 +80,11 @@ impl Tombstones {
         self.records.get(&new_replica.group).is_some_and(|it| {
             let history = it.description.configuration().unwrap_or_default().history;
             let since = history.recoveries_since(History::number_of(new.recovery_number));
-            let is_of_prefix = since.is_some_and(|since| !since.is_empty());
-            let has_ended = it.created.recovery_number == new.recovery_number
+            let has_later_history = since.is_some_and(|since| !since.is_empty());
+            let is_number_used = it.created.recovery_number == new.recovery_number
                 && it.created.replica >= new.replica;
             it.description.origin() == new_replica.description.origin()
-                && (has_ended || is_of_prefix)
+                && (is_number_used || has_later_history)
         })
     }
 
@@ -130,7 +130,7 @@ impl Tombstones {
         repairs: &Repairs,
     ) {
         let tick = context.alarms.tick();
-        if !tick.is_multiple_of(REMOVAL_QUERY_PAUSE_TICKS) || context.rules() < Rules::MEMBERS {
+        if !tick.is_multiple_of(REMOVAL_QUERY_INTERVAL_TICKS) || context.rules() < Rules::MEMBERS {
             return;
         }
         self.report_removed(context);
@@ -138,31 +138,31 @@ impl Tombstones {
         let do_leaders_ask = *query_count
             < LEADER_QUERY_ROUNDS * groups.keys().count().div_ceil(REMOVAL_QUERY_GROUPS_MAX);
         *query_count += usize::from(do_leaders_ask);
-        let uncertain = groups.iter().filter(|(_, it)| {
+        let doubtful = groups.iter().filter(|(_, it)| {
             it.replica.leader().is_none() || do_leaders_ask && it.replica.is_leader()
         });
         let damaged = repairs.damaged().iter().map(|it| it.group);
-        let mut queried: Vec<GroupId> = uncertain.map(|(id, _)| id).chain(damaged).collect();
+        let mut queried: Vec<GroupId> = doubtful.map(|(id, _)| id).chain(damaged).collect();
         queried.retain(|id| *id != GroupId::SYSTEM);
         if queried.is_empty() {
             return;
         }
         // Rotate the list, so that every group is queried even if the first groups never get an answer.
-        let turn = usize::try_from(tick / REMOVAL_QUERY_PAUSE_TICKS).unwrap_or(0);
-        let first = turn.wrapping_mul(REMOVAL_QUERY_GROUPS_MAX) % queried.len();
+        let round = usize::try_from(tick / REMOVAL_QUERY_INTERVAL_TICKS).unwrap_or(0);
+        let first = round.wrapping_mul(REMOVAL_QUERY_GROUPS_MAX) % queried.len();
         queried.rotate_left(first);
         queried.truncate(REMOVAL_QUERY_GROUPS_MAX);
         for peer in context.peers.connected() {
-            let is_there = |id: &GroupId| {
-                let follows = groups.get(id).is_some_and(|it| {
+            let should_ask = |id: &GroupId| {
+                let is_own_follower = groups.get(id).is_some_and(|it| {
                     let mut members = it.replica.configuration().members();
                     it.replica.is_leader() && members.any(|it| it.node == peer.node)
                 });
-                !follows && context.peers.peer_of(peer.node, *id) == peer
+                !is_own_follower && context.peers.peer_of(peer.node, *id) == peer
             };
-            let there: Vec<GroupId> = queried.iter().copied().filter(is_there).collect();
-            if !there.is_empty() {
-                send_removal_message(context, peer, &RemovalWord::Doubts(there));
+            let to_ask: Vec<GroupId> = queried.iter().copied().filter(should_ask).collect();
+            if !to_ask.is_empty() {
+                send_removal_message(context, peer, &RemovalWord::Doubts(to_ask));
             }
         }
     }
@@ -228,7 +228,7 @@ impl Tombstones {
     ) -> bool {
         let mut had_space = true;
         self.records.retain(|id, it| {
-            if context.inventory.standing_of(*id, it.description.origin())
+            if context.inventory.status_of(*id, it.description.origin())
                 != Some(GroupStanding::Deleted)
             {
                 return true;
@@ -278,8 +278,8 @@ impl<S: Environment> Shard<S> {
             proof,
         )
         .is_some_and(|it| it <= proof.greatest);
-        let is_possible = id != GroupId::SYSTEM && !self.membership.pending.has(id);
-        if !is_proven || !is_possible || !self.context.format.request(Rules::MEMBERS) {
+        let may_delete = id != GroupId::SYSTEM && !self.membership.pending.has(id);
+        if !is_proven || !may_delete || !self.context.format.request(Rules::MEMBERS) {
             return;
         }
         let is_covered = self
@@ -287,7 +287,7 @@ impl<S: Environment> Shard<S> {
             .is_covered_by(&self.groups, id, &proof.history);
         if let Some(group) = self.groups.get_mut(&id)
             && !is_covered
-            && group.has_committed_separately(proof)
+            && group.has_diverged(proof)
         {
             group.step(&mut self.context, Replica::on_diverged_commits);
         }
@@ -306,8 +306,8 @@ impl<S: Environment> Shard<S> {
             self.repairs.on_replaced(id);
             self.take_overs.forget(id);
             self.histories.forget(id);
-            if let Some(ended) = self.groups.remove(&id) {
-                ended.shut_down(&mut self.context);
+            if let Some(removed) = self.groups.remove(&id) {
+                removed.shut_down(&mut self.context);
             }
             self.tombstones.unreported_count += 1;
         }

@@ -79,7 +79,7 @@ pub enum SegmentCondition {
 impl ScannedSegment {
     /// Returns whether the segment may have held batches whose sequences are unknown. This is the case if the file is
     /// damaged or missing, has no usable header, and is not marked as full.
-    pub(crate) fn is_suspect(&self) -> bool {
+    pub(crate) fn has_unknown_contents(&self) -> bool {
         match self.condition {
             SegmentCondition::Torn | SegmentCondition::Unreadable | SegmentCondition::Missing => {
                 self.entry.full.is_none() && self.header.is_none()
@@ -95,7 +95,7 @@ impl ScannedSegment {
     fn start(&self) -> Option<(u64, Option<HeaderHash>)> {
         let header = self
             .header
-            .map(|header| (header.first_sequence, Some(header.previous)));
+            .map(|header| (header.first_sequence, Some(header.previous_hash)));
         let full = self.entry.full.map(|full| full.first_sequence);
         match (full, header) {
             (Some(first), Some((by_header, previous))) if first == by_header => {
@@ -175,15 +175,15 @@ pub struct Chain {
     pub(crate) tail: ChainTail,
     /// The sequence and location of each batch that was cut off the end of the log. These batches were never
     /// acknowledged.
-    pub(crate) cut: Vec<(u64, Extent)>,
+    pub(crate) cut_off: Vec<(u64, Extent)>,
     /// The greatest epoch of all batches found, kept or not.
     pub(crate) epoch_max: u64,
 }
 
-/// Builds the chain from all batches that were found. `live` holds the segments that the manifest lists. `first` is the
-/// starting sequence to use if no segment or batch provides one.
-pub(crate) fn follow(found: Vec<FoundBatch>, live: &[ScannedSegment], first: u64) -> Chain {
-    ChainWalk::new(found, live, first).run()
+/// Builds the chain from all batches that were found. `segments` holds the segments that the manifest lists. `first` is
+/// the starting sequence to use if no segment or batch provides one.
+pub(crate) fn build(found: Vec<FoundBatch>, segments: &[ScannedSegment], first: u64) -> Chain {
+    ChainWalk::new(found, segments, first).run()
 }
 
 /// A witness's description of a batch, with the epoch and sequence of the batch that contains the witness.
@@ -202,7 +202,7 @@ struct ChainWalk<'a> {
     /// For each epoch, the lowest sequence among the batches found.
     epoch_starts: BTreeMap<u64, u64>,
     /// The segments that the manifest lists.
-    live: &'a [ScannedSegment],
+    segments: &'a [ScannedSegment],
     links: Vec<Link>,
     tail: ChainTail,
     /// The epoch that the walk has reached.
@@ -211,7 +211,7 @@ struct ChainWalk<'a> {
 }
 
 impl<'a> ChainWalk<'a> {
-    fn new(found: Vec<FoundBatch>, live: &'a [ScannedSegment], first: u64) -> Self {
+    fn new(found: Vec<FoundBatch>, segments: &'a [ScannedSegment], first: u64) -> Self {
         let mut batches: BTreeMap<u64, Vec<FoundBatch>> = BTreeMap::new();
         let mut epoch_starts: BTreeMap<u64, u64> = BTreeMap::new();
         let mut witnessed: BTreeMap<u64, Vec<WitnessedBatch>> = BTreeMap::new();
@@ -234,24 +234,26 @@ impl<'a> ChainWalk<'a> {
             }
             let start = epoch_starts.entry(epoch).or_insert(sequence);
             *start = sequence.min(*start);
-            let there = batches
+            let same_sequence = batches
                 .entry(sequence)
                 .or_insert_with(|| Vec::with_capacity(1));
-            there.push(batch);
+            same_sequence.push(batch);
         }
-        let oldest = live
+        let oldest_segment = segments
             .iter()
             .filter_map(ScannedSegment::start)
             .min_by_key(|(first, _)| *first);
-        let headless = batches
+        let oldest_batch = batches
             .keys()
             .next()
             .copied()
             .map(|sequence| (sequence, None));
-        let (sequence, previous) = match (oldest, headless) {
-            (Some(oldest), Some(headless)) if headless.0 < oldest.0 => headless,
-            (Some(oldest), _) => oldest,
-            (None, headless) => headless.unwrap_or((first, Some(HeaderHash::ZERO))),
+        let (sequence, previous) = match (oldest_segment, oldest_batch) {
+            (Some(oldest_segment), Some(oldest_batch)) if oldest_batch.0 < oldest_segment.0 => {
+                oldest_batch
+            }
+            (Some(oldest_segment), _) => oldest_segment,
+            (None, oldest_batch) => oldest_batch.unwrap_or((first, Some(HeaderHash::ZERO))),
         };
         let epoch_max = epoch_starts.keys().next_back().copied().unwrap_or(0);
         let tail = ChainTail {
@@ -263,7 +265,7 @@ impl<'a> ChainWalk<'a> {
             batches,
             witnessed,
             epoch_starts,
-            live,
+            segments,
             links: Vec::new(),
             tail,
             epoch: 0,
@@ -273,18 +275,18 @@ impl<'a> ChainWalk<'a> {
 
     fn run(mut self) -> Chain {
         while self.step() {}
-        let cut = self
+        let cut_off = self
             .batches
             .range(self.tail.sequence..)
             .flat_map(|(_, batches)| batches);
-        let cut = cut
+        let cut_off = cut_off
             .filter(|batch| batch.header.recovery_epoch >= self.epoch)
             .map(|batch| (batch.header.sequence, batch.extent()))
             .collect();
         Chain {
             links: self.links,
             tail: self.tail,
-            cut,
+            cut_off,
             epoch_max: self.epoch_max,
         }
     }
@@ -292,7 +294,7 @@ impl<'a> ChainWalk<'a> {
     /// Advances the walk past the next batch or gap. Returns `false` at the end of the log.
     fn step(&mut self) -> bool {
         let sequence = self.tail.sequence;
-        match self.take_best(sequence) {
+        match self.take_next_batch(sequence) {
             Some(batch) if batch.is_intact => self.keep(batch),
             Some(batch) if self.is_covered(sequence) => self.keep_damaged(batch),
             None if self.is_covered(sequence) => match self.next_after_freed_segments(sequence) {
@@ -313,13 +315,13 @@ impl<'a> ChainWalk<'a> {
 
     /// Removes and returns the batch that continues the log at `sequence`. The batch must chain to the previous header,
     /// match any hash that is recorded for it, and not be dead. If several batches qualify, the greatest epoch wins.
-    fn take_best(&mut self, sequence: u64) -> Option<FoundBatch> {
-        let witnessed = self.witnessed_hash(sequence);
+    fn take_next_batch(&mut self, sequence: u64) -> Option<FoundBatch> {
+        let witnessed = self.recorded_hash(sequence);
         let (previous, epoch) = (self.tail.previous, self.epoch);
         let candidates = self.batches.get(&sequence)?;
         let fits = |batch: &FoundBatch| {
             batch.header.recovery_epoch >= epoch
-                && previous.is_none_or(|previous| previous == batch.header.previous)
+                && previous.is_none_or(|previous| previous == batch.header.previous_hash)
                 && witnessed.is_none_or(|hash| hash == batch.hash)
                 && !self.is_dead(batch)
         };
@@ -332,11 +334,11 @@ impl<'a> ChainWalk<'a> {
     }
 
     fn is_dead(&self, batch: &FoundBatch) -> bool {
-        self.is_overwritten(batch.header.recovery_epoch, batch.header.sequence)
+        self.is_dead_at(batch.header.recovery_epoch, batch.header.sequence)
     }
 
     /// Returns whether a batch with this epoch and sequence is dead: a later epoch wrote the same or a lower sequence.
-    fn is_overwritten(&self, epoch: u64, sequence: u64) -> bool {
+    fn is_dead_at(&self, epoch: u64, sequence: u64) -> bool {
         let later = self.epoch_starts.range(epoch + 1..);
         later
             .map(|(_, start)| *start)
@@ -358,17 +360,19 @@ impl<'a> ChainWalk<'a> {
         self.full_segments()
             .any(|full| full.last_sequence >= sequence)
             || self.proving_batches(sequence).any(|batch| {
-                let sent_behind = batch.header.sequence.saturating_sub(IN_FLIGHT_WINDOW);
-                batch.header.durable_sequence.max(sent_behind) >= sequence
+                let implied_durable = batch.header.sequence.saturating_sub(IN_FLIGHT_WINDOW);
+                batch.header.durable_sequence.max(implied_durable) >= sequence
             })
     }
 
     fn full_segments(&self) -> impl Iterator<Item = FullSegment> {
-        self.live.iter().filter_map(|segment| segment.entry.full)
+        self.segments
+            .iter()
+            .filter_map(|segment| segment.entry.full)
     }
 
     /// Returns the hash that the header of batch `sequence` must have, if the manifest or a witness records it.
-    fn witnessed_hash(&self, sequence: u64) -> Option<HeaderHash> {
+    fn recorded_hash(&self, sequence: u64) -> Option<HeaderHash> {
         let by_manifest = self
             .full_segments()
             .find(|full| full.last_sequence == sequence);
@@ -386,7 +390,7 @@ impl<'a> ChainWalk<'a> {
             } = witnessed;
             *epoch >= self.epoch
                 && *witness_sequence > sequence
-                && !self.is_overwritten(*epoch, *witness_sequence)
+                && !self.is_dead_at(*epoch, *witness_sequence)
         });
         witnessed
             .max_by_key(|witnessed| (witnessed.epoch, witnessed.witness_sequence))
@@ -399,31 +403,36 @@ impl<'a> ChainWalk<'a> {
     /// A segment counts as freed only if a full segment in the manifest ends directly before `sequence`, and no other
     /// listed segment could have held the absent batches.
     fn next_after_freed_segments(&self, sequence: u64) -> Option<(u64, Option<HeaderHash>)> {
-        let is_behind_full = self
+        let follows_full_segment = self
             .full_segments()
             .any(|full| full.last_sequence + 1 == sequence);
-        let is_listed = self
+        let is_in_full_segment = self
             .full_segments()
             .any(|full| (full.first_sequence..=full.last_sequence).contains(&sequence));
-        if !is_behind_full || is_listed {
+        if !follows_full_segment || is_in_full_segment {
             return None;
         }
-        let starts = || self.live.iter().filter_map(ScannedSegment::start);
-        let behind = starts().filter(|(first, _)| *first > sequence);
-        let next = behind.min_by_key(|(first, _)| *first)?;
+        let starts = || self.segments.iter().filter_map(ScannedSegment::start);
+        let later_starts = starts().filter(|(first, _)| *first > sequence);
+        let next = later_starts.min_by_key(|(first, _)| *first)?;
         // A segment with unknown contents might have held the absent batches. This is ruled out if the next segment is
         // marked as full. Segments are marked in the order of their use, so an unmarked one was then used later, or
         // never.
-        let is_next_listed = self
+        let is_next_full = self
             .full_segments()
             .any(|full| full.first_sequence == next.0);
-        if !is_next_listed && self.live.iter().any(ScannedSegment::is_suspect) {
+        if !is_next_full
+            && self
+                .segments
+                .iter()
+                .any(ScannedSegment::has_unknown_contents)
+        {
             return None;
         }
         let mut between = self.batches.range(sequence..next.0);
-        let is_gone = starts().all(|(first, _)| first != sequence)
+        let is_freed = starts().all(|(first, _)| first != sequence)
             && between.all(|(_, batches)| batches.iter().all(|batch| self.is_dead(batch)));
-        is_gone.then_some(next)
+        is_freed.then_some(next)
     }
 
     /// Appends `batch` to the chain.
@@ -467,7 +476,7 @@ impl<'a> ChainWalk<'a> {
         let item = self.witness_item(first).cloned();
         // If no witness describes batch `first`, skip the whole gap at once. The gap ends before the next sequence that
         // a batch, a witness or a segment mentions.
-        let known = [
+        let next_known = [
             self.batches
                 .range(first + 1..)
                 .next()
@@ -476,7 +485,7 @@ impl<'a> ChainWalk<'a> {
                 .range(first + 1..)
                 .next()
                 .map(|(next, _)| *next),
-            self.live
+            self.segments
                 .iter()
                 .filter_map(ScannedSegment::start)
                 .map(|(next, _)| next)
@@ -487,7 +496,7 @@ impl<'a> ChainWalk<'a> {
                 .filter(|last| *last > first)
                 .min(),
         ];
-        let last = known
+        let last = next_known
             .into_iter()
             .flatten()
             .min()

@@ -16,7 +16,7 @@ fn hash(sequence: u64, epoch: u64) -> HeaderHash {
     HeaderHash(bytes)
 }
 
-fn batch(sequence: u64, epoch: u64, previous: HeaderHash) -> FoundBatch {
+fn batch(sequence: u64, epoch: u64, previous_hash: HeaderHash) -> FoundBatch {
     let header = BatchHeader {
         log_id: 1,
         recovery_epoch: epoch,
@@ -31,7 +31,7 @@ fn batch(sequence: u64, epoch: u64, previous: HeaderHash) -> FoundBatch {
         durable_sequence: sequence - 1,
         directory_checksum: 0,
         witness_checksum: 0,
-        previous,
+        previous_hash,
     };
     FoundBatch {
         header,
@@ -55,7 +55,7 @@ fn life(first: u64, last: u64, epoch: u64, mut previous: HeaderHash) -> Vec<Foun
 }
 
 fn follow_all(found: Vec<FoundBatch>) -> Chain {
-    follow(found, &[], 1)
+    build(found, &[], 1)
 }
 
 fn kept(chain: &Chain) -> Vec<(u64, u64)> {
@@ -94,7 +94,7 @@ fn an_uncovered_bad_batch_and_all_behind_it_are_cut() {
     found[2].is_intact = false;
     let chain = follow_all(found);
     assert_eq!(kept(&chain), vec![(1, 1), (2, 1)]);
-    assert_eq!(chain.cut.len(), 4);
+    assert_eq!(chain.cut_off.len(), 4);
     assert!(lost(&chain).is_empty());
 }
 
@@ -168,7 +168,7 @@ fn a_full_segment_that_lost_its_end_has_lost_acknowledged_batches() {
         header: None,
         condition: SegmentCondition::Written,
     };
-    let chain = follow(life(1, 3, 1, HeaderHash::ZERO), &[live], 1);
+    let chain = build(life(1, 3, 1, HeaderHash::ZERO), &[live], 1);
     assert_eq!(lost(&chain), vec![4]);
 }
 
@@ -193,7 +193,7 @@ fn freed_segments_leave_no_damage_behind() {
     let mut found = life(3, 9, 1, hash(2, 1));
     found.retain(|batch| batch.header.sequence != 5 && batch.header.sequence != 6);
     let live = [segment(2, full(3, 4)), segment(4, full(7, 8))];
-    let chain = follow(found.clone(), &live, 1);
+    let chain = build(found.clone(), &live, 1);
     assert!(lost(&chain).is_empty());
     assert_eq!(kept(&chain).len(), 5);
     let suspect = ScannedSegment {
@@ -208,7 +208,7 @@ fn freed_segments_leave_no_damage_behind() {
         condition: SegmentCondition::Torn,
     };
     let with_suspect = [live.to_vec(), vec![suspect.clone()]].concat();
-    let chain = follow(found.clone(), &with_suspect, 1);
+    let chain = build(found.clone(), &with_suspect, 1);
     assert!(lost(&chain).is_empty(), "it was used after those, or never");
     let mut last = segment(4, full(7, 8));
     last.entry.full = None;
@@ -218,9 +218,9 @@ fn freed_segments_leave_no_damage_behind() {
         size_bytes: 1 << 16,
         first_sequence: 7,
         recovery_epoch: 1,
-        previous: hash(6, 1),
+        previous_hash: hash(6, 1),
     });
-    let chain = follow(found, &[segment(2, full(3, 4)), last, suspect], 1);
+    let chain = build(found, &[segment(2, full(3, 4)), last, suspect], 1);
     assert_eq!(lost(&chain), vec![5, 6], "it may have held them");
 }
 
@@ -249,7 +249,7 @@ fn a_lost_first_batch_is_not_taken_for_a_freed_segment() {
             size_bytes: 1 << 16,
             first_sequence,
             recovery_epoch: 1,
-            previous: hash(first_sequence - 1, 1),
+            previous_hash: hash(first_sequence - 1, 1),
         }),
         condition: SegmentCondition::Written,
     };
@@ -258,7 +258,7 @@ fn a_lost_first_batch_is_not_taken_for_a_freed_segment() {
     let mut first = segment(1, Some(full), 1);
     first.header = None;
     let live = [first, segment(2, None, 3), segment(3, None, 6)];
-    let chain = follow(found, &live, 1);
+    let chain = build(found, &live, 1);
     assert_eq!(lost(&chain), vec![3]);
     assert_eq!(kept(&chain).len(), 7);
 }

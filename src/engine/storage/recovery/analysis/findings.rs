@@ -25,7 +25,7 @@ use std::path::Path;
 #[derive(Debug)]
 pub struct Findings {
     /// The segments that the manifest lists, in the manifest's order.
-    pub live: Vec<ScannedSegment>,
+    pub segments: Vec<ScannedSegment>,
     /// The batches that belong to the log. The information from their records is in `groups`, not here.
     pub chain: Chain,
     /// The sequences of the batches with unidentified losses. A range of lost batches is represented by its last
@@ -36,7 +36,7 @@ pub struct Findings {
     pub(crate) damaged_count: usize,
     /// The numbers of the segments that contain *cancellations*: records that invalidate older records, such as
     /// truncations. Damaged records count too, because they might have been cancellations.
-    pub(crate) cancelling_segments: BTreeSet<u32>,
+    pub(crate) segments_with_cancellations: BTreeSet<u32>,
     /// Every replica in the log, by group.
     pub groups: Vec<RecoveredGroup>,
 }
@@ -52,20 +52,20 @@ pub async fn analyze<D: Disk>(
     manifest: &LogManifest,
 ) -> Result<Findings, StorageError> {
     let gathered = gather::scan_segments(disk, directory, manifest, Detail::Records).await?;
-    let mut chain = chain::follow(gathered.batches, &gathered.live, 1);
+    let mut chain = chain::build(gathered.batches, &gathered.segments, 1);
     let mut window = ReadWindow::new(disk, directory, manifest);
     let mut collected = gather::collect_facts(&mut window, &mut chain).await?;
-    let unidentified = all_unidentified(&mut collected, &gathered.live, &chain);
+    let unidentified = all_unidentified(&mut collected, &gathered.segments, &chain);
     let merged = collected.facts.merge().into_iter();
     let groups = merged
         .map(|(group, merged)| verdict::evaluate_group(group, merged, &unidentified))
         .collect();
     Ok(Findings {
-        live: gathered.live,
+        segments: gathered.segments,
         chain,
         unidentified,
         damaged_count: collected.damaged_count,
-        cancelling_segments: collected.cancelling_segments,
+        segments_with_cancellations: collected.segments_with_cancellations,
         groups,
     })
 }
@@ -76,17 +76,17 @@ pub async fn analyze<D: Disk>(
 /// the first such batch is then included too.
 fn all_unidentified(
     collected: &mut CollectedFacts,
-    live: &[ScannedSegment],
+    segments: &[ScannedSegment],
     chain: &Chain,
 ) -> Vec<u64> {
     let may_be_newest = |segment: &ScannedSegment| {
         let name = segment.entry.name;
         segment.condition == SegmentCondition::Missing
             && segment.entry.full.is_none()
-            && !was_left(name, chain)
+            && !has_later_segment(name, chain)
     };
     let mut unidentified = std::mem::take(&mut collected.unidentified);
-    if live.iter().any(may_be_newest) {
+    if segments.iter().any(may_be_newest) {
         unidentified.push(chain.tail.sequence);
     }
     unidentified
@@ -94,8 +94,8 @@ fn all_unidentified(
 
 /// Returns whether the log continued in another segment after `segment`. If so, `segment` is not the newest, because
 /// the log never returns to an earlier segment.
-fn was_left(segment: SegmentName, chain: &Chain) -> bool {
-    let placed = chain.links.iter().filter_map(Link::segment_and_hash);
-    let mut from_there = placed.skip_while(|(name, _)| *name != segment);
+fn has_later_segment(segment: SegmentName, chain: &Chain) -> bool {
+    let locations = chain.links.iter().filter_map(Link::segment_and_hash);
+    let mut from_there = locations.skip_while(|(name, _)| *name != segment);
     from_there.any(|(name, _)| name != segment)
 }

@@ -82,10 +82,10 @@ impl FoundEntries {
     /// between them are all readable. If they may be damaged, only items that are adjacent on disk are merged.
     pub(crate) fn store(&mut self, item: &IndexItem, gap: GapCondition) {
         if self.last().is_some_and(|last| last.index >= item.first) {
-            self.cut_out(item.first, item.last);
+            self.remove_range(item.first, item.last);
             self.can_extend_last = false;
         }
-        let joins = |last: &IndexItem| {
+        let can_merge = |last: &IndexItem| {
             (last.sequence, last.term) == (item.sequence, item.term)
                 && last.last.next() == item.first
                 && match gap {
@@ -93,8 +93,9 @@ impl FoundEntries {
                     GapCondition::Damaged => last.offset + last.length == item.offset,
                 }
         };
-        if self.can_extend_last && self.index.newest().is_some_and(|last| joins(&last)) {
-            self.index.grow(item.last, item.offset + item.length);
+        if self.can_extend_last && self.index.newest().is_some_and(|last| can_merge(&last)) {
+            self.index
+                .extend_newest(item.last, item.offset + item.length);
             return;
         }
         let later = self.take_after(item.last);
@@ -105,7 +106,7 @@ impl FoundEntries {
 
     /// Marks the entries from `first` to `last` as faulty.
     pub(crate) fn mark_faulty(&mut self, (first, last): (Index, Index), faulty: FaultyEntry) {
-        self.cut_out(first, last);
+        self.remove_range(first, last);
         self.can_extend_last = false;
         let indexes = (first.number()..=last.number()).map(Index::new);
         self.faulty.extend(indexes.map(|index| (index, faulty)));
@@ -118,13 +119,13 @@ impl FoundEntries {
         self.can_extend_last = false;
     }
 
-    /// Removes each entry up to index `to` for which `is_dead` returns true. `is_dead` gets the sequence number of the
-    /// entry's batch.
-    pub(crate) fn remove_dead(&mut self, to: Index, is_dead: impl Fn(u64) -> bool) {
-        let items: Vec<IndexItem> = self.index.all().collect();
+    /// Removes each entry up to index `to` for which `is_obsolete` returns true. `is_obsolete` gets the sequence number
+    /// of the entry's batch.
+    pub(crate) fn remove_obsolete(&mut self, to: Index, is_obsolete: impl Fn(u64) -> bool) {
+        let items: Vec<IndexItem> = self.index.all_items().collect();
         self.index = TailIndex::default();
         for item in items {
-            let first = match is_dead(item.sequence) {
+            let first = match is_obsolete(item.sequence) {
                 true => item.first.max(to.next()),
                 false => item.first,
             };
@@ -133,17 +134,17 @@ impl FoundEntries {
             }
         }
         self.faulty
-            .retain(|index, faulty| *index > to || !is_dead(faulty.sequence));
+            .retain(|index, faulty| *index > to || !is_obsolete(faulty.sequence));
         self.can_extend_last = false;
     }
 
     /// Removes the good and the faulty entries in `first..=last`, and keeps the later entries.
-    fn cut_out(&mut self, first: Index, last: Index) {
+    fn remove_range(&mut self, first: Index, last: Index) {
         let later = self.take_after(last);
         self.index.truncate(first);
         self.put_back(&later);
-        let mut there = self.faulty.split_off(&first);
-        self.faulty.append(&mut there.split_off(&last.next()));
+        let mut removed = self.faulty.split_off(&first);
+        self.faulty.append(&mut removed.split_off(&last.next()));
     }
 
     /// Removes the good entries after `last`, and returns them as items.
@@ -152,7 +153,7 @@ impl FoundEntries {
         if self.index.last().is_none_or(|last| last.index < first) {
             return Vec::new();
         }
-        let items = self.index.all().filter(|item| item.last >= first);
+        let items = self.index.all_items().filter(|item| item.last >= first);
         let items = items.map(|item| IndexItem {
             first: item.first.max(first),
             ..item
@@ -201,7 +202,7 @@ impl FoundEntries {
 
     /// Returns the locations of the good entries, ordered by index.
     pub(crate) fn items(&self) -> impl Iterator<Item = IndexItem> {
-        self.index.all()
+        self.index.all_items()
     }
 
     /// Returns the locations of the good entries, and discards the faulty entries.
@@ -218,21 +219,21 @@ mod tests {
     #[derive(Clone, Copy, Debug)]
     enum Step {
         Store(u64, u64, u32),
-        Lose(u64, u64, u32),
+        MarkFaulty(u64, u64, u32),
         Truncate(u64),
-        Bury(u64, u64),
+        RemoveObsolete(u64, u64),
     }
 
     fn any_step() -> impl Strategy<Value = Step> {
         prop_oneof![
-            6 => (1..20_u64, 0..4_u64, 1..4_u32).prop_map(|(at, more, term)| {
-                Step::Store(at, more, term)
+            6 => (1..20_u64, 0..4_u64, 1..4_u32).prop_map(|(at, extra_count, term)| {
+                Step::Store(at, extra_count, term)
             }),
-            2 => (1..20_u64, 0..3_u64, 1..4_u32).prop_map(|(at, more, term)| {
-                Step::Lose(at, more, term)
+            2 => (1..20_u64, 0..3_u64, 1..4_u32).prop_map(|(at, extra_count, term)| {
+                Step::MarkFaulty(at, extra_count, term)
             }),
             2 => (1..20_u64).prop_map(Step::Truncate),
-            1 => (1..20_u64, 0..30_u64).prop_map(|(to, before)| Step::Bury(to, before)),
+            1 => (1..20_u64, 0..30_u64).prop_map(|(to, before)| Step::RemoveObsolete(to, before)),
         ]
     }
 
@@ -252,8 +253,8 @@ mod tests {
 
     type Model = BTreeMap<Index, (Term, bool)>;
 
-    fn entries(held: &FoundEntries) -> Model {
-        let spans = held.spans().into_iter().flat_map(|span| {
+    fn entries(found: &FoundEntries) -> Model {
+        let spans = found.spans().into_iter().flat_map(|span| {
             let indexes = (span.first.number()..=span.last.number()).map(Index::new);
             indexes.map(move |index| (index, (span.term, span.faulty.is_some())))
         });
@@ -263,62 +264,62 @@ mod tests {
     proptest! {
         /// The result must be the same as with a simple map of single entries.
         #[test]
-        fn whatever_comes_takes_the_place_of_what_was_there(
+        fn behaves_like_a_map_of_single_entries(
             steps in prop::collection::vec(any_step(), 0..30)
         ) {
-            let (mut held, mut model) = (FoundEntries::default(), BTreeMap::new());
+            let (mut found, mut model) = (FoundEntries::default(), BTreeMap::new());
             for (number, step) in (0..).zip(steps) {
                 let sequence = u64::from(number / 2);
                 match step {
-                    Step::Store(at, more, term) | Step::Lose(at, more, term) => {
-                        let range = (Index::new(at), Index::new(at + more));
+                    Step::Store(at, extra_count, term) | Step::MarkFaulty(at, extra_count, term) => {
+                        let range = (Index::new(at), Index::new(at + extra_count));
                         let term = Term::new(term);
-                        let is_faulty = matches!(step, Step::Lose(..));
+                        let is_faulty = matches!(step, Step::MarkFaulty(..));
                         if is_faulty {
                             let is_configuration = false;
-                            held.mark_faulty(range, FaultyEntry { term, is_configuration, sequence });
+                            found.mark_faulty(range, FaultyEntry { term, is_configuration, sequence });
                         } else {
-                            held.store(&item(range, term, number), GapCondition::Good);
+                            found.store(&item(range, term, number), GapCondition::Good);
                         }
-                        let indexes = (at..=at + more).map(Index::new);
+                        let indexes = (at..=at + extra_count).map(Index::new);
                         model.extend(indexes.map(|index| (index, (term, is_faulty, sequence))));
                     }
                     Step::Truncate(from) => {
-                        held.truncate(Index::new(from));
+                        found.truncate(Index::new(from));
                         model.split_off(&Index::new(from));
                     }
-                    Step::Bury(to, before) => {
-                        held.remove_dead(Index::new(to), |sequence| sequence < before);
+                    Step::RemoveObsolete(to, before) => {
+                        found.remove_obsolete(Index::new(to), |sequence| sequence < before);
                         model.retain(|index, it| *index > Index::new(to) || it.2 >= before);
                     }
                 }
                 let expected = model.iter().map(|(index, it)| (*index, (it.0, it.1)));
-                prop_assert_eq!(entries(&held), expected.collect::<Model>());
+                prop_assert_eq!(entries(&found), expected.collect::<Model>());
                 let last = model.last_key_value();
                 let last = last.map(|(index, it)| Position { term: it.0, index: *index });
-                prop_assert_eq!(held.last(), last);
+                prop_assert_eq!(found.last(), last);
             }
         }
     }
 
     /// One batch holds entry 1, a truncated entry 2, and a new entry 2. A merged item would span the truncated entry.
     #[test]
-    fn entries_are_not_joined_over_one_that_was_cut_off() {
-        let mut held = FoundEntries::default();
+    fn items_are_not_merged_across_a_truncated_entry() {
+        let mut found = FoundEntries::default();
         let one = |index| (Index::new(index), Index::new(index));
-        held.store(&item(one(1), Term::new(2), 0), GapCondition::Good);
-        held.store(&item(one(2), Term::new(2), 1), GapCondition::Good);
+        found.store(&item(one(1), Term::new(2), 0), GapCondition::Good);
+        found.store(&item(one(2), Term::new(2), 1), GapCondition::Good);
         assert_eq!(
-            held.clone().into_index().len(),
+            found.clone().into_index().len(),
             1,
             "records of others are skipped"
         );
-        held.truncate(Index::new(2));
+        found.truncate(Index::new(2));
         let again = IndexItem {
             sequence: 0,
             ..item(one(2), Term::new(2), 2)
         };
-        held.store(&again, GapCondition::Good);
-        assert_eq!(held.into_index().len(), 2);
+        found.store(&again, GapCondition::Good);
+        assert_eq!(found.into_index().len(), 2);
     }
 }

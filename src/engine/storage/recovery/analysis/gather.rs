@@ -37,7 +37,7 @@ pub(crate) struct ScannedLog {
     /// All batches with a good header, in any order.
     pub(crate) batches: Vec<FoundBatch>,
     /// The segments, in the order of the manifest.
-    pub(crate) live: Vec<ScannedSegment>,
+    pub(crate) segments: Vec<ScannedSegment>,
 }
 
 /// How much of each batch is kept in memory.
@@ -57,19 +57,19 @@ pub(crate) enum Detail {
 /// Unreadable data is not an error. Later steps decide what its loss means.
 pub(crate) async fn scan_segments<D: Disk>(
     disk: &D,
-    directory: &Path,
+    log_dir: &Path,
     manifest: &LogManifest,
     detail: Detail,
 ) -> Result<ScannedLog, StorageError> {
     let mut scanned = ScannedLog::default();
     for entry in &manifest.segments {
         let number = entry.name.number;
-        let segment = read_segment(disk, directory, number, manifest.segment_bytes).await?;
+        let segment = read_segment(disk, log_dir, number, manifest.segment_bytes).await?;
         let header = segment.header(manifest.log_id, entry.name)?;
         let found = scan(&segment.bytes, manifest.log_id, entry.name)
-            .filter(|(batch, _)| is_of_this_use(batch, header.as_ref()));
+            .filter(|(batch, _)| is_from_current_use(batch, header.as_ref()));
         let summary = |records| match detail {
-            Detail::Records => BatchSummary::of(records),
+            Detail::Records => BatchSummary::from_records(records),
             Detail::Headers => BatchSummary::default(),
         };
         let found = found.map(|(batch, records)| FoundBatch {
@@ -82,7 +82,7 @@ pub(crate) async fn scan_segments<D: Disk>(
             mark_if_header_differs(first, entry, header.as_ref());
         }
         let is_written = !batches.is_empty() || header.is_some();
-        let condition = match (segment.exists, segment.is_readable, is_written) {
+        let condition = match (segment.has_full_size, segment.is_readable, is_written) {
             (false, _, _) => SegmentCondition::Missing,
             (true, _, true) => SegmentCondition::Written,
             (true, false, false) if segment.has_readable_spare_header(entry.name) => {
@@ -93,7 +93,7 @@ pub(crate) async fn scan_segments<D: Disk>(
             (true, true, false) => SegmentCondition::Torn,
         };
         scanned.batches.append(&mut batches);
-        scanned.live.push(ScannedSegment {
+        scanned.segments.push(ScannedSegment {
             entry: *entry,
             header,
             condition,
@@ -108,7 +108,7 @@ pub(crate) async fn scan_segments<D: Disk>(
 /// `scan` has already compared the file's reuse count, but an old batch can carry the current count. So this function
 /// checks the batch's sequence and *recovery epoch* (a number that rises with each restart). Neither may be lower than
 /// in the segment's header. Without a header, every batch passes.
-fn is_of_this_use(batch: &FoundBatch, header: Option<&SegmentHeader>) -> bool {
+fn is_from_current_use(batch: &FoundBatch, header: Option<&SegmentHeader>) -> bool {
     header.is_none_or(|header| {
         batch.header.sequence >= header.first_sequence
             && batch.header.recovery_epoch >= header.recovery_epoch
@@ -126,13 +126,13 @@ fn mark_if_header_differs(
     entry: &SegmentEntry,
     header: Option<&SegmentHeader>,
 ) {
-    let is_first = usize::try_from(first.header.offset) == Ok(SEGMENT_HEADER_BYTES);
-    let belongs = header.is_some_and(|header| {
+    let is_at_start = usize::try_from(first.header.offset) == Ok(SEGMENT_HEADER_BYTES);
+    let header_matches = header.is_some_and(|header| {
         header.first_sequence == first.header.sequence
             && header.recovery_epoch == first.header.recovery_epoch
-            && header.previous == first.header.previous
+            && header.previous_hash == first.header.previous_hash
     });
-    if is_first && !belongs && entry.full.is_none() {
+    if is_at_start && !header_matches && entry.full.is_none() {
         first.is_intact = false;
     }
 }
@@ -160,7 +160,7 @@ pub(crate) struct CollectedFacts {
     pub(crate) damaged_count: usize,
     /// The numbers of the segments that contain *cancellations*: records that invalidate older records, such as
     /// truncations. Damaged records count too, because they might have been cancellations.
-    pub(crate) cancelling_segments: BTreeSet<u32>,
+    pub(crate) segments_with_cancellations: BTreeSet<u32>,
 }
 
 /// Collects the facts from all batches of the log. This takes the `summary` out of each batch in `chain`. A lost batch
@@ -187,12 +187,12 @@ pub(crate) async fn collect_facts<D: Disk>(
             Link::Lost { sequence, item, .. } => {
                 collected.damaged_count += 1;
                 let read = match item {
-                    Some(item) => reread(window, item).await,
+                    Some(item) => reread_with_witness(window, item).await,
                     None => None,
                 };
                 match read {
                     Some((address, records)) => {
-                        collected.add_batch(BatchSummary::of(records), address)
+                        collected.add_batch(BatchSummary::from_records(records), address)
                     }
                     None => collected.unidentified.push(*sequence),
                 }
@@ -202,7 +202,7 @@ pub(crate) async fn collect_facts<D: Disk>(
     window.open_error().map_or(Ok(collected), Err)
 }
 
-async fn reread<D: Disk>(
+async fn reread_with_witness<D: Disk>(
     window: &mut ReadWindow<'_, D>,
     item: &WitnessItem,
 ) -> Option<(FoundAddress, FoundRecords)> {
@@ -218,7 +218,8 @@ async fn reread<D: Disk>(
 impl CollectedFacts {
     fn add_batch(&mut self, summary: BatchSummary, batch: FoundAddress) {
         if summary.has_cancellations() {
-            self.cancelling_segments.insert(batch.segment.number);
+            self.segments_with_cancellations
+                .insert(batch.segment.number);
         }
         for (group, origin, fact) in summary.into_facts(batch) {
             self.facts.add(group, origin, fact);

@@ -61,7 +61,7 @@ impl LogDamage {
                 continue;
             }
             let first = hole.map_or(expected, |hole| hole.first);
-            let up_to = |index| Hole {
+            let hole_up_to = |index| Hole {
                 first,
                 last: Position {
                     term: span.term,
@@ -69,29 +69,29 @@ impl LogDamage {
                 },
             };
             match span.faulty {
-                Some(_) => hole = Some(up_to(span.last)),
-                None if span.first > expected => return Some(up_to(span.first)),
+                Some(_) => hole = Some(hole_up_to(span.last)),
+                None if span.first > expected => return Some(hole_up_to(span.first)),
                 None if hole.is_some() => return hole,
                 None => {}
             }
             expected = span.last.next();
         }
-        hole.or_else(|| self.lost_end(expected))
+        hole.or_else(|| self.hole_at_end(expected))
     }
 
     /// Returns the hole at the end of the log that starts at `first`, if there is one. The log periodically writes a
     /// *head record*, which names the replica's last entry. If that entry was not found, the end of the log is missing.
-    fn lost_end(&self, first: Index) -> Option<Hole> {
+    fn hole_at_end(&self, first: Index) -> Option<Hole> {
         let mut losses = self.merged.losses.iter();
         losses.find_map(|(_, loss)| match loss {
-            Loss::Head(last) if last.index >= first => Some(Hole { first, last: *last }),
-            Loss::Head(_)
+            Loss::LastEntry(last) if last.index >= first => Some(Hole { first, last: *last }),
+            Loss::LastEntry(_)
             | Loss::HardState
             | Loss::TwoVotes(_)
             | Loss::Truncation(_)
             | Loss::Other(_)
-            | Loss::Pointer(_)
-            | Loss::Creation => None,
+            | Loss::Checkpoint(_)
+            | Loss::Identity => None,
         })
     }
 
@@ -101,21 +101,21 @@ impl LogDamage {
         let Some(hole) = self.hole() else {
             return self.merged.last();
         };
-        let before = hole.first.previous();
+        let previous = hole.first.previous();
         let spans = self.merged.entries.spans();
-        let mut there = spans.iter();
-        let there = there.find(|span| (span.first..=span.last).contains(&before));
+        let mut found = spans.iter();
+        let found = found.find(|span| (span.first..=span.last).contains(&previous));
         let checkpoint = self.merged.checkpoint.as_ref().map(|it| it.pointer.at);
-        there.map_or(checkpoint.unwrap_or_default(), |span| Position {
+        found.map_or(checkpoint.unwrap_or_default(), |span| Position {
             term: span.term,
-            index: before,
+            index: previous,
         })
     }
 
     /// Returns the highest index that is known to be committed, capped at [`Self::intact_end`]. The sources are the
     /// checkpoint, and the commit index that the replica saved in its `recollections`.
     #[must_use]
-    pub fn committed(&self) -> Index {
+    pub fn committed_index(&self) -> Index {
         let remembered = Memory::decode(&self.merged.recollections).unwrap_or_default();
         let checkpoint = self.merged.checkpoint.as_ref();
         let checkpoint = checkpoint.map_or(Index::ZERO, |it| it.pointer.at.index);
@@ -153,9 +153,9 @@ impl LogDamage {
             return false;
         }
         let spans = self.merged.entries.spans();
-        let mut there = spans.iter();
-        let there = there.find(|span| (span.first..=span.last).contains(&entry.index));
-        there.is_some_and(|span| span.term == entry.term)
+        let mut found = spans.iter();
+        let found = found.find(|span| (span.first..=span.last).contains(&entry.index));
+        found.is_some_and(|span| span.term == entry.term)
     }
 
     /// Returns the locations of the readable entries from `first` up to the next hole.
@@ -182,19 +182,24 @@ impl LogDamage {
     }
 
     /// Records that a missing entry was written to the log again, at `address`.
-    pub(crate) fn fill(&mut self, origin: Origin, record: FoundRecord, address: FoundAddress) {
+    pub(crate) fn fill_entry(
+        &mut self,
+        origin: Origin,
+        record: FoundRecord,
+        address: FoundAddress,
+    ) {
         self.merged.apply(origin, record, address);
     }
 }
 
 impl Hole {
-    /// Returns whether an entry with this `index` and `term` can be the first entry of the hole. `before` is the term
-    /// of the preceding entry. Terms never decrease along a log, so `term` must lie between `before` and the term of
+    /// Returns whether an entry with this `index` and `term` can be the first entry of the hole. `previous` is the term
+    /// of the preceding entry. Terms never decrease along a log, so `term` must lie between `previous` and the term of
     /// `self.last`.
     #[must_use]
-    pub fn accepts_next(&self, index: Index, term: Term, before: Term) -> bool {
+    pub fn can_start_with(&self, index: Index, term: Term, previous: Term) -> bool {
         let is_last = index == self.last.index;
-        let fits = (before..=self.last.term).contains(&term);
+        let fits = (previous..=self.last.term).contains(&term);
         index == self.first && fits && (!is_last || term == self.last.term)
     }
 }

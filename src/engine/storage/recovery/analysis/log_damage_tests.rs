@@ -104,7 +104,7 @@ fn hole(first: u64, last: u64, term: u32) -> Option<Hole> {
 fn fill(damage: &mut LogDamage, index: u64, term: u32) {
     let kind = EntryKind::CommandPlain;
     let entry = found(RecordKind::Entry(kind), (index, term), Content::Entry(kind));
-    damage.fill(origin(100 + index), entry, address(100 + index));
+    damage.fill_entry(origin(100 + index), entry, address(100 + index));
 }
 
 #[test]
@@ -157,13 +157,13 @@ fn a_member_lends_what_it_has_up_to_its_own_hole() {
 #[test]
 fn a_hole_takes_only_its_next_entry_and_no_later_term() {
     let hole = hole(5, 7, 2).unwrap();
-    let takes = |index, term| hole.accepts_next(Index::new(index), Term::new(term), Term::new(1));
+    let takes = |index, term| hole.can_start_with(Index::new(index), Term::new(term), Term::new(1));
     assert!(takes(5, 1) && takes(5, 2));
     assert!(!takes(5, 3) && !takes(5, 0) && !takes(6, 2) && !takes(4, 1));
     let last = super::Hole {
         first: Index::new(7),
         ..hole
     };
-    let takes = |term| last.accepts_next(Index::new(7), Term::new(term), Term::new(1));
+    let takes = |term| last.can_start_with(Index::new(7), Term::new(term), Term::new(1));
     assert!(takes(2) && !takes(1));
 }

@@ -73,11 +73,11 @@ pub(crate) enum Loss {
     Other(Index),
     /// A head record names the given position as the last entry, but the replayed log ends earlier or with another
     /// term.
-    Head(Position),
+    LastEntry(Position),
     /// A head record names a checkpoint at this index, but that checkpoint was not found.
-    Pointer(Index),
+    Checkpoint(Index),
     /// A head record or a pointer disagrees with earlier records about the replica's identity.
-    Creation,
+    Identity,
 }
 
 /// The state of one group while its facts are merged.
@@ -96,7 +96,7 @@ pub(crate) struct MergedGroup {
     pub(crate) losses: Vec<(Origin, Loss)>,
     /// The sequence of the last batch that confirmed the group's state with a head, `Created` or `Accepted` record.
     /// `verdict` compares it with the batches in which unknown records were lost.
-    pub(crate) head_sequence: u64,
+    pub(crate) confirmed_sequence: u64,
     /// The sequence of the last batch with an `Accepted` record, by which an operator accepted the replica's losses.
     pub(crate) accepted_sequence: u64,
     pub(crate) identity: Option<ReplicaIdentity>,
@@ -111,7 +111,7 @@ pub(crate) struct FactMerger {
     pending: Vec<(GroupId, Origin, Fact)>,
     merged: BTreeMap<GroupId, MergedGroup>,
     /// The origin of the last merged fact.
-    latest: Origin,
+    last_origin: Origin,
 }
 
 impl FactMerger {
@@ -127,11 +127,11 @@ impl FactMerger {
         self.pending.sort_by_key(|(_, origin, _)| *origin);
         for (group, origin, fact) in self.pending.drain(..) {
             assert!(
-                self.latest <= origin,
+                self.last_origin <= origin,
                 "{origin:?} is told after {:?}",
-                self.latest
+                self.last_origin
             );
-            self.latest = origin;
+            self.last_origin = origin;
             merge(&mut self.merged, group, origin, fact);
         }
     }
@@ -153,8 +153,8 @@ fn merge(groups: &mut BTreeMap<GroupId, MergedGroup>, group: GroupId, origin: Or
     }
     let merged = groups.entry(group).or_default();
     match fact {
-        Fact::Entries(run, address, gap) => merged.store(&run, address, gap),
-        Fact::Keeping(id, address) => merged.add_kept(id, address),
+        Fact::Entries(run, address, gap) => merged.store_entries(&run, address, gap),
+        Fact::KeptEntry(id, address) => merged.add_kept(id, address),
         Fact::Record(record, address) => merged.apply(origin, record, address),
         Fact::Bad(bad) => merged.apply_bad_records(origin, &bad),
     }
@@ -168,10 +168,10 @@ impl MergedGroup {
         } = record;
         match content {
             Content::Entry(_) => {
-                self.store(&EntryRun::one(&fields), address, GapCondition::Damaged)
+                self.store_entries(&EntryRun::single(&fields), address, GapCondition::Damaged)
             }
             Content::Keeping(checksum) => {
-                self.store(&EntryRun::one(&fields), address, GapCondition::Damaged);
+                self.store_entries(&EntryRun::single(&fields), address, GapCondition::Damaged);
                 let index = fields.index;
                 self.add_kept(EntryId { index, checksum }, address);
             }
@@ -189,7 +189,7 @@ impl MergedGroup {
                 }
             }
             Content::Configuration(payload) => {
-                self.store(&EntryRun::one(&fields), address, GapCondition::Damaged);
+                self.store_entries(&EntryRun::single(&fields), address, GapCondition::Damaged);
                 self.configurations.insert(fields.index, payload);
             }
             Content::Created(created) => {
@@ -201,7 +201,7 @@ impl MergedGroup {
                     }),
                     created: Some((*created, address)),
                     // A loss before the replica was created cannot affect it.
-                    head_sequence: origin.sequence,
+                    confirmed_sequence: origin.sequence,
                     ..Self::default()
                 };
             }
@@ -216,7 +216,7 @@ impl MergedGroup {
             Content::Recollections(recollections) => self.recollections = recollections,
             Content::Accepted => {
                 self.losses.clear();
-                self.head_sequence = origin.sequence;
+                self.confirmed_sequence = origin.sequence;
                 self.accepted_sequence = origin.sequence;
             }
             Content::Recovered(number) => self.set_recovery_number(number),
@@ -238,10 +238,10 @@ impl MergedGroup {
         }
     }
 
-    fn store(&mut self, run: &EntryRun, address: FoundAddress, gap: GapCondition) {
+    fn store_entries(&mut self, run: &EntryRun, address: FoundAddress, gap: GapCondition) {
         self.forget_configurations(run.first, run.last);
         if !self.losses.is_empty() {
-            self.clear_losses_rewritten(run);
+            self.clear_rewritten_losses(run);
         }
         let item = IndexItem {
             first: run.first,
@@ -257,17 +257,17 @@ impl MergedGroup {
     }
 
     /// Clears each `Loss::Head` whose entry is in `run`. That entry has been written again, so it is no longer missing.
-    fn clear_losses_rewritten(&mut self, run: &EntryRun) {
+    fn clear_rewritten_losses(&mut self, run: &EntryRun) {
         self.losses.retain(|(_, loss)| match loss {
-            Loss::Head(named) => {
-                named.term != run.term || !(run.first..=run.last).contains(&named.index)
+            Loss::LastEntry(claimed) => {
+                claimed.term != run.term || !(run.first..=run.last).contains(&claimed.index)
             }
             Loss::HardState
             | Loss::TwoVotes(_)
             | Loss::Truncation(_)
             | Loss::Other(_)
-            | Loss::Pointer(_)
-            | Loss::Creation => true,
+            | Loss::Checkpoint(_)
+            | Loss::Identity => true,
         });
     }
 
@@ -295,17 +295,17 @@ impl MergedGroup {
         let is_complete_before = self.last().index == from.previous();
         self.losses.retain(|(_, loss)| match loss {
             Loss::Truncation(lost) => *lost < from,
-            Loss::Head(named) => named.index < from || !is_complete_before,
+            Loss::LastEntry(claimed) => claimed.index < from || !is_complete_before,
             Loss::HardState
             | Loss::TwoVotes(_)
             | Loss::Other(_)
-            | Loss::Pointer(_)
-            | Loss::Creation => true,
+            | Loss::Checkpoint(_)
+            | Loss::Identity => true,
         });
         // A remaining `Loss::Head` concerns only the entries before `from`.
         for (_, loss) in &mut self.losses {
-            if let Loss::Head(named) = loss {
-                named.index = named.index.min(from.previous());
+            if let Loss::LastEntry(claimed) = loss {
+                claimed.index = claimed.index.min(from.previous());
             }
         }
     }
@@ -321,16 +321,16 @@ impl MergedGroup {
             standing,
             copied_to,
         } = hard_state;
-        let known = &mut self.hard_state;
-        if term >= known.term {
-            (known.standing, known.copied_to) = (standing, copied_to);
+        let current = &mut self.hard_state;
+        if term >= current.term {
+            (current.standing, current.copied_to) = (standing, copied_to);
         }
-        match (known.term.cmp(&term), known.voted_for, voted_for) {
-            (std::cmp::Ordering::Less, _, _) => *known = hard_state,
-            (std::cmp::Ordering::Equal, Some(before), Some(now)) if before != now => {
+        match (current.term.cmp(&term), current.voted_for, voted_for) {
+            (std::cmp::Ordering::Less, _, _) => *current = hard_state,
+            (std::cmp::Ordering::Equal, Some(old_vote), Some(new_vote)) if old_vote != new_vote => {
                 self.losses.push((origin, Loss::TwoVotes(term)));
             }
-            (std::cmp::Ordering::Equal, None, Some(_)) => *known = hard_state,
+            (std::cmp::Ordering::Equal, None, Some(_)) => *current = hard_state,
             (std::cmp::Ordering::Equal | std::cmp::Ordering::Greater, _, _) => {}
         }
     }
@@ -347,24 +347,25 @@ impl MergedGroup {
         // its segment. So trust the number in the head record.
         self.set_recovery_number(head.recovery_number);
         if *self.identity.get_or_insert(identity) != identity {
-            self.losses.push((origin, Loss::Creation));
+            self.losses.push((origin, Loss::Identity));
         }
         self.apply_hard_state(origin, head.hard_state);
-        self.head_sequence = self.head_sequence.max(origin.sequence);
+        self.confirmed_sequence = self.confirmed_sequence.max(origin.sequence);
         self.head = Some(head);
         let last = self.last();
         if last.index > head.last.index {
             self.losses
                 .push((origin, Loss::Truncation(head.last.index.next())));
         } else if last != head.last {
-            self.losses.push((origin, Loss::Head(head.last)));
+            self.losses.push((origin, Loss::LastEntry(head.last)));
         }
         let checkpoint = self
             .checkpoint
             .as_ref()
             .map_or(Index::ZERO, |it| it.pointer.at.index);
         if head.checkpoint > checkpoint {
-            self.losses.push((origin, Loss::Pointer(head.checkpoint)));
+            self.losses
+                .push((origin, Loss::Checkpoint(head.checkpoint)));
         }
     }
 
@@ -373,7 +374,7 @@ impl MergedGroup {
             .identity
             .is_some_and(|own| own.replica != pointer.replica)
         {
-            self.losses.push((origin, Loss::Creation));
+            self.losses.push((origin, Loss::Identity));
         }
         // If two pointers have the same rank, the later must win. An idle group rewrites its checkpoint at the same
         // index, so that the segments with the earlier copy can be freed. Parts of the earlier copy may therefore be
@@ -382,20 +383,20 @@ impl MergedGroup {
         if self
             .checkpoint
             .as_ref()
-            .is_some_and(|known| rank(&known.pointer) > rank(&pointer))
+            .is_some_and(|current| rank(&current.pointer) > rank(&pointer))
         {
             return;
         }
-        // `first_origin` is nonzero only for a received checkpoint. The entries that it replaces are in batches before
-        // that sequence.
-        if pointer.first_origin > 0 {
+        // `install_sequence` is nonzero only for a received checkpoint. The entries that it replaces are in batches
+        // before that sequence.
+        if pointer.install_sequence > 0 {
             self.apply_received_checkpoint(&pointer);
         }
-        let wanted = (pointer.stream_epoch, pointer.at.index);
+        let pointer_rank = (pointer.stream_epoch, pointer.at.index);
         let chunks = self
             .chunks
             .iter()
-            .filter(|((epoch, at, _), _)| (*epoch, *at) == wanted);
+            .filter(|((epoch, at, _), _)| (*epoch, *at) == pointer_rank);
         let chunks = chunks
             .map(|((_, _, number), address)| (*number, *address))
             .collect();
@@ -409,17 +410,17 @@ impl MergedGroup {
     /// Applies the pointer of a checkpoint that was received from another member or a backup.
     ///
     /// Removes the entries up to the checkpoint's index, if they were written before the checkpoint was installed.
-    /// `pointer.tail` says whether the entries after that index stay.
+    /// `pointer.tail_action` says whether the entries after that index stay.
     fn apply_received_checkpoint(&mut self, pointer: &CheckpointPointer) {
         let at = pointer.at.index;
         self.entries
-            .remove_dead(at, |sequence| sequence < pointer.first_origin);
+            .remove_obsolete(at, |sequence| sequence < pointer.install_sequence);
         let entries = &self.entries;
         self.configurations
             .retain(|index, _| entries.has_good(*index));
-        match pointer.tail {
+        match pointer.tail_action {
             TailAction::Keep => {}
-            TailAction::Cut => self.truncate(at.next()),
+            TailAction::Remove => self.truncate(at.next()),
         }
     }
 

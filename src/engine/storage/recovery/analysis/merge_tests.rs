@@ -144,11 +144,11 @@ fn pointer(at: u64, floor: u64) -> Fact {
         at: position(at),
         floor: position(floor),
         stream_epoch: 0,
-        first_origin: 0,
+        install_sequence: 0,
         stream_bytes: 700,
-        chunks: 1,
+        chunk_count: 1,
         replica: ReplicaNumber::new(1),
-        tail: TailAction::Keep,
+        tail_action: TailAction::Keep,
         stream_hash: [0; 16],
         live_hash: [0; 16],
         effect_chain: [0; 16],
@@ -181,7 +181,7 @@ fn a_checkpoint_that_a_head_named_is_not_missed_when_it_was_taken_again() {
 fn what_a_head_named_is_not_missed_behind_a_later_truncation() {
     let facts = [head(9, 0), truncation(5), entry(2, 5)];
     let named = |merged: &MergedGroup| match merged.losses.as_slice() {
-        [(_, Loss::Head(position))] => position.index,
+        [(_, Loss::LastEntry(position))] => position.index,
         losses => panic!("{losses:?}"),
     };
     assert_eq!(named(&merge(&facts[..1])), Index::new(9));
@@ -207,8 +207,8 @@ fn a_birth_speaks_for_all_that_was_before_it() {
         entry(1, 2),
         record(0, 0, Content::Created(Box::new(created))),
     ];
-    assert_eq!(merge(&facts[..2]).head_sequence, 0);
-    assert!(merge(&facts).head_sequence > 0);
+    assert_eq!(merge(&facts[..2]).confirmed_sequence, 0);
+    assert!(merge(&facts).confirmed_sequence > 0);
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn a_head_tells_of_a_recovery_whose_record_was_freed() {
     }
     let merged = merge(&[head(0, 0), Fact::Record(later, address)]);
     assert_eq!(merged.identity.map(|it| it.recovery_number), Some(1));
-    assert!(merged.losses.iter().all(|(_, it)| *it != Loss::Creation));
+    assert!(merged.losses.iter().all(|(_, it)| *it != Loss::Identity));
 }
 
 #[test]

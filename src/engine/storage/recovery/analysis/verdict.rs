@@ -42,13 +42,13 @@ pub enum Damage {
     /// Two different votes were found in one term. No crash can cause this.
     TwoVotes,
     /// An unidentified loss may have affected this replica: some records were lost, and it is unknown which.
-    Head,
+    Unidentified,
     /// A truncation is lost, so entries that seem valid may have been deleted.
     Truncation,
     /// A part of a checkpoint, or a related record, is lost. Fetching entries cannot repair the replica.
     Checkpoint,
     /// The identity of the replica is unknown, or two records disagree about it.
-    Creation,
+    Identity,
 }
 
 impl fmt::Display for Damage {
@@ -59,10 +59,10 @@ impl fmt::Display for Damage {
             Self::Gap => "entries are missing",
             Self::HardState => "a term or vote may be lost",
             Self::TwoVotes => "it voted twice in one term",
-            Self::Head => "the end of its log is uncertain",
+            Self::Unidentified => "the end of its log is uncertain",
             Self::Truncation => "a truncation is damaged",
             Self::Checkpoint => "its checkpoint is damaged",
-            Self::Creation => "its creation record is damaged",
+            Self::Identity => "its creation record is damaged",
         })
     }
 }
@@ -90,10 +90,10 @@ impl GroupStatus {
                 Damage::Entries | Damage::Configuration | Damage::Gap => true,
                 Damage::HardState
                 | Damage::TwoVotes
-                | Damage::Head
+                | Damage::Unidentified
                 | Damage::Truncation
                 | Damage::Checkpoint
-                | Damage::Creation => false,
+                | Damage::Identity => false,
             },
         }
     }
@@ -152,7 +152,7 @@ pub struct RecoveredGroup {
 impl RecoveredGroup {
     /// Returns the locations of the good entries from `first` on, for a backup or an inspection. For a damaged replica,
     /// this includes old entries that the field `index` omits.
-    pub fn salvaged_from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
+    pub fn readable_items_from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
         let salvaged = self.damage.iter().flat_map(|it| it.merged.entries.items());
         let intact = self.damage.is_none().then(|| self.index.from(first));
         salvaged
@@ -173,7 +173,7 @@ impl RecoveredGroup {
         if matches!(
             self.status,
             GroupStatus::Damaged {
-                reason: Damage::Creation,
+                reason: Damage::Identity,
                 ..
             }
         ) {
@@ -186,14 +186,15 @@ impl RecoveredGroup {
             .map_or(Index::ZERO, |it| it.pointer.at.index);
         let mut above = merged.entries.spans();
         above.retain(|span| span.last > checkpoint);
-        let replaced = possibly_replaced(&above, &damage.unidentified).map(|range| *range.start());
+        let replaced =
+            find_possibly_replaced(&above, &damage.unidentified).map(|range| *range.start());
         let losses = merged.losses.iter().filter(|(_, loss)| match loss {
             Loss::HardState | Loss::TwoVotes(_) => false,
             // If the newest checkpoint lacks a chunk, assume that a `Loss::Other` at its index is that chunk. Such a
             // loss does not affect the entries, because the checkpoint's pointer survived and says which entries are
             // valid.
-            Loss::Other(index) => *index != checkpoint || missing_chunks(merged).is_none(),
-            Loss::Creation | Loss::Truncation(_) | Loss::Pointer(_) | Loss::Head(_) => true,
+            Loss::Other(index) => *index != checkpoint || find_missing_chunks(merged).is_none(),
+            Loss::Identity | Loss::Truncation(_) | Loss::Checkpoint(_) | Loss::LastEntry(_) => true,
         });
         losses
             .filter_map(|(_, loss)| classify_loss(*loss, checkpoint, last))
@@ -210,8 +211,8 @@ pub(crate) fn evaluate_group(
     mut merged: MergedGroup,
     unidentified: &[u64],
 ) -> RecoveredGroup {
-    let accepted = unidentified.partition_point(|lost| *lost < merged.accepted_sequence);
-    let unidentified = &unidentified[accepted..];
+    let accepted_count = unidentified.partition_point(|lost| *lost < merged.accepted_sequence);
+    let unidentified = &unidentified[accepted_count..];
     let last = merged.last();
     let checkpoint = merged
         .checkpoint
@@ -288,7 +289,7 @@ fn term_runs(spans: &[EntrySpan], floor: Index) -> Vec<TermRun> {
 fn drop_uncertain_entries(merged: &mut MergedGroup, checkpoint: Index, unidentified: &[u64]) {
     if let Some(latest) = unidentified.iter().max() {
         let is_uncertain = |sequence| sequence <= *latest;
-        merged.entries.remove_dead(checkpoint, is_uncertain);
+        merged.entries.remove_obsolete(checkpoint, is_uncertain);
     }
 }
 
@@ -300,7 +301,9 @@ fn drop_uncertain_entries(merged: &mut MergedGroup, checkpoint: Index, unidentif
 fn drop_replaced_entries(merged: &mut MergedGroup) {
     let newest = merged.checkpoint.as_ref().map(|it| it.pointer);
     if let Some(pointer) = newest.filter(|pointer| pointer.stream_epoch > 0) {
-        merged.entries.remove_dead(pointer.floor.index, |_| true);
+        merged
+            .entries
+            .remove_obsolete(pointer.floor.index, |_| true);
     }
 }
 
@@ -350,10 +353,10 @@ fn floor(
         // checkpoint is certain.
         return (checkpoint, checkpoint.index.next());
     }
-    let there = spans
+    let first_span = spans
         .iter()
         .find(|span| span.first == first_contiguous_index);
-    let term = there.map_or(checkpoint.term, |span| span.term);
+    let term = first_span.map_or(checkpoint.term, |span| span.term);
     let at = Position {
         term,
         index: first_contiguous_index,
@@ -372,39 +375,39 @@ fn find_damage(
     last: Index,
     unidentified: &[u64],
 ) -> Option<Finding> {
-    let is_known = match (&merged.created, &merged.checkpoint) {
+    let has_identity = match (&merged.created, &merged.checkpoint) {
         (Some(_), _) => true,
         (None, Some(_)) => merged.head.is_some(),
         (None, None) => false,
     };
-    if !is_known {
-        return Some((Index::ZERO..=last, Damage::Creation));
+    if !has_identity {
+        return Some((Index::ZERO..=last, Damage::Identity));
     }
     if unidentified
         .iter()
-        .any(|lost| merged.head_sequence <= *lost)
+        .any(|lost| merged.confirmed_sequence <= *lost)
     {
-        return Some((checkpoint.next()..=last.next(), Damage::Head));
+        return Some((checkpoint.next()..=last.next(), Damage::Unidentified));
     }
     let spans = merged.entries.spans();
     let above: Vec<EntrySpan> = spans
         .into_iter()
         .filter(|span| span.last > checkpoint)
         .collect();
-    if let Some(uncertain) = possibly_replaced(&above, unidentified) {
-        return Some((uncertain, Damage::Head));
+    if let Some(uncertain) = find_possibly_replaced(&above, unidentified) {
+        return Some((uncertain, Damage::Unidentified));
     }
-    let by_loss = merged
+    let from_losses = merged
         .losses
         .iter()
         .filter_map(|(_, loss)| classify_loss(*loss, checkpoint, last));
-    let mut by_loss: Vec<Finding> = by_loss.collect();
-    by_loss.sort_by_key(|(range, damage)| (*damage, *range.start(), *range.end()));
-    by_loss
+    let mut from_losses: Vec<Finding> = from_losses.collect();
+    from_losses.sort_by_key(|(range, damage)| (*damage, *range.start(), *range.end()));
+    from_losses
         .into_iter()
         .next()
-        .or_else(|| missing_chunks(merged))
-        .or_else(|| damaged_entries(&above, checkpoint, last))
+        .or_else(|| find_missing_chunks(merged))
+        .or_else(|| find_damaged_entries(&above, checkpoint, last))
 }
 
 /// Looks for an entry that an unidentified loss may have truncated and replaced. `above` holds the entries after the
@@ -413,15 +416,18 @@ fn find_damage(
 /// An entry is suspect if the loss occurred between its write and that of the next entry, and the two have different
 /// terms. With equal terms it cannot have been replaced, because terms never decrease along a log. Returns the index
 /// range of the first such pair.
-fn possibly_replaced(above: &[EntrySpan], unidentified: &[u64]) -> Option<RangeInclusive<Index>> {
+fn find_possibly_replaced(
+    above: &[EntrySpan],
+    unidentified: &[u64],
+) -> Option<RangeInclusive<Index>> {
     let mut pairs = above.iter().zip(above.iter().skip(1));
     let uncertain = pairs.find(|(span, next)| {
-        let (before, behind) = (span.sequences.1, next.sequences.0);
+        let (before, after) = (span.sequences.1, next.sequences.0);
         // These are the sequences of the two entries' batches. The first comparison below is `<=` because the earlier
         // entry may be in the damaged batch itself, whose beginning can survive.
         let straddles = unidentified
             .iter()
-            .any(|lost| before <= *lost && *lost < behind);
+            .any(|lost| before <= *lost && *lost < after);
         straddles && span.term != next.term
     });
     uncertain.map(|(span, next)| span.last..=next.first)
@@ -431,30 +437,32 @@ fn possibly_replaced(above: &[EntrySpan], unidentified: &[u64]) -> Option<RangeI
 fn classify_loss(loss: Loss, checkpoint: Index, last: Index) -> Option<Finding> {
     match loss {
         Loss::HardState => Some((last..=last, Damage::HardState)),
-        Loss::Creation => Some((Index::ZERO..=last, Damage::Creation)),
+        Loss::Identity => Some((Index::ZERO..=last, Damage::Identity)),
         Loss::TwoVotes(_) => Some((last..=last, Damage::TwoVotes)),
         Loss::Truncation(from) => Some((from..=last.max(from), Damage::Truncation)),
         Loss::Other(index) => (index >= checkpoint).then_some((index..=index, Damage::Checkpoint)),
         // The lost checkpoint is not needed if the replica has one at the same or a higher index.
-        Loss::Pointer(index) => (index > checkpoint).then_some((index..=index, Damage::Checkpoint)),
-        Loss::Head(position) => {
+        Loss::Checkpoint(index) => {
+            (index > checkpoint).then_some((index..=index, Damage::Checkpoint))
+        }
+        Loss::LastEntry(position) => {
             (position.index > checkpoint).then_some((position.index..=position.index, Damage::Gap))
         }
     }
 }
 
-fn missing_chunks(merged: &MergedGroup) -> Option<Finding> {
+fn find_missing_chunks(merged: &MergedGroup) -> Option<Finding> {
     let FoundCheckpoint {
         pointer, chunks, ..
     } = merged.checkpoint.as_ref()?;
-    let is_complete = (0..pointer.chunks).all(|number| chunks.contains_key(&number));
+    let is_complete = (0..pointer.chunk_count).all(|number| chunks.contains_key(&number));
     let at = pointer.at.index;
     (!is_complete).then_some((at..=at, Damage::Checkpoint))
 }
 
 /// Returns the range from the first to the last faulty or missing entry after the checkpoint, and the kind of damage. A
 /// faulty entry directly after a gap does not extend the range.
-fn damaged_entries(above: &[EntrySpan], checkpoint: Index, last: Index) -> Option<Finding> {
+fn find_damaged_entries(above: &[EntrySpan], checkpoint: Index, last: Index) -> Option<Finding> {
     let mut range: Option<(Index, Index)> = None;
     let mut reason = Damage::Entries;
     let mut expected = checkpoint.next();
@@ -472,7 +480,7 @@ fn damaged_entries(above: &[EntrySpan], checkpoint: Index, last: Index) -> Optio
             reason = reason.max(Damage::Configuration);
         }
         if let Some((first, end)) = bad {
-            range = Some(range.map_or((first, end), |(known, _)| (known, end)));
+            range = Some(range.map_or((first, end), |(range_start, _)| (range_start, end)));
         }
         expected = span.last.next();
     }

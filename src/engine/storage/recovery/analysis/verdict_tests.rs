@@ -111,14 +111,14 @@ fn a_group_without_birth_head_or_checkpoint_is_nobody() {
         created: None,
         ..with_entries(&[(1, 1, true)])
     };
-    assert_eq!(damage(merged), Some((0, 1, Damage::Creation)));
+    assert_eq!(damage(merged), Some((0, 1, Damage::Identity)));
 }
 
 #[test]
 fn an_unnamed_loss_counts_against_all_groups_without_a_later_head() {
-    let status = |head_sequence, unidentified| {
+    let status = |confirmed_sequence, unidentified| {
         let merged = MergedGroup {
-            head_sequence,
+            confirmed_sequence,
             ..with_entries(&[(1, 1, true)])
         };
         evaluate_group(GroupId::new(1), merged, &[unidentified]).status
@@ -127,7 +127,7 @@ fn an_unnamed_loss_counts_against_all_groups_without_a_later_head() {
     assert!(matches!(
         status(3, 3),
         GroupStatus::Damaged {
-            reason: Damage::Head,
+            reason: Damage::Unidentified,
             ..
         }
     ));
@@ -140,7 +140,9 @@ fn a_head_that_names_more_than_there_is_shows_a_gap() {
         term: Term::new(1),
         index: Index::new(3),
     };
-    merged.losses.push((Origin::default(), Loss::Head(named)));
+    merged
+        .losses
+        .push((Origin::default(), Loss::LastEntry(named)));
     assert_eq!(damage(merged), Some((3, 3, Damage::Gap)));
 }
 
@@ -153,11 +155,11 @@ fn with_checkpoint(at: u64, floor: u64, entries: &[(u64, u32, bool)]) -> MergedG
         at: position(at),
         floor: position(floor),
         stream_epoch: 0,
-        first_origin: 0,
+        install_sequence: 0,
         stream_bytes: 0,
-        chunks: 0,
+        chunk_count: 0,
         replica: ReplicaNumber::new(1),
-        tail: TailAction::Keep,
+        tail_action: TailAction::Keep,
         stream_hash: [0; 16],
         live_hash: [0; 16],
         effect_chain: [0; 16],
@@ -200,7 +202,12 @@ fn a_backup_takes_intact_entries_that_the_status_doubts() {
     let entries = [(1, 2, true), (2, 2, true), (3, 2, true)];
     assert_eq!(end(with_entries(&entries), &[5]), 3);
     let mut without_chunk = with_checkpoint(2, 0, &entries);
-    without_chunk.checkpoint.as_mut().unwrap().pointer.chunks = 1;
+    without_chunk
+        .checkpoint
+        .as_mut()
+        .unwrap()
+        .pointer
+        .chunk_count = 1;
     assert_eq!(end(without_chunk, &[]), 3);
     // The status names only the loss that could not be identified.
     let mut truncated = with_entries(&entries);
@@ -240,6 +247,6 @@ fn a_backup_finds_the_entries_before_a_gap() {
         with_entries(&[(1, 1, true), (4, 1, true)]),
         &[],
     );
-    let first = group.salvaged_from(Index::new(1)).next();
+    let first = group.readable_items_from(Index::new(1)).next();
     assert_eq!(first.map(|it| it.first), Some(Index::new(1)));
 }

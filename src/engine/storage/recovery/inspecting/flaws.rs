@@ -32,7 +32,7 @@ pub enum FlawKind {
     /// The header of a segment is damaged, and the segment holds or held batches of the log.
     SegmentHeader,
     /// One or more consecutive batches are lost, and no later batch describes their contents.
-    BatchGone,
+    BatchLost,
     /// The header of a batch is damaged, but a later batch's witness describes its records.
     BatchHeader,
     /// The directory of a batch (the list of its records) is damaged.
@@ -48,7 +48,7 @@ pub enum FlawKind {
 pub struct Flaw {
     /// The part of the log that is damaged.
     pub kind: FlawKind,
-    /// The sequence number of the damaged batch. For `FlawKind::BatchGone`, it is the number of the last lost batch.
+    /// The sequence number of the damaged batch. For `FlawKind::BatchLost`, it is the number of the last lost batch.
     /// `None` for a flaw of a whole segment or of a segment's header.
     pub sequence: Option<u64>,
     /// The segment and the offset of the damage. `None` if the location of a lost batch is unknown.
@@ -57,22 +57,24 @@ pub struct Flaw {
 
 /// Returns all flaws of a log: first those of segments, then those of batches in log order.
 pub async fn flaws<D: Disk>(outline: &Outline, window: &mut ReadWindow<'_, D>) -> Vec<Flaw> {
-    let holding: BTreeSet<SegmentName> = outline
+    let segments_with_batches: BTreeSet<SegmentName> = outline
         .batches
         .iter()
-        .filter(|batch| batch.outcome != BatchOutcome::Cut)
+        .filter(|batch| batch.outcome != BatchOutcome::CutOff)
         .filter_map(|batch| Some(batch.extent?.segment))
         .collect();
-    let segments = outline.live.iter();
+    let segments = outline.segments.iter();
     let mut flaws: Vec<Flaw> = segments
-        .filter_map(|segment| flaw_of_segment(segment, holding.contains(&segment.entry.name)))
+        .filter_map(|segment| {
+            flaw_of_segment(segment, segments_with_batches.contains(&segment.entry.name))
+        })
         .collect();
     for batch in &outline.batches {
         match batch.outcome {
-            BatchOutcome::Kept | BatchOutcome::Cut => {}
+            BatchOutcome::Intact | BatchOutcome::CutOff => {}
             BatchOutcome::Damaged | BatchOutcome::Lost => {
-                let read = batch.read(window).await;
-                flaws.extend(flaws_of_batch(batch, read));
+                let contents = batch.read(window).await;
+                flaws.extend(flaws_of_batch(batch, contents));
             }
         }
     }
@@ -102,7 +104,7 @@ fn flaw_of_segment(segment: &ScannedSegment, holds_batches: bool) -> Option<Flaw
     })
 }
 
-fn flaws_of_batch(batch: &BatchOutline, read: Option<BatchContents>) -> Vec<Flaw> {
+fn flaws_of_batch(batch: &BatchOutline, contents: Option<BatchContents>) -> Vec<Flaw> {
     let flaw = |kind, offset: u32| Flaw {
         kind,
         sequence: Some(batch.sequence),
@@ -110,20 +112,20 @@ fn flaws_of_batch(batch: &BatchOutline, read: Option<BatchContents>) -> Vec<Flaw
             .extent
             .map(|extent| (extent.segment, extent.offset.saturating_add(offset))),
     };
-    let Some(read) = read else {
-        return vec![flaw(FlawKind::BatchGone, 0)];
+    let Some(contents) = contents else {
+        return vec![flaw(FlawKind::BatchLost, 0)];
     };
     let mut flaws = Vec::new();
-    match read.header {
+    match contents.header {
         None => flaws.push(flaw(FlawKind::BatchHeader, 0)),
-        Some(header) if !read.directory_is_good => {
+        Some(header) if !contents.directory_is_good => {
             flaws.push(flaw(FlawKind::Directory, header.directory_offset));
         }
         Some(_) => {}
     }
-    let bad = read.records.bad.iter();
+    let bad = contents.records.bad.iter();
     flaws.extend(bad.map(|bad| flaw(FlawKind::Records(*bad), bad.offset)));
-    if let (WitnessState::Damaged, Some(header)) = (read.witness, read.header) {
+    if let (WitnessState::Damaged, Some(header)) = (contents.witness, contents.header) {
         flaws.push(flaw(FlawKind::Witness, header.witness_offset));
     }
     flaws

@@ -32,14 +32,14 @@ use std::path::Path;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchOutcome {
     /// The batch is part of the log, and intact.
-    Kept,
+    Intact,
     /// The batch is part of the log, but some part of it is damaged.
     Damaged,
     /// The batch is part of the log, but its header is unreadable. A later batch's witness may describe it. This
     /// outcome also applies if only the directory is damaged, and a witness has a copy.
     Lost,
     /// The batch lies after the end of the log. It was never acknowledged, so recovery discards it.
-    Cut,
+    CutOff,
 }
 
 /// The location of one batch (one write of the log), and how recovery treats it. A single value may also stand for
@@ -53,14 +53,14 @@ pub struct BatchOutline {
     /// The location of the batch. `None` if the batch is lost and its location is unknown.
     pub extent: Option<Extent>,
     /// The witness's description of a lost batch, if there is one.
-    pub(crate) item: Option<WitnessItem>,
+    pub(crate) witness_item: Option<WitnessItem>,
 }
 
 /// The batches and segments of a log, without its records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outline {
     /// The segments that the log's manifest (its metadata file) lists, in the manifest's order.
-    pub live: Vec<ScannedSegment>,
+    pub segments: Vec<ScannedSegment>,
     /// The batches in the order of the log, followed by those that are cut off.
     pub batches: Vec<BatchOutline>,
     /// The sequence number of the next batch that will be written.
@@ -101,24 +101,24 @@ impl Outline {
     /// Unreadable data is not an error.
     pub async fn read<D: Disk>(
         disk: &D,
-        directory: &Path,
+        log_dir: &Path,
         manifest: &LogManifest,
     ) -> Result<Self, StorageError> {
-        let gathered = gather::scan_segments(disk, directory, manifest, Detail::Headers).await?;
-        let chain = chain::follow(gathered.batches, &gathered.live, 1);
-        Ok(Self::of(&chain, gathered.live))
+        let gathered = gather::scan_segments(disk, log_dir, manifest, Detail::Headers).await?;
+        let chain = chain::build(gathered.batches, &gathered.segments, 1);
+        Ok(Self::from_chain(&chain, gathered.segments))
     }
 
     /// Creates the outline from the batches in `chain` and the log's segments.
-    pub fn of(chain: &Chain, live: Vec<ScannedSegment>) -> Self {
-        let cut = chain.cut.iter().map(|(sequence, extent)| BatchOutline {
+    pub fn from_chain(chain: &Chain, segments: Vec<ScannedSegment>) -> Self {
+        let cut = chain.cut_off.iter().map(|(sequence, extent)| BatchOutline {
             sequence: *sequence,
-            outcome: BatchOutcome::Cut,
+            outcome: BatchOutcome::CutOff,
             extent: Some(*extent),
-            item: None,
+            witness_item: None,
         });
         Self {
-            live,
+            segments,
             batches: chain.links.iter().map(outline_of).chain(cut).collect(),
             next_sequence: chain.tail.sequence,
         }
@@ -137,22 +137,26 @@ fn outline_of(link: &Link) -> BatchOutline {
         Link::Kept(batch) => BatchOutline {
             sequence: batch.header.sequence,
             outcome: if batch.is_intact {
-                BatchOutcome::Kept
+                BatchOutcome::Intact
             } else {
                 BatchOutcome::Damaged
             },
             extent: Some(batch.extent()),
-            item: None,
+            witness_item: None,
         },
-        Link::Lost { sequence, item, .. } => BatchOutline {
+        Link::Lost {
+            sequence,
+            item: witness_item,
+            ..
+        } => BatchOutline {
             sequence: *sequence,
             outcome: BatchOutcome::Lost,
-            extent: item.as_ref().map(|item| Extent {
-                segment: item.segment,
-                offset: item.offset,
-                length: item.length,
+            extent: witness_item.as_ref().map(|witness_item| Extent {
+                segment: witness_item.segment,
+                offset: witness_item.offset,
+                length: witness_item.length,
             }),
-            item: item.clone(),
+            witness_item: witness_item.clone(),
         },
     }
 }
@@ -167,9 +171,9 @@ impl BatchOutline {
         let found = batch_at(bytes, offset, log_id, extent.segment)
             .filter(|(found, _)| found.header.sequence == self.sequence);
         let by_witness = self
-            .item
+            .witness_item
             .as_ref()
-            .and_then(|item| read_witnessed(bytes, item));
+            .and_then(|witness_item| read_witnessed(bytes, witness_item));
         Some(BatchContents::new(found, by_witness))
     }
 }

@@ -143,7 +143,7 @@ fn batches_come_in_the_order_of_the_log_whatever_segment_they_stand_in() {
         outline
             .batches
             .iter()
-            .all(|address| address.outcome == BatchOutcome::Kept)
+            .all(|address| address.outcome == BatchOutcome::Intact)
     );
     assert_eq!(all_flaws(&disk), []);
 }
@@ -182,15 +182,15 @@ fn what_is_read_batch_by_batch_is_what_recovery_finds() {
         Detail::Records,
     ));
     let gathered = gathered.unwrap();
-    let chain = chain::follow(gathered.batches, &gathered.live, 1);
+    let chain = chain::build(gathered.batches, &gathered.segments, 1);
     let outline = outline(&disk);
-    assert_eq!(Outline::of(&chain, gathered.live), outline);
+    assert_eq!(Outline::from_chain(&chain, gathered.segments), outline);
     let mut window = ReadWindow::new(&disk, directory(), &manifest);
     for (address, link) in outline.batches.iter().zip(&chain.links) {
         let read = run(address.read(&mut window)).unwrap();
         let kept = link.kept().unwrap();
         assert_eq!(read.header, Some(kept.header));
-        assert_eq!(BatchSummary::of(read.records), kept.summary);
+        assert_eq!(BatchSummary::from_records(read.records), kept.summary);
         assert!(read.directory_is_good);
     }
 }
@@ -275,7 +275,7 @@ fn a_torn_end_is_cut_and_no_flaw() {
     let after = outline(&disk);
     assert_eq!(after.next_sequence, before.next_sequence - 1);
     let cut: Vec<u64> = after
-        .with_outcome(BatchOutcome::Cut)
+        .with_outcome(BatchOutcome::CutOff)
         .map(|it| it.sequence)
         .collect();
     assert_eq!(cut, [last.sequence]);

@@ -24,30 +24,33 @@ pub async fn read<D: Disk>(
     window: &mut ReadWindow<'_, D>,
 ) -> Option<VecDeque<Vec<u8>>> {
     let (mut chunks, mut hash) = (VecDeque::new(), Xxh3::new());
-    for number in 0..checkpoint.pointer.chunks {
+    for number in 0..checkpoint.pointer.chunk_count {
         let address = checkpoint.chunks.get(&number)?;
-        let (extent, skip) = aligned_extent_of(address);
+        let (extent, record_offset) = aligned_extent_of(address);
         let bytes = window.bytes(&extent).await;
-        let record = RecordView::parse(bytes.get(skip..)?).ok()?;
+        let record = RecordView::parse(bytes.get(record_offset..)?).ok()?;
         let (_, chunk) = ChunkHeader::parse(&record)?;
         hash.update(chunk);
         chunks.push_back(chunk.to_vec());
     }
-    let is_same = hash.digest128().to_le_bytes() == checkpoint.pointer.stream_hash;
-    is_same.then_some(chunks)
+    let hash_matches = hash.digest128().to_le_bytes() == checkpoint.pointer.stream_hash;
+    hash_matches.then_some(chunks)
 }
 
 /// Returns the smallest range of the log file that contains the record at `address` and is aligned to
 /// `WRITE_UNIT_BYTES`. Also returns the record's offset in that range.
 fn aligned_extent_of(address: &FoundAddress) -> (Extent, usize) {
     let unit = u32::try_from(WRITE_UNIT_BYTES).expect("a few kibibytes");
-    let skip = address.offset % unit;
+    let record_offset = address.offset % unit;
     let extent = Extent {
         segment: address.segment,
-        offset: address.offset - skip,
-        length: (skip + address.bytes).next_multiple_of(unit),
+        offset: address.offset - record_offset,
+        length: (record_offset + address.bytes).next_multiple_of(unit),
     };
-    (extent, usize::try_from(skip).expect("less than a unit"))
+    (
+        extent,
+        usize::try_from(record_offset).expect("less than a unit"),
+    )
 }
 
 #[cfg(test)]
@@ -73,11 +76,11 @@ mod tests {
         generation: 1,
     };
     const CHUNKS: [&[u8]; 2] = [&[1; 5000], &[2; 300]];
-    const FIRST_AT: usize = 4200;
+    const FIRST_CHUNK_OFFSET: usize = 4200;
 
     /// A segment with the records of both chunks, one after the other.
     fn segment() -> Vec<u8> {
-        let mut bytes = vec![0; FIRST_AT];
+        let mut bytes = vec![0; FIRST_CHUNK_OFFSET];
         for (number, chunk) in (0..).zip(CHUNKS) {
             let header = ChunkHeader {
                 stream_epoch: 0,
@@ -103,8 +106,8 @@ mod tests {
             bytes: u32::try_from(record::record_bytes(16 + chunk.len())).unwrap(),
             sequence: 3,
         };
-        let first = address(FIRST_AT, CHUNKS[0]);
-        let second = address(FIRST_AT + first.bytes as usize, CHUNKS[1]);
+        let first = address(FIRST_CHUNK_OFFSET, CHUNKS[0]);
+        let second = address(FIRST_CHUNK_OFFSET + first.bytes as usize, CHUNKS[1]);
         let at = Position {
             term: Term::new(1),
             index: Index::new(9),
@@ -113,11 +116,11 @@ mod tests {
             at,
             floor: at,
             stream_epoch: 0,
-            first_origin: 0,
+            install_sequence: 0,
             stream_bytes: 5300,
-            chunks: 2,
+            chunk_count: 2,
             replica: ReplicaNumber::new(1),
-            tail: TailAction::Keep,
+            tail_action: TailAction::Keep,
             stream_hash: xxh3_128(&CHUNKS.concat()).to_le_bytes(),
             live_hash: [0; 16],
             effect_chain: [0; 16],
@@ -129,7 +132,7 @@ mod tests {
         }
     }
 
-    fn judge(segment: &[u8], checkpoint: &FoundCheckpoint) -> bool {
+    fn reads_back(segment: &[u8], checkpoint: &FoundCheckpoint) -> bool {
         let (disk, directory) = (TestDisk::new(), Path::new("data/log-1"));
         let path = segment_path(directory, SEGMENT.number);
         let file = run(disk.open(&path, OpenMode::New)).unwrap();
@@ -144,21 +147,21 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_reads_back_as_it_was_written_is_intact() {
-        assert!(judge(&segment(), &checkpoint()));
+    fn an_intact_checkpoint_reads_back() {
+        assert!(reads_back(&segment(), &checkpoint()));
     }
 
     #[test]
-    fn a_chunk_that_is_damaged_missing_or_in_the_wrong_place_is_found() {
+    fn damaged_missing_and_swapped_chunks_are_detected() {
         let mut damaged = segment();
-        damaged[FIRST_AT + 100] ^= 1;
-        assert!(!judge(&damaged, &checkpoint()));
+        damaged[FIRST_CHUNK_OFFSET + 100] ^= 1;
+        assert!(!reads_back(&damaged, &checkpoint()));
         let mut missing = checkpoint();
         missing.chunks.remove(&1);
-        assert!(!judge(&segment(), &missing));
+        assert!(!reads_back(&segment(), &missing));
         let mut swapped = checkpoint();
         let (first, second) = (swapped.chunks[&0], swapped.chunks[&1]);
         swapped.chunks = BTreeMap::from([(0, second), (1, first)]);
-        assert!(!judge(&segment(), &swapped));
+        assert!(!reads_back(&segment(), &swapped));
     }
 }

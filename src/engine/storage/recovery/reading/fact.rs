@@ -53,7 +53,7 @@ pub(crate) enum Fact {
     Entries(EntryRun, FoundAddress, GapCondition),
     /// The id and location of an entry that the state machine may keep as part of its state. The entry also appears in
     /// an `Entries` fact.
-    Keeping(EntryId, FoundAddress),
+    KeptEntry(EntryId, FoundAddress),
     /// Any other readable record, and its location.
     Record(FoundRecord, FoundAddress),
     /// Damaged records, which are known only from their batch's list of records.
@@ -89,7 +89,7 @@ pub(crate) struct EntryRun {
 
 impl EntryRun {
     /// Returns a run of the single entry with these header fields. Its offset and size are zero.
-    pub(crate) fn one(fields: &RecordFields) -> Self {
+    pub(crate) fn single(fields: &RecordFields) -> Self {
         Self {
             group: fields.group,
             term: fields.term,
@@ -101,11 +101,11 @@ impl EntryRun {
 
     /// Returns a run of the single entry `record`, or `None` if the record is not an entry. Also returns `None` for a
     /// membership change, because recovery needs its payload and a run stores none.
-    pub(crate) fn of(record: &FoundRecord) -> Option<Self> {
+    pub(crate) fn from_record(record: &FoundRecord) -> Option<Self> {
         matches!(record.content, Content::Entry(_) | Content::Keeping(_)).then_some(Self {
             offset: record.offset,
             bytes: record.bytes,
-            ..Self::one(&record.fields)
+            ..Self::single(&record.fields)
         })
     }
 
@@ -114,7 +114,7 @@ impl EntryRun {
     }
 
     /// Appends `next` to this run if it directly continues the run. Returns whether it was appended.
-    pub(crate) fn extend(&mut self, next: &Self) -> bool {
+    pub(crate) fn try_extend(&mut self, next: &Self) -> bool {
         let follows = (self.group, self.term) == (next.group, next.term)
             && self.last.next() == next.first
             && self.end() == u64::from(next.offset);
@@ -127,24 +127,24 @@ impl EntryRun {
 
     /// Appends this run to `into` as six varints: offset, group, term, first index, `last - first`, and size.
     ///
-    /// The first four are zigzag-encoded differences from the run `before`. The offset is relative to the end of that
+    /// The first four are zigzag-encoded differences from the run `previous`. The offset is relative to the end of that
     /// run.
-    pub(crate) fn encode(&self, before: &Self, into: &mut Vec<u8>) {
-        let difference = |now: u64, before: u64| {
-            let difference = now.wrapping_sub(before).cast_signed();
+    pub(crate) fn encode(&self, previous: &Self, into: &mut Vec<u8>) {
+        let difference = |value: u64, previous: u64| {
+            let difference = value.wrapping_sub(previous).cast_signed();
             (difference << 1 ^ difference >> 63).cast_unsigned()
         };
         let numbers = [
-            difference(u64::from(self.offset), before.end()),
+            difference(u64::from(self.offset), previous.end()),
             difference(
                 u64::from(self.group.number()),
-                u64::from(before.group.number()),
+                u64::from(previous.group.number()),
             ),
             difference(
                 u64::from(self.term.number()),
-                u64::from(before.term.number()),
+                u64::from(previous.term.number()),
             ),
-            difference(self.first.number(), before.first.number()),
+            difference(self.first.number(), previous.first.number()),
             self.last.since(self.first),
             u64::from(self.bytes),
         ];
@@ -157,9 +157,9 @@ impl EntryRun {
         }
     }
 
-    /// Decodes the run that follows `before`, from bytes that [`Self::encode`] wrote. Returns `None` at the end of the
-    /// bytes.
-    pub(crate) fn decode(before: &Self, bytes: &mut impl Iterator<Item = u8>) -> Option<Self> {
+    /// Decodes the run that follows `previous`, from bytes that [`Self::encode`] wrote. Returns `None` at the end of
+    /// the bytes.
+    pub(crate) fn decode(previous: &Self, bytes: &mut impl Iterator<Item = u8>) -> Option<Self> {
         let mut number = || {
             let (mut number, mut shift) = (0, 0);
             loop {
@@ -171,14 +171,17 @@ impl EntryRun {
                 shift += 7;
             }
         };
-        let narrow = |number: u64| u32::try_from(number).expect("it was encoded from 32 bits");
-        let sum = |difference: u64, before: u64| {
-            before.wrapping_add(difference >> 1 ^ (difference & 1).wrapping_neg())
+        let to_u32 = |number: u64| u32::try_from(number).expect("it was encoded from 32 bits");
+        let add_difference = |difference: u64, previous: u64| {
+            previous.wrapping_add(difference >> 1 ^ (difference & 1).wrapping_neg())
         };
-        let offset = narrow(sum(number()?, before.end()));
-        let group = narrow(sum(number()?, u64::from(before.group.number())));
-        let term = narrow(sum(number()?, u64::from(before.term.number())));
-        let first = Index::new(sum(number()?, before.first.number()));
+        let offset = to_u32(add_difference(number()?, previous.end()));
+        let group = to_u32(add_difference(
+            number()?,
+            u64::from(previous.group.number()),
+        ));
+        let term = to_u32(add_difference(number()?, u64::from(previous.term.number())));
+        let first = Index::new(add_difference(number()?, previous.first.number()));
         let last = first.plus(number()?);
         Some(Self {
             group: GroupId::new(group),
@@ -186,7 +189,7 @@ impl EntryRun {
             first,
             last,
             offset,
-            bytes: narrow(number()?),
+            bytes: to_u32(number()?),
         })
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct SegmentBytes {
     /// The content of the file, padded with zeros to the expected size of a segment.
     pub(crate) bytes: Vec<u8>,
     /// Whether the file could be opened, and has at least the expected size.
-    pub(crate) exists: bool,
+    pub(crate) has_full_size: bool,
     /// Whether the whole file could be read.
     pub(crate) is_readable: bool,
     /// Whether the segment's header could be read.
@@ -96,13 +96,13 @@ pub(crate) async fn read_segment<D: Disk>(
         Err(_) => {
             return Ok(SegmentBytes {
                 bytes,
-                exists: false,
+                has_full_size: false,
                 is_readable: false,
                 is_header_readable: false,
             });
         }
     };
-    let exists = disk
+    let has_full_size = disk
         .size_bytes(&file)
         .await
         .is_ok_and(|size| size >= size_bytes);
@@ -111,7 +111,7 @@ pub(crate) async fn read_segment<D: Disk>(
     let is_header_readable = is_readable || read_into(disk, &file, 0, header).await;
     Ok(SegmentBytes {
         bytes,
-        exists,
+        has_full_size,
         is_readable,
         is_header_readable,
     })
@@ -120,8 +120,8 @@ pub(crate) async fn read_segment<D: Disk>(
 /// Returns whether the error concerns this process or its environment, and not the file's content. Examples are missing
 /// permissions, a read-only mount and too many open files.
 pub(crate) fn is_process_error(error: &io::Error) -> bool {
-    let is_used_up = matches!(error.raw_os_error(), Some(ENFILE | EMFILE));
-    is_used_up
+    let is_out_of_descriptors = matches!(error.raw_os_error(), Some(ENFILE | EMFILE));
+    is_out_of_descriptors
         || matches!(
             error.kind(),
             io::ErrorKind::PermissionDenied
@@ -140,8 +140,8 @@ pub(crate) async fn read_into<D: Disk>(
 ) -> bool {
     let mut is_complete = true;
     let mut buffer = Block::for_reading(READ_BYTES.min(into.len()));
-    for (piece, target) in into.chunks_mut(READ_BYTES).enumerate() {
-        let offset = start + piece * READ_BYTES;
+    for (chunk_number, target) in into.chunks_mut(READ_BYTES).enumerate() {
+        let offset = start + chunk_number * READ_BYTES;
         let (result, returned) = disk.read(file, offset as u64, buffer).await;
         buffer = returned;
         match (result, buffer.bytes().get(..target.len())) {

@@ -124,7 +124,8 @@ impl Content {
     /// that they are invalid. Two cases are less obvious:
     ///
     /// * `Other` includes the record of a restart, which invalidates leftover writes of the previous process run.
-    /// * A `Pointer` with a nonzero `first_origin` completes a received checkpoint, which invalidates older entries.
+    /// * A `Pointer` with a nonzero `install_sequence` completes a received checkpoint, which invalidates older
+    ///   entries.
     pub(crate) fn cancels_older_records(&self) -> bool {
         match self {
             Self::Configuration(_)
@@ -133,7 +134,7 @@ impl Content {
             | Self::Accepted
             | Self::Recovered(_)
             | Self::Other => true,
-            Self::Pointer(pointer) => pointer.first_origin > 0,
+            Self::Pointer(pointer) => pointer.install_sequence > 0,
             Self::Entry(_)
             | Self::Keeping(_)
             | Self::Relocated(_)
@@ -187,10 +188,10 @@ pub(crate) fn read_prefix(batch: &[u8], offset: usize, end: usize) -> Vec<FoundR
     let mut at = offset;
     let mut good = Vec::new();
     for record in records(batch.get(offset..end).unwrap_or_default()).map_while(Result::ok) {
-        let Some(record_found) = found(&record, at) else {
+        let Some(decoded) = found(&record, at) else {
             break;
         };
-        good.push(record_found);
+        good.push(decoded);
         at += record.bytes().len();
     }
     good
@@ -229,8 +230,8 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
     if run.class == RunClass::Relocated {
         into.good.push(salvage_relocated(bytes, run, sequence));
     }
-    let suffix = records_after_damage(bytes, run, at, index);
-    let bad_last = suffix
+    let later_records = records_after_damage(bytes, run, at, index);
+    let bad_last = later_records
         .first()
         .map_or(last, |record| record.fields.index.number() - 1);
     into.bad.push(BadRecords {
@@ -244,7 +245,7 @@ fn read_run(batch: &[u8], run: &Run, sequence: u64, into: &mut FoundRecords) {
             .saturating_add(u32::try_from(at).unwrap_or(u32::MAX)),
     });
     into.good
-        .extend(suffix.into_iter().map(|record| FoundRecord {
+        .extend(later_records.into_iter().map(|record| FoundRecord {
             offset: record.offset.saturating_add(run.offset),
             ..record
         }));
@@ -270,8 +271,9 @@ fn salvage_relocated(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
 /// unless they reach exactly to the end of the run. Their offsets are relative to the start of the run.
 fn records_after_damage(bytes: &[u8], run: &Run, at: usize, expected: u64) -> Vec<FoundRecord> {
     let candidates = (at + RECORD_ALIGNMENT..bytes.len()).step_by(RECORD_ALIGNMENT);
-    let mut chains = candidates.filter_map(|start| entries_to_run_end(bytes, run, start, expected));
-    chains.next().unwrap_or_default()
+    let mut suffixes =
+        candidates.filter_map(|start| entries_to_run_end(bytes, run, start, expected));
+    suffixes.next().unwrap_or_default()
 }
 
 /// Returns the entries from `start` to the end of the run. Returns `None` unless all are intact, and have consecutive
@@ -293,13 +295,13 @@ fn entries_to_run_end(
         return None;
     }
     let mut at = start;
-    let mut chain = Vec::new();
+    let mut entries = Vec::new();
     for index in first..=last {
         let record = parse_in_run(bytes.get(at..)?, run, index)?;
-        chain.push(found(&record, at)?);
+        entries.push(found(&record, at)?);
         at += record.bytes().len();
     }
-    (at == bytes.len()).then_some(chain)
+    (at == bytes.len()).then_some(entries)
 }
 
 /// Parses the record at the start of `bytes`. Returns `None` unless it is intact, belongs to `run`, and has this
@@ -377,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn one_bad_record_takes_no_other_with_it() {
+    fn a_bad_record_does_not_hide_its_neighbours() {
         for victim in 0..6 {
             let (mut bytes, directory) = batch();
             bytes[96 + 40 * victim + 35] ^= 1;
@@ -390,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn between_two_bad_records_nothing_is_believed() {
+    fn records_between_two_bad_records_count_as_bad() {
         let (mut bytes, directory) = batch();
         bytes[96 + 40 + 35] ^= 1;
         bytes[96 + 3 * 40 + 35] ^= 1;
@@ -400,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_directory_the_good_start_is_all_there_is() {
+    fn without_a_directory_only_the_good_prefix_is_read() {
         let (mut bytes, _) = batch();
         bytes[96 + 80 + 35] ^= 1;
         assert_eq!(read_prefix(&bytes, 96, bytes.len()).len(), 2);

@@ -96,10 +96,10 @@ pub(crate) fn batch_at(
 ) -> Option<(FoundBatch, FoundRecords)> {
     let view = BatchView::parse(bytes).ok()?;
     let header = *view.header();
-    let is_here = header.log_id == log_id
+    let matches_location = header.log_id == log_id
         && header.segment == segment
         && usize::try_from(header.offset).ok() == Some(at);
-    if !is_here {
+    if !matches_location {
         return None;
     }
     let (witness, witness_is_good) = match view.witness() {

@@ -14,7 +14,7 @@ use crate::storage::recovery::reading::window::ReadWindow;
 use std::time::Duration;
 
 /// The minimum number of bytes that a scrub verifies between two pauses.
-const PIECE_BYTES: u32 = 256 << 10;
+const BYTES_BETWEEN_PAUSES: u32 = 256 << 10;
 
 /// The length of a pause if no disk budget is configured. Pauses keep a scrub to a small share of the disk's bandwidth.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -42,13 +42,13 @@ pub async fn is_intact<D: Disk>(disk: &D, target: &ScrubTarget) -> Option<bool> 
     if !SegmentHeader::parse(window.bytes(&header).await).is_ok_and(|it| it.name == target.name) {
         return window.open_error().is_none().then_some(false);
     }
-    let mut paused = offset;
+    let mut last_pause_offset = offset;
     for sequence in target.first_sequence..=target.last_sequence {
-        let most = u32::try_from(BATCH_BYTES_MAX).ok()?;
+        let batch_bytes_max = u32::try_from(BATCH_BYTES_MAX).ok()?;
         let extent = Extent {
             segment: target.name,
             offset,
-            length: most.min(segment_bytes.saturating_sub(offset)),
+            length: batch_bytes_max.min(segment_bytes.saturating_sub(offset)),
         };
         let bytes = window.bytes(&extent).await;
         let found = batch_at(bytes, offset as usize, target.log_id, target.name);
@@ -57,10 +57,10 @@ pub async fn is_intact<D: Disk>(disk: &D, target: &ScrubTarget) -> Option<bool> 
             return window.open_error().is_none().then_some(false);
         };
         offset = batch.end();
-        if offset - paused >= PIECE_BYTES {
-            let pause = disk.background_io_pause((offset - paused) as usize, PAUSE);
+        if offset - last_pause_offset >= BYTES_BETWEEN_PAUSES {
+            let pause = disk.background_io_pause((offset - last_pause_offset) as usize, PAUSE);
             disk.pace(BackgroundIo::Scrub, pause).await.ok()?;
-            paused = offset;
+            last_pause_offset = offset;
         }
     }
     Some(true)

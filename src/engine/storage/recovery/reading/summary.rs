@@ -24,43 +24,46 @@ pub(crate) struct BatchSummary {
     entries: Box<[u8]>,
     /// The entries that a state machine may keep as part of its state. They are in the runs too, but are listed here
     /// with their checksums. Their offsets are relative to the start of the batch.
-    keeping: Box<[(GroupId, FoundKeptEntry)]>,
+    keepable: Box<[(GroupId, FoundKeptEntry)]>,
     /// The intact records that are not part of a run, in order.
-    rare: Box<[FoundRecord]>,
+    uncompressed: Box<[FoundRecord]>,
     /// The damaged records, in order.
     pub(crate) bad: Box<[BadRecords]>,
 }
 
 impl BatchSummary {
     /// Compresses the records of a batch.
-    pub(crate) fn of(records: FoundRecords) -> Self {
-        let (mut entries, mut keeping, mut rare) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut before, mut open) = (EntryRun::default(), None::<EntryRun>);
+    pub(crate) fn from_records(records: FoundRecords) -> Self {
+        let (mut entries, mut keepable, mut uncompressed) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut previous, mut current) = (EntryRun::default(), None::<EntryRun>);
         for record in records.good {
             if let Content::Keeping(checksum) = record.content {
                 let (index, offset, bytes) = (record.fields.index, record.offset, record.bytes);
                 let id = EntryId { index, checksum };
-                keeping.push((record.fields.group, FoundKeptEntry { id, offset, bytes }));
+                keepable.push((record.fields.group, FoundKeptEntry { id, offset, bytes }));
             }
-            let Some(run) = EntryRun::of(&record) else {
-                rare.push(record);
+            let Some(run) = EntryRun::from_record(&record) else {
+                uncompressed.push(record);
                 continue;
             };
-            if open.as_mut().is_some_and(|open| open.extend(&run)) {
+            if current
+                .as_mut()
+                .is_some_and(|current| current.try_extend(&run))
+            {
                 continue;
             }
-            if let Some(whole) = open.replace(run) {
-                whole.encode(&before, &mut entries);
-                before = whole;
+            if let Some(finished) = current.replace(run) {
+                finished.encode(&previous, &mut entries);
+                previous = finished;
             }
         }
-        if let Some(whole) = open {
-            whole.encode(&before, &mut entries);
+        if let Some(finished) = current {
+            finished.encode(&previous, &mut entries);
         }
         Self {
             entries: entries.into(),
-            keeping: keeping.into(),
-            rare: rare.into(),
+            keepable: keepable.into(),
+            uncompressed: uncompressed.into(),
             bad: records.bad.into(),
         }
     }
@@ -70,7 +73,7 @@ impl BatchSummary {
     pub(crate) fn has_cancellations(&self) -> bool {
         !self.bad.is_empty()
             || self
-                .rare
+                .uncompressed
                 .iter()
                 .any(|record| record.content.cancels_older_records())
     }
@@ -95,27 +98,27 @@ impl BatchSummary {
             false => GapCondition::Damaged,
         };
         let mut bytes = self.entries.into_iter();
-        let mut before = EntryRun::default();
+        let mut previous = EntryRun::default();
         let runs = std::iter::from_fn(move || {
-            before = EntryRun::decode(&before, &mut bytes)?;
-            Some(before)
+            previous = EntryRun::decode(&previous, &mut bytes)?;
+            Some(previous)
         });
         let entries = runs.map(move |run| {
             let fact = Fact::Entries(run, address(run.offset, run.bytes), gap);
             (run.group, origin(run.offset), fact)
         });
-        let rare = self.rare.into_iter().map(move |record| {
+        let uncompressed = self.uncompressed.into_iter().map(move |record| {
             let (group, offset, bytes) = (record.fields.group, record.offset, record.bytes);
             let fact = Fact::Record(record, address(offset, bytes));
             (group, origin(offset), fact)
         });
         let bad = self.bad.into_iter();
         let bad = bad.map(move |bad| (bad.group, origin(bad.offset), Fact::Bad(bad)));
-        let keeping = self.keeping.into_iter().map(move |(group, it)| {
-            let fact = Fact::Keeping(it.id, address(it.offset, it.bytes));
+        let keepable = self.keepable.into_iter().map(move |(group, it)| {
+            let fact = Fact::KeptEntry(it.id, address(it.offset, it.bytes));
             (group, origin(it.offset), fact)
         });
-        entries.chain(keeping).chain(rare).chain(bad)
+        entries.chain(keepable).chain(uncompressed).chain(bad)
     }
 }
 
@@ -162,7 +165,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_entry_is_told_with_its_place(
+        fn every_entry_is_unpacked_with_its_offset(
             entries in prop::collection::vec(
                 (any::<u32>(), any::<u32>(), 1..u64::MAX / 2, 0..3_u64),
                 0..30,
@@ -178,8 +181,8 @@ mod tests {
                     expected.push((group, term, index, 4096 + offset));
                 }
             }
-            let summary = BatchSummary::of(FoundRecords { good, bad: Vec::new() });
-            let told = summary.into_facts(BATCH).flat_map(|(group, _, fact)| {
+            let summary = BatchSummary::from_records(FoundRecords { good, bad: Vec::new() });
+            let unpacked = summary.into_facts(BATCH).flat_map(|(group, _, fact)| {
                 let Fact::Entries(run, address, GapCondition::Good) = fact else { panic!("{fact:?}") };
                 let count = u32::try_from(run.last.since(run.first)).unwrap() + 1;
                 assert_eq!(address.bytes, 40 * count);
@@ -188,7 +191,7 @@ mod tests {
                     (group.number(), run.term.number(), index, address.offset + 40 * at)
                 })
             });
-            prop_assert_eq!(told.collect::<Vec<_>>(), expected);
+            prop_assert_eq!(unpacked.collect::<Vec<_>>(), expected);
         }
     }
 
@@ -199,7 +202,7 @@ mod tests {
             record((at, 3, 1_000_000 + u64::from(at % 7)), 96 + 40 * at, kind)
         };
         let good = (0..1000).map(entry).collect();
-        let summary = BatchSummary::of(FoundRecords {
+        let summary = BatchSummary::from_records(FoundRecords {
             good,
             bad: Vec::new(),
         });
@@ -211,10 +214,10 @@ mod tests {
     }
 
     #[test]
-    fn a_truncation_keeps_dead_what_is_older_and_entries_do_not() {
+    fn a_truncation_cancels_older_records_and_an_entry_does_not() {
         let summary = |content| {
             let good = vec![record((1, 1, 1), 96, content)];
-            BatchSummary::of(FoundRecords {
+            BatchSummary::from_records(FoundRecords {
                 good,
                 bad: Vec::new(),
             })

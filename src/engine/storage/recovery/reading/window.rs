@@ -69,12 +69,12 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
         ) else {
             return &[];
         };
-        let is_here = self.file.as_ref().is_some_and(|(number, _)| {
+        let is_in_window = self.file.as_ref().is_some_and(|(number, _)| {
             *number == extent.segment.number
                 && self.start <= offset
                 && offset + length <= self.start + self.bytes.len()
         });
-        if !is_here {
+        if !is_in_window {
             self.move_to(extent.segment.number, offset, length).await;
         }
         let from = offset - self.start;
@@ -85,7 +85,11 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
     /// Refills the window from `offset` in segment `number`. The window gets at least `length` bytes, unless the
     /// segment ends earlier.
     async fn move_to(&mut self, number: u32, offset: usize, length: usize) {
-        if self.file.as_ref().is_none_or(|(open, _)| *open != number) {
+        if self
+            .file
+            .as_ref()
+            .is_none_or(|(current, _)| *current != number)
+        {
             let path = segment_path(self.directory, number);
             let opened = self.disk.open(&path, OpenMode::Existing).await;
             if let Err(error) = &opened
@@ -97,10 +101,11 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
             self.file = Some((number, opened.ok()));
         }
         let segment_bytes = usize::try_from(self.manifest.segment_bytes).unwrap_or(usize::MAX);
-        let behind = segment_bytes.saturating_sub(offset);
+        let rest_of_segment = segment_bytes.saturating_sub(offset);
         self.start = offset;
         self.bytes.clear();
-        self.bytes.resize(behind.min(length.max(WINDOW_BYTES)), 0);
+        self.bytes
+            .resize(rest_of_segment.min(length.max(WINDOW_BYTES)), 0);
         if let Some((_, Some(file))) = &self.file {
             read_into(self.disk, file, offset, &mut self.bytes).await;
         }

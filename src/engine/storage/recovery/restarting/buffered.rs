@@ -21,7 +21,7 @@ use std::path::Path;
 
 /// Returns whether files are read through the page cache. Tests can switch on the deliberate bug `Mutant::CacheTrusted`
 /// to skip the rewriting.
-fn is_needed(disk: &impl Disk) -> bool {
+fn needs_rewrite(disk: &impl Disk) -> bool {
     disk.access() == FileAccess::Buffered && !mutant::is(Mutant::CacheTrusted)
 }
 
@@ -32,7 +32,7 @@ pub(crate) async fn rewrite_manifest<D: Disk>(
     directory: &Path,
     kind: ManifestKind,
 ) -> Result<(), StorageError> {
-    if !is_needed(disk) {
+    if !needs_rewrite(disk) {
         return Ok(());
     }
     for path in manifest::paths(directory, kind) {
@@ -53,12 +53,14 @@ pub(super) async fn rewrite_tail<D: Disk>(
     log: &LogFiles<D>,
     chain: &Chain,
 ) -> Result<(), StorageError> {
-    if !is_needed(&log.disk) {
+    if !needs_rewrite(&log.disk) {
         return Ok(());
     }
-    let kept = || chain.links.iter().filter_map(Link::kept);
-    let covered = kept().map(|it| it.header.durable_sequence).max();
-    for batch in kept().filter(|it| it.is_intact && Some(it.header.sequence) > covered) {
+    let found_batches = || chain.links.iter().filter_map(Link::kept);
+    let last_durable = found_batches().map(|it| it.header.durable_sequence).max();
+    for batch in
+        found_batches().filter(|it| it.is_intact && Some(it.header.sequence) > last_durable)
+    {
         rewrite_batch(log, batch).await?;
     }
     Ok(())
@@ -76,10 +78,10 @@ async fn rewrite_batch<D: Disk>(log: &LogFiles<D>, batch: &FoundBatch) -> Result
     };
     let mut bytes = vec![0; batch.end() as usize - start];
     let file = log.open(segment.number).await?;
-    let is_read = read_into(&log.disk, &file, start, &mut bytes).await;
-    let again = bytes.get(offset - start..);
-    let again = again.and_then(|it| batch_at(it, offset, log.manifest.log_id, segment));
-    if !is_read || !again.is_some_and(|(it, _)| it.is_intact && it.hash == batch.hash) {
+    let is_fully_read = read_into(&log.disk, &file, start, &mut bytes).await;
+    let reread = bytes.get(offset - start..);
+    let reread = reread.and_then(|it| batch_at(it, offset, log.manifest.log_id, segment));
+    if !is_fully_read || !reread.is_some_and(|(it, _)| it.is_intact && it.hash == batch.hash) {
         let error = io::Error::other("the page cache showed a batch that the disk lacks");
         let path = segment_path(&log.directory, segment.number);
         return Err(StorageError::io("read", &path, error));

@@ -16,7 +16,7 @@ pub(crate) struct LogFiles<D: Disk> {
     pub(crate) disk: D,
     pub(crate) directory: PathBuf,
     /// The files in which the manifest is stored.
-    pub(crate) files: ManifestFiles<D>,
+    pub(crate) manifest_files: ManifestFiles<D>,
     pub(crate) manifest: LogManifest,
 }
 

@@ -20,8 +20,8 @@ pub(crate) fn take_contents(group: &mut RecoveredGroup) -> Option<GroupContents>
             recollections: group.recollections.clone(),
             last: group.last,
             floor: group.floor,
-            configurations: configurations(group),
-            checkpoint: checkpoint(group)?,
+            configurations: configuration_indexes(group),
+            checkpoint: stored_checkpoint(group)?,
             tail: std::mem::take(&mut group.index),
             kept: std::mem::take(&mut group.kept),
         }),
@@ -30,14 +30,14 @@ pub(crate) fn take_contents(group: &mut RecoveredGroup) -> Option<GroupContents>
 
 /// Returns the indexes of the configuration entries (membership changes). The list starts with the configuration that
 /// applies at the replica's checkpoint (snapshot).
-fn configurations(group: &RecoveredGroup) -> Vec<Index> {
-    let at = group
+fn configuration_indexes(group: &RecoveredGroup) -> Vec<Index> {
+    let checkpoint_index = group
         .checkpoint
         .as_ref()
         .map_or(Index::ZERO, |it| it.pointer.at.index);
     let indexes = || group.configurations.iter().map(|(index, _)| *index);
     let in_force = indexes()
-        .filter(|index| *index <= at)
+        .filter(|index| *index <= checkpoint_index)
         .max()
         .unwrap_or(Index::ZERO);
     indexes().filter(|index| *index >= in_force).collect()
@@ -45,7 +45,7 @@ fn configurations(group: &RecoveredGroup) -> Vec<Index> {
 
 /// Returns the location of the replica's checkpoint. If there is no checkpoint, returns the location of the record that
 /// created the replica.
-fn checkpoint(group: &RecoveredGroup) -> Option<StoredCheckpoint> {
+fn stored_checkpoint(group: &RecoveredGroup) -> Option<StoredCheckpoint> {
     match (&group.checkpoint, &group.created) {
         (Some(found), _) => Some(StoredCheckpoint {
             pointer: Some(found.pointer),

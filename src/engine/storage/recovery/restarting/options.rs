@@ -57,7 +57,7 @@ pub enum RecoveryError {
 }
 
 fn damage_list(groups: &[(GroupId, GroupStatus)]) -> String {
-    let names = groups.iter().filter_map(|(group, status)| match status {
+    let descriptions = groups.iter().filter_map(|(group, status)| match status {
         GroupStatus::Serves => None,
         GroupStatus::Damaged { range, reason } => Some(format!(
             "group {group}, entries {} to {}: {reason}",
@@ -65,5 +65,5 @@ fn damage_list(groups: &[(GroupId, GroupStatus)]) -> String {
             range.end()
         )),
     });
-    names.collect::<Vec<_>>().join("; ")
+    descriptions.collect::<Vec<_>>().join("; ")
 }

@@ -49,7 +49,7 @@ impl LogDamage {
             bytes: found.bytes,
             sequence: rewritten.sequence,
         };
-        self.fill(origin, found, address);
+        self.fill_entry(origin, found, address);
         Ok(Sequence(rewritten.sequence))
     }
 
@@ -92,11 +92,11 @@ impl LogDamage {
         log: &mut Log<D>,
     ) -> Result<RecoveredGroup, StorageError> {
         self.forget_losses();
-        let (end, hard_state) = (self.intact_end().index, self.merged.hard_state);
+        let (last_intact, hard_state) = (self.intact_end().index, self.merged.hard_state);
         let group = self.finish_repair(log);
         if group.status == GroupStatus::Serves {
             log.rewrite_hard_state(group.group, hard_state)?;
-            log.accept_losses(group.group, end.next())?;
+            log.accept_losses(group.group, last_intact.next())?;
         }
         Ok(group)
     }

@@ -37,7 +37,7 @@ use crate::storage::recovery::reading::window::ReadWindow;
 use crate::storage::recovery::restarting::buffered::rewrite_tail;
 use crate::storage::recovery::restarting::files::LogFiles;
 use crate::storage::recovery::restarting::options::{RecoveryError, RecoveryOptions};
-use crate::storage::recovery::restarting::roles::{SegmentRoles, assign};
+use crate::storage::recovery::restarting::roles::{SegmentRoles, assign_roles};
 use crate::storage::segments::filling::{FillPace, fill};
 use crate::storage::segments::spare_state::first_unused_number;
 use margay_types::mutant::{self, Mutant};
@@ -54,19 +54,19 @@ pub(crate) struct RestartOutcome {
 impl<D: Disk> LogFiles<D> {
     /// Performs the three steps that the module's documentation lists. The restart batch is durable when this returns.
     ///
-    /// `chain` lists the batches that belong to the log. `live` describes each segment in the *manifest*, the log's
+    /// `chain` lists the batches that belong to the log. `scanned` describes each segment in the *manifest*, the log's
     /// on-disk list of segments.
     pub(crate) async fn restart(
         &mut self,
         chain: &Chain,
-        live: &[ScannedSegment],
+        scanned: &[ScannedSegment],
         options: &RecoveryOptions,
     ) -> Result<RestartOutcome, RecoveryError> {
-        let mut roles = assign(chain, live);
+        let mut roles = assign_roles(chain, scanned);
         rewrite_tail(self, chain).await?;
         self.sync_tail(chain).await?;
-        self.clean_spares(&mut roles, live).await?;
-        let epoch_max = greatest_epoch(chain, live);
+        self.clean_spares(&mut roles, scanned).await?;
+        let epoch_max = greatest_epoch(chain, scanned);
         let epoch_max = if mutant::is(Mutant::EpochNotRaised) {
             epoch_max.saturating_sub(1)
         } else {
@@ -91,8 +91,10 @@ impl<D: Disk> LogFiles<D> {
             .iter()
             .rev()
             .take_while(|link| link.sequence() + 2 * IN_FLIGHT_WINDOW >= chain.tail.sequence);
-        let kept = recent.filter_map(Link::kept);
-        let mut numbers: Vec<u32> = kept.map(|batch| batch.header.segment.number).collect();
+        let found_batches = recent.filter_map(Link::kept);
+        let mut numbers: Vec<u32> = found_batches
+            .map(|batch| batch.header.segment.number)
+            .collect();
         numbers.sort_unstable();
         numbers.dedup();
         for number in numbers {
@@ -106,10 +108,10 @@ impl<D: Disk> LogFiles<D> {
     async fn clean_spares(
         &mut self,
         roles: &mut SegmentRoles,
-        live: &[ScannedSegment],
+        scanned: &[ScannedSegment],
     ) -> Result<(), StorageError> {
         let mut is_changed = false;
-        for segment in live {
+        for segment in scanned {
             let name = segment.entry.name;
             let Some(spare) = roles.spares.iter_mut().find(|spare| **spare == name) else {
                 continue;
@@ -135,7 +137,7 @@ impl<D: Disk> LogFiles<D> {
             is_changed = true;
         }
         if is_changed {
-            self.files.replace(self.manifest.encode()).await?;
+            self.manifest_files.replace(self.manifest.encode()).await?;
         }
         Ok(())
     }
@@ -167,7 +169,7 @@ impl<D: Disk> LogFiles<D> {
         };
         let witness_bytes = witness.encode(sequence).len();
         let payload = restart.encode();
-        let length = OpenBatch::bytes_min(record_bytes(payload.len()), witness_bytes);
+        let length = OpenBatch::bytes_for_one_record(record_bytes(payload.len()), witness_bytes);
         let (segment, offset, prefix) = self.choose_address(chain, roles, length).await?;
         let block = Block::with_capacity(prefix.bytes() + length);
         let mut batch = OpenBatch::new(block, prefix, sequence, length, witness_bytes);
@@ -186,25 +188,27 @@ impl<D: Disk> LogFiles<D> {
             offset,
             segment_bytes: self.manifest.segment_bytes,
             durable_sequence: sequence - 1,
-            previous: last_hash,
+            previous_hash: last_hash,
             length: None,
         };
         let (sealed, _) = batch.seal(&context, Some(&witness));
         self.write(segment.number, sealed.write_offset, sealed.write.clone())
             .await?;
-        roles.extend(segment, sequence, sealed.item.hash);
+        roles.record_batch(segment, sequence, sealed.item.hash);
         Ok(sealed)
     }
 
     /// Returns the content of the restart batch's witness: one item for each batch that no later batch has confirmed as
     /// durable. An item includes its batch's directory (list of records), which is read from disk again.
     async fn read_witness_items(&self, chain: &Chain) -> Vec<WitnessItem> {
-        let kept = || chain.links.iter().filter_map(Link::kept);
-        let covered = kept().map(|batch| batch.header.durable_sequence).max();
-        let covered = covered.unwrap_or(0);
+        let found_batches = || chain.links.iter().filter_map(Link::kept);
+        let last_durable = found_batches()
+            .map(|batch| batch.header.durable_sequence)
+            .max();
+        let last_durable = last_durable.unwrap_or(0);
         let mut window = ReadWindow::new(&self.disk, &self.directory, &self.manifest);
         let mut items = Vec::new();
-        for batch in kept().filter(|batch| batch.header.sequence > covered) {
+        for batch in found_batches().filter(|batch| batch.header.sequence > last_durable) {
             let bytes = window.bytes(&batch.extent()).await;
             items.extend(witness_item_of(batch, bytes));
         }
@@ -225,7 +229,7 @@ impl<D: Disk> LogFiles<D> {
             && u64::from(offset) + length as u64 <= self.manifest.segment_bytes
             && roles.is_last_used(segment)
         {
-            self.reopen(segment).await?;
+            self.clear_full_mark(segment).await?;
             return Ok((segment, offset, BatchPrefix::Nothing));
         }
         if roles.spares.is_empty() {
@@ -241,12 +245,12 @@ impl<D: Disk> LogFiles<D> {
     /// The mark names the segment's last batch, so it would be wrong once more batches are appended. If those batches
     /// were then lost, the next recovery would miss the loss. It would assume that they were in a later segment that
     /// the log has released as no longer needed.
-    async fn reopen(&mut self, segment: SegmentName) -> Result<(), StorageError> {
+    async fn clear_full_mark(&mut self, segment: SegmentName) -> Result<(), StorageError> {
         let mut entries = self.manifest.segments.iter_mut();
         let full = entries.find(|entry| entry.name == segment && entry.full.is_some());
         let Some(entry) = full else { return Ok(()) };
         entry.full = None;
-        self.files.replace(self.manifest.encode()).await
+        self.manifest_files.replace(self.manifest.encode()).await
     }
 
     /// Creates a spare, in the same way as the running log would. This is necessary if the spares were used up, for
@@ -282,15 +286,15 @@ impl<D: Disk> LogFiles<D> {
         };
         let at = segments.partition_point(|entry| entry.name.number < number);
         segments.insert(at, SegmentEntry { name, full: None });
-        self.files.replace(self.manifest.encode()).await?;
+        self.manifest_files.replace(self.manifest.encode()).await?;
         roles.spares.push(name);
         Ok(())
     }
 }
 
 /// Returns the highest epoch in the log's batches and in the segments' headers.
-fn greatest_epoch(chain: &Chain, live: &[ScannedSegment]) -> u64 {
-    let headers = live.iter().filter_map(|segment| segment.header);
+fn greatest_epoch(chain: &Chain, scanned: &[ScannedSegment]) -> u64 {
+    let headers = scanned.iter().filter_map(|segment| segment.header);
     headers
         .map(|header| header.recovery_epoch)
         .fold(chain.epoch_max, u64::max)

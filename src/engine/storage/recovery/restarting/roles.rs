@@ -31,7 +31,7 @@ pub(crate) struct SegmentRoles {
     pub(crate) has_unidentified_loss: bool,
     /// Set if the log ends with lost batches whose segment is unknown. Holds the sequence of the first such batch.
     /// These batches are counted as part of the segment in which the log continues.
-    lost_from: Option<u64>,
+    first_lost: Option<u64>,
 }
 
 impl SegmentRoles {
@@ -41,11 +41,11 @@ impl SegmentRoles {
     }
 
     /// Records that the batch with this `sequence` and header `hash` was appended to `segment`.
-    pub(crate) fn extend(&mut self, segment: SegmentName, sequence: u64, hash: HeaderHash) {
+    pub(crate) fn record_batch(&mut self, segment: SegmentName, sequence: u64, hash: HeaderHash) {
         match self.used.last_mut().filter(|(name, ..)| *name == segment) {
             Some((_, _, last, last_hash)) => (*last, *last_hash) = (sequence, hash),
             None => {
-                let first = self.lost_from.unwrap_or(sequence);
+                let first = self.first_lost.unwrap_or(sequence);
                 self.used.push((segment, first, sequence, hash));
             }
         }
@@ -53,16 +53,16 @@ impl SegmentRoles {
 
     /// Opens the used segments for the running log.
     ///
-    /// `is_held` forbids the log to free these segments for reuse, because a damaged replica may need them.
+    /// `must_keep` forbids the log to free these segments for reuse, because a damaged replica may need them.
     ///
-    /// `cancelling_segments` has the numbers of the segments in which a record, such as a truncation, cancels older
+    /// `with_cancellations` has the numbers of the segments in which a record, such as a truncation, cancels older
     /// records. The last used segment counts as such a segment too. It contains the record of this restart, which
     /// cancels leftover writes of the previous run.
     pub(crate) async fn open_used<D: Disk>(
         &self,
         log: &LogFiles<D>,
-        is_held: bool,
-        cancelling_segments: &BTreeSet<u32>,
+        must_keep: bool,
+        with_cancellations: &BTreeSet<u32>,
     ) -> Result<Vec<contents::LiveSegment<D::File>>, StorageError> {
         let mut opened = Vec::new();
         for (name, first_sequence, last_sequence, last_hash) in self.used.iter().copied() {
@@ -73,8 +73,8 @@ impl SegmentRoles {
                 first_sequence,
                 last_sequence,
                 last_hash,
-                is_held,
-                has_cancellations: cancelling_segments.contains(&name.number)
+                is_held: must_keep,
+                has_cancellations: with_cancellations.contains(&name.number)
                     || self.is_last_used(name),
             });
         }
@@ -116,7 +116,7 @@ struct BatchSpan {
 /// * If the log ends with such lost batches, the sequence of the first of them.
 fn spans(chain: &Chain) -> (BTreeMap<SegmentName, BatchSpan>, Option<u64>) {
     let mut spans: BTreeMap<SegmentName, BatchSpan> = BTreeMap::new();
-    let mut lost_from = None;
+    let mut first_lost = None;
     for link in &chain.links {
         let sequence = link.sequence();
         let Some((name, hash)) = link.segment_and_hash() else {
@@ -124,20 +124,20 @@ fn spans(chain: &Chain) -> (BTreeMap<SegmentName, BatchSpan>, Option<u64>) {
                 Link::Lost { first, .. } => *first,
                 Link::Kept(_) => sequence,
             };
-            lost_from.get_or_insert(first);
+            first_lost.get_or_insert(first);
             continue;
         };
         let span = spans.entry(name).or_insert(BatchSpan {
-            first: lost_from.unwrap_or(sequence),
+            first: first_lost.unwrap_or(sequence),
             last: sequence,
             last_hash: hash,
             has_survivor: false,
         });
         (span.last, span.last_hash) = (sequence, hash);
         span.has_survivor |= link.kept().is_some();
-        lost_from = None;
+        first_lost = None;
     }
-    (spans, lost_from)
+    (spans, first_lost)
 }
 
 impl BatchSpan {
@@ -155,16 +155,16 @@ impl BatchSpan {
     }
 }
 
-/// Assigns a role to each segment in `live`, which describes all segments of the manifest. `chain` lists the batches of
-/// the log, including lost ones.
-pub(crate) fn assign(chain: &Chain, live: &[ScannedSegment]) -> SegmentRoles {
-    let (mut spans, lost_from) = spans(chain);
+/// Assigns a role to each segment in `scanned`, which describes all segments of the manifest. `chain` lists the batches
+/// of the log, including lost ones.
+pub(crate) fn assign_roles(chain: &Chain, scanned: &[ScannedSegment]) -> SegmentRoles {
+    let (mut spans, first_lost) = spans(chain);
     let is_damaged = chain.links.iter().any(|link| link.kept().is_none());
     let mut roles = SegmentRoles {
-        lost_from,
+        first_lost,
         ..SegmentRoles::default()
     };
-    for segment in live {
+    for segment in scanned {
         let entry = segment.entry;
         let may_be_written = match segment.condition {
             SegmentCondition::Written | SegmentCondition::Spare => entry.full.is_none(),

@@ -35,7 +35,7 @@ pub(crate) enum EventRoute {
 pub(crate) struct Listener {
     /// The request that created the binding. When the binding ends, the client is notified by a refusal of this
     /// request.
-    pub(super) to: Requester,
+    pub(super) requester: Requester,
     pub(super) route: EventRoute,
     pub(super) attachment: Attachment,
     /// The number that the client gave this binding.
@@ -49,25 +49,25 @@ pub(crate) struct Listener {
     pub(super) in_flight_bytes: u64,
     /// The highest log index whose events the client may have lost. It is needed because `received` also advances past
     /// lost events, and so does not prove delivery.
-    pub(super) lost: Index,
+    pub(super) lost_index: Index,
 }
 
 /// An applied `Linearizable` command whose response waits for receipts. The sessions to which the command published
 /// events are its *receivers*. The command waits for one receiver at a time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReceiptWait {
-    pub(super) to: Requester,
+    pub(super) requester: Requester,
     pub(super) command: (SessionId, SequenceNumber),
     /// The number of receivers that the command no longer waits for.
     pub(super) receivers_done: usize,
     /// Whether a receiver has lost its events, or did not acknowledge them in time.
-    pub(super) is_unreceived: bool,
+    pub(super) has_missed_events: bool,
 }
 
 /// The listeners of one replica, at most one for each open session, and the commands that wait for receipts.
 ///
-/// The order of the fields is the memory layout. `readers` comes last, next to `Group::tail`, because applying entries
-/// reads both.
+/// The order of the fields is the memory layout. `route_counts` comes last, next to `Group::tail`, because applying
+/// entries reads both.
 #[derive(Debug, Default)]
 #[repr(C)]
 pub(crate) struct Listeners {
@@ -80,7 +80,7 @@ pub(crate) struct Listeners {
     /// The number of waits that were ever registered.
     waits_added: u64,
     /// The number of sessions on each route other than `EventRoute::Leader`. Routes without sessions have no entry.
-    readers: BTreeMap<EventRoute, usize>,
+    route_counts: BTreeMap<EventRoute, usize>,
 }
 
 impl Listeners {
@@ -88,79 +88,80 @@ impl Listeners {
     /// if its number is higher.
     pub(crate) fn on_listen(
         &mut self,
-        to: Requester,
+        requester: Requester,
         route: EventRoute,
         session: SessionId,
         listen: &Listen,
     ) {
         let new = Listener {
-            to,
+            requester,
             route,
             attachment: listen.attachment,
             binding: listen.binding,
             sent: listen.received,
             received: listen.received,
             in_flight_bytes: 0,
-            lost: self.lost_by(session),
+            lost_index: self.lost_index_of(session),
         };
-        let known = self.sessions.get(&session);
-        if known.is_none_or(|known| new.binding > known.binding) {
-            let new = match known.filter(|_| mutant::is(Mutant::EventsLostAtReconnect)) {
-                Some(known) => Listener {
-                    sent: known.sent,
+        let existing = self.sessions.get(&session);
+        if existing.is_none_or(|existing| new.binding > existing.binding) {
+            let new = match existing.filter(|_| mutant::is(Mutant::EventsLostAtReconnect)) {
+                Some(existing) => Listener {
+                    sent: existing.sent,
                     ..new
                 },
                 None => new,
             };
             self.forget(session);
             if route != EventRoute::Leader {
-                *self.readers.entry(route).or_default() += 1;
+                *self.route_counts.entry(route).or_default() += 1;
             }
             self.sessions.insert(session, new);
         }
-        let known = self.sessions.get_mut(&session).expect("it is there now");
+        let existing = self.sessions.get_mut(&session).expect("it is there now");
         // The sizes of single events are not recorded, so reduce `in_flight_bytes` in proportion to the number of
         // events that this call acknowledges.
-        let before = known.sent.saturating_sub(known.received);
-        known.received = known.received.max(listen.received);
-        let left = known.sent.saturating_sub(known.received);
-        known.in_flight_bytes = known.in_flight_bytes.saturating_mul(left) / before.max(1);
+        let unacked_before = existing.sent.saturating_sub(existing.received);
+        existing.received = existing.received.max(listen.received);
+        let unacked_after = existing.sent.saturating_sub(existing.received);
+        existing.in_flight_bytes =
+            existing.in_flight_bytes.saturating_mul(unacked_after) / unacked_before.max(1);
     }
 
     /// Removes the listener of a session that has ended, or that no longer listens here.
     pub(crate) fn forget(&mut self, session: SessionId) {
         if let Some(Listener { route, .. }) = self.sessions.remove(&session)
-            && let Some(count) = self.readers.remove(&route)
+            && let Some(count) = self.route_counts.remove(&route)
             && count > 1
         {
-            self.readers.insert(route, count - 1);
+            self.route_counts.insert(route, count - 1);
         }
     }
 
     /// Removes the listener of a session if its binding number is below `binding`. The client has then made a newer
     /// binding elsewhere.
-    pub(super) fn forget_before(&mut self, session: SessionId, binding: u32) {
-        let known = self.sessions.get(&session);
-        if known.is_some_and(|known| known.binding < binding) {
+    pub(super) fn forget_if_superseded(&mut self, session: SessionId, binding: u32) {
+        let existing = self.sessions.get(&session);
+        if existing.is_some_and(|existing| existing.binding < binding) {
             self.forget(session);
         }
     }
 
-    /// Records a client's report that it may have lost events of entries up to the index `lost`.
-    pub(super) fn on_lost(&mut self, session: SessionId, lost: Index) {
-        if let Some(known) = self.sessions.get_mut(&session) {
-            known.lost = known.lost.max(lost);
+    /// Records a client's report that it may have lost events of entries up to the index `lost_index`.
+    pub(super) fn on_lost(&mut self, session: SessionId, lost_index: Index) {
+        if let Some(existing) = self.sessions.get_mut(&session) {
+            existing.lost_index = existing.lost_index.max(lost_index);
         }
     }
 
     /// Returns whether any session has the route `Reader` or `Elsewhere`.
-    pub(crate) fn has_readers(&self) -> bool {
-        !self.readers.is_empty()
+    pub(crate) fn has_non_leader_routes(&self) -> bool {
+        !self.route_counts.is_empty()
     }
 
     /// Returns whether any session has the route `Elsewhere(node)`.
-    pub(crate) fn has_any_at(&self, node: NodeId) -> bool {
-        self.readers.contains_key(&EventRoute::Elsewhere(node))
+    pub(crate) fn has_listener_on(&self, node: NodeId) -> bool {
+        self.route_counts.contains_key(&EventRoute::Elsewhere(node))
     }
 
     /// Returns the number of the last event that `session` has acknowledged to this replica, or 0 if it has no listener
@@ -173,10 +174,10 @@ impl Listeners {
     }
 
     /// Returns the highest log index whose events `session` may have lost, as far as this replica knows.
-    pub(crate) fn lost_by(&self, session: SessionId) -> Index {
+    pub(crate) fn lost_index_of(&self, session: SessionId) -> Index {
         self.sessions
             .get(&session)
-            .map_or(Index::ZERO, |it| it.lost)
+            .map_or(Index::ZERO, |it| it.lost_index)
     }
 
     /// Returns the number of commands that wait for receipts.
@@ -185,28 +186,30 @@ impl Listeners {
     }
 
     /// Registers a command that waits until `session` has acknowledged the event `number`, or until the deadline
-    /// `until`.
+    /// `deadline`.
     pub(crate) fn add_wait(
         &mut self,
         (session, number): (SessionId, u64),
         wait: ReceiptWait,
-        until: LogTime,
+        deadline: LogTime,
     ) {
         self.waits_added += 1;
         self.waits
-            .insert((session, number, self.waits_added), (wait, until));
+            .insert((session, number, self.waits_added), (wait, deadline));
     }
 
     /// Removes and returns the commands that wait for an event of `session` with a number up to `number`.
     pub(crate) fn take_waits_for(&mut self, session: SessionId, number: u64) -> Vec<ReceiptWait> {
         let range = (session, 0, 0)..=(session, number, u64::MAX);
-        let over = self.waits.extract_if(range, |_, _| true);
-        over.map(|(_, (wait, _))| wait).collect()
+        let ended = self.waits.extract_if(range, |_, _| true);
+        ended.map(|(_, (wait, _))| wait).collect()
     }
 
     /// Removes and returns the commands whose deadline for their current receiver has passed.
-    pub(crate) fn take_late_waits(&mut self, now: LogTime) -> Vec<ReceiptWait> {
-        let late = self.waits.extract_if(.., |_, (_, until)| *until <= now);
+    pub(crate) fn take_expired_waits(&mut self, now: LogTime) -> Vec<ReceiptWait> {
+        let late = self
+            .waits
+            .extract_if(.., |_, (_, deadline)| *deadline <= now);
         late.map(|(_, (wait, _))| wait).collect()
     }
 }
@@ -220,7 +223,7 @@ impl Task for Listeners {
     fn run<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
         group.resume_blocked_events(context);
         if let Some(mut leader) = group.as_leader() {
-            leader.end_late_waits(context);
+            leader.end_expired_waits(context);
         }
     }
 }

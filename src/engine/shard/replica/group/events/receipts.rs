@@ -32,8 +32,8 @@ impl Group {
         };
         leader.end_waits_for(context, session, received);
         if received > 0 {
-            leader.note_receipt(context, session, received);
-            self.machine.are_sessions_dirty = true;
+            leader.record_receipt(context, session, received);
+            self.machine.are_deadlines_dirty = true;
             self.schedule_housekeeping(context);
         }
     }
@@ -42,21 +42,21 @@ impl Group {
 impl Leader<'_> {
     /// Saves a receipt for the next refresh entry. If the session is near its limit of pending events, tries to append
     /// that entry at once.
-    fn note_receipt<S: Environment>(
+    fn record_receipt<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         session: SessionId,
         received: u64,
     ) {
-        let now = self.state.clock.now(context.observed);
+        let now = self.state.clock.now(context.observed_time);
         let is_urgent =
             self.state
                 .keep_alives
                 .on_received(&self.machine.host, session, received, now);
         // Append an early refresh entry only if the previous refresh entry is applied. Receipts that arrive meanwhile
         // go into the next entry.
-        let is_free = self.state.refresh <= self.machine.host.applied_index();
-        if is_urgent && is_free && self.machine.state.is_running() {
+        let is_refresh_applied = self.state.last_refresh <= self.machine.host.applied_index();
+        if is_urgent && is_refresh_applied && self.machine.state.is_running() {
             self.try_refresh(context, now);
         }
     }
@@ -66,16 +66,16 @@ impl Leader<'_> {
     pub(crate) fn answer_when_received<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
-        to: Requester,
+        requester: Requester,
         command: (SessionId, SequenceNumber),
     ) {
         self.wait_or_answer(
             context,
             ReceiptWait {
-                to,
+                requester,
                 command,
                 receivers_done: 0,
-                is_unreceived: false,
+                has_missed_events: false,
             },
         );
     }
@@ -94,10 +94,10 @@ impl Leader<'_> {
     }
 
     /// Ends the waits that have timed out. Each affected command is answered, or waits for its next receiver.
-    pub(crate) fn end_late_waits<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn end_expired_waits<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         for wait in self
             .listeners
-            .take_late_waits(self.state.clock.now(context.observed))
+            .take_expired_waits(self.state.clock.now(context.observed_time))
         {
             self.wait_or_answer(context, wait);
         }
@@ -105,13 +105,13 @@ impl Leader<'_> {
 
     /// Refuses all commands that wait for receipts, because this replica stops serving. The clients retry these
     /// commands, which then wait at the next leader.
-    pub(crate) fn refuse_waits<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn refuse_receipt_waits<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let refusal = Refusal::LeadershipLost {
             leader: self.routing().leader_node(),
             term: self.replica.term(),
         };
-        for wait in self.listeners.take_late_waits(LogTime::new(u64::MAX)) {
-            context.refuse(wait.to, self.head(), &refusal);
+        for wait in self.listeners.take_expired_waits(LogTime::new(u64::MAX)) {
+            context.refuse(wait.requester, self.head(), &refusal);
         }
     }
 
@@ -129,49 +129,49 @@ impl Leader<'_> {
         let Outcome::Decided { index, .. } = self.machine.host.outcome(session, sequence) else {
             unreachable!("a command that waits has its output");
         };
-        let now = self.state.clock.now(context.observed);
+        let now = self.state.clock.now(context.observed_time);
         for &(receiver, number) in &awaited.receivers[wait.receivers_done..] {
             // `listed_session` also finds a session that an operator has revoked. Wait for such a session too: its
             // client may not know of the revocation yet, and may still act on the events that it has seen.
             let view = self.machine.host.listed_session(receiver).map(|it| it.view);
             let received = self.listeners.received_by(receiver);
             if let Some(view) = view.filter(|view| received.max(view.events_received) < number) {
-                let until = awaited
+                let deadline = awaited
                     .time
                     .plus_ns(view.timeout_ns.min(self.machine.host.event_wait_ns_max()));
-                if now < until {
-                    return self.wait_for(context, (receiver, number), wait, until);
+                if now < deadline {
+                    return self.wait_for(context, (receiver, number), wait, deadline);
                 }
-                wait.is_unreceived = true;
+                wait.has_missed_events = true;
             }
-            wait.is_unreceived |= index <= self.listeners.lost_by(receiver);
+            wait.has_missed_events |= index <= self.listeners.lost_index_of(receiver);
             wait.receivers_done += 1;
         }
         self.answer_from_cache(context, wait);
     }
 
     /// Makes the command wait for a receipt for `event`, which is a receiver and an event number. The wait times out at
-    /// `until`.
+    /// `deadline`.
     fn wait_for<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
         event: (SessionId, u64),
         wait: ReceiptWait,
-        until: LogTime,
+        deadline: LogTime,
     ) {
         if self.listeners.waiting_count() >= WAITERS_MAX {
             // Too many commands are waiting. This command has been applied, so use `NotReady`, which does not imply
             // that it was rejected.
-            return self.refuse_not_ready(context, wait.to);
+            return self.refuse_not_ready(context, wait.requester);
         }
-        self.listeners.add_wait(event, wait, until);
-        context.housekeeping.add(self.id());
+        self.listeners.add_wait(event, wait, deadline);
+        context.housekeeping.add_periodic(self.id());
     }
 
     /// Answers the command with the output that its session has cached. The response also tells the client if a
     /// receiver may have missed the command's events.
     fn answer_from_cache<S: Environment>(&self, context: &mut ShardContext<S>, wait: ReceiptWait) {
-        let (to, (session, sequence)) = (wait.to, wait.command);
+        let (to, (session, sequence)) = (wait.requester, wait.command);
         let Outcome::Decided {
             index,
             event_counter,
@@ -190,7 +190,7 @@ impl Leader<'_> {
         };
         match refusal_of(code, output) {
             Some(refusal) => context.refuse(to, head, &refusal),
-            None if wait.is_unreceived => {
+            None if wait.has_missed_events => {
                 let write = |out: &mut Vec<u8>| write_unreceived(out, to.request, head, output);
                 context
                     .responses

@@ -75,12 +75,12 @@ impl Group {
         };
         let listen = &receipt.listen;
         let Some(state) = &mut self.leader else {
-            self.listeners.forget_before(session, listen.binding);
+            self.listeners.forget_if_superseded(session, listen.binding);
             return Err(self.routing().not_leader());
         };
         // This is the first listener at that node. Have the commit index announced again, so that the replica there can
         // apply entries and send their events without waiting for a heartbeat.
-        if route != EventRoute::Leader && !self.listeners.has_any_at(receipt.node) {
+        if route != EventRoute::Leader && !self.listeners.has_listener_on(receipt.node) {
             state.notified_commit = Index::ZERO;
             self.schedule_apply(context);
         }
@@ -113,9 +113,9 @@ impl Group {
         refusal: &Refusal,
     ) {
         if let Some(listener) = self.listeners.sessions.get(&session)
-            && context.attachments.is_open(listener.to.connection)
+            && context.attachments.is_open(listener.requester.connection)
         {
-            context.refuse(listener.to, self.head(), refusal);
+            context.refuse(listener.requester, self.head(), refusal);
         }
         self.listeners.forget(session);
     }
@@ -161,7 +161,8 @@ impl Group {
         }
         // Send nothing if the connection is closed or the machine is not running. A machine that stopped in the middle
         // of an entry may have published events that will never become valid.
-        if !self.machine.state.is_running() || !context.attachments.is_open(listener.to.connection)
+        if !self.machine.state.is_running()
+            || !context.attachments.is_open(listener.requester.connection)
         {
             return SendOutcome::Done;
         }
@@ -169,21 +170,21 @@ impl Group {
             if listener.in_flight_bytes >= IN_FLIGHT_BYTES_MAX {
                 break;
             }
-            if !context
-                .outbox
-                .has_capacity(listener.to.connection, event.bytes.len() + SPARE_BYTES)
-            {
+            if !context.outbox.has_capacity(
+                listener.requester.connection,
+                event.bytes.len() + SPARE_BYTES,
+            ) {
                 self.listeners.blocked.insert(session);
-                context.housekeeping.add(group);
+                context.housekeeping.add_periodic(group);
                 break;
             }
-            let lost = number - 1 - listener.sent;
-            if lost > 0 && ends_at_gap(&self.machine.host, session) {
+            let lost_count = number - 1 - listener.sent;
+            if lost_count > 0 && ends_at_gap(&self.machine.host, session) {
                 return SendOutcome::FatalGap;
             }
-            let lost = match mutant::is(Mutant::LossMiscounted) {
-                true => lost.saturating_sub(1),
-                false => lost,
+            let lost_count = match mutant::is(Mutant::LossMiscounted) {
+                true => lost_count.saturating_sub(1),
+                false => lost_count,
             };
             let event = Event {
                 attachment: listener.attachment,
@@ -193,11 +194,11 @@ impl Group {
             };
             context
                 .responses
-                .send(listener.to.connection, &mut context.outbox, |out| {
-                    event.write_after(out, lost)
+                .send(listener.requester.connection, &mut context.outbox, |out| {
+                    event.write_after(out, lost_count)
                 });
-            if lost > 0 {
-                listener.lost = event.index;
+            if lost_count > 0 {
+                listener.lost_index = event.index;
             }
             listener.sent = number;
             listener.in_flight_bytes += (size_of_val(&event) + event.payload.len()) as u64;

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct CheckpointAllowances {
     is_any_slowed: bool,
-    writing: BTreeMap<GroupId, (MemoryAllowance, CheckpointPace)>,
+    checkpoints: BTreeMap<GroupId, (MemoryAllowance, CheckpointPace)>,
 }
 
 impl CheckpointAllowances {
@@ -30,14 +30,14 @@ impl CheckpointAllowances {
     /// over.
     pub(super) fn begin(&mut self, group: GroupId, usage: MemoryUse) {
         let allowance = MemoryAllowance::new(usage);
-        self.writing
+        self.checkpoints
             .entry(group)
             .or_insert((allowance, CheckpointPace::Usual))
             .0 = allowance;
     }
 
     pub(super) fn pace(&self, group: GroupId) -> CheckpointPace {
-        self.writing
+        self.checkpoints
             .get(&group)
             .map_or(CheckpointPace::Usual, |it| it.1)
     }
@@ -49,7 +49,7 @@ impl CheckpointAllowances {
 
     /// Charges a command to the rate limit of a slowed group. Returns whether the command may be admitted.
     pub(super) fn try_charge(&mut self, group: GroupId, payload_bytes: usize, now_ns: u64) -> bool {
-        self.writing
+        self.checkpoints
             .get_mut(&group)
             .is_none_or(|it| it.0.try_admit(payload_bytes as u64, now_ns))
     }
@@ -58,23 +58,27 @@ impl CheckpointAllowances {
     /// has changed to or from `Slowed`.
     pub(super) fn on_tick(&mut self, groups: &Groups, used_bytes: u64) -> Vec<GroupId> {
         let mut changed = Vec::new();
-        self.writing.retain(|id, (allowance, pace)| {
+        self.checkpoints.retain(|id, (allowance, pace)| {
             let group = groups.get(id).filter(|it| it.is_writing_checkpoint());
-            let now = group.map_or(CheckpointPace::Usual, |it| {
+            let new_pace = group.map_or(CheckpointPace::Usual, |it| {
                 allowance.pace(used_bytes, it.memory_bytes())
             });
             // The pace never goes back while the checkpoint is being written, so that the group does not flap around
             // the limit.
-            let now = if group.is_some() { now.max(*pace) } else { now };
-            if (std::mem::replace(pace, now) == CheckpointPace::Slowed)
-                != (now == CheckpointPace::Slowed)
+            let new_pace = if group.is_some() {
+                new_pace.max(*pace)
+            } else {
+                new_pace
+            };
+            if (std::mem::replace(pace, new_pace) == CheckpointPace::Slowed)
+                != (new_pace == CheckpointPace::Slowed)
             {
                 changed.push(*id);
             }
             group.is_some()
         });
         self.is_any_slowed = self
-            .writing
+            .checkpoints
             .values()
             .any(|it| it.1 == CheckpointPace::Slowed);
         changed

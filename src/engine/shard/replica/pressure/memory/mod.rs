@@ -23,7 +23,7 @@ use crate::limits::{
     MEMORY_FULL_PERCENT, MEMORY_TIGHT_PERCENT, MemoryMark, MemoryUse, PROPOSAL_BYTES_MAX,
     SHRINK_TICKS, UNLOAD_TICKS,
 };
-use crate::shard::capacity::dropping::{Candidates, LargestStates, is_tiny};
+use crate::shard::capacity::dropping::{LargestStates, ShardReports, is_tiny};
 use crate::shard::capacity::memory_allowance::CheckpointPace;
 use crate::shard::capacity::{fragmentation, marks};
 use crate::shard::parts::{Environment, Notice, SiblingPayload};
@@ -54,11 +54,11 @@ pub(crate) struct MemoryMonitor {
     /// Whether this shard leads a group whose members with the state in memory do not form a quorum.
     has_too_few_holders: bool,
     /// The estimated bytes that the last heavy command needs, and the ticks since that command was admitted.
-    heavy: Option<(u64, u64)>,
+    last_heavy: Option<(u64, u64)>,
     reserve: MemoryReserve,
     allowances: CheckpointAllowances,
     /// The largest states of each shard, from which the state to drop is chosen.
-    candidates: Candidates,
+    candidates: ShardReports,
 }
 
 impl Default for MemoryMonitor {
@@ -69,10 +69,10 @@ impl Default for MemoryMonitor {
             usage: None,
             unload_tick: None,
             has_too_few_holders: false,
-            heavy: None,
+            last_heavy: None,
             reserve: MemoryReserve::default(),
             allowances: CheckpointAllowances::default(),
-            candidates: Candidates::default(),
+            candidates: ShardReports::default(),
         }
     }
 }
@@ -84,7 +84,7 @@ impl MemoryMonitor {
 
     /// Returns whether this shard has its own reason to refuse commands for lack of memory. Either its node's memory is
     /// full, or too few members of a group that it leads have the state in memory.
-    pub(crate) fn may_block_a_group(&self) -> bool {
+    pub(crate) fn may_refuse_commands(&self) -> bool {
         self.is_full() || self.has_too_few_holders
     }
 
@@ -95,7 +95,7 @@ impl MemoryMonitor {
     /// Returns whether memory use has reached `MEMORY_TIGHT_PERCENT`, or would reach it with another command like the
     /// last heavy command.
     pub(crate) fn is_tight(&self) -> bool {
-        let heavy_bytes = self.heavy.map_or(0, |(bytes, _)| bytes);
+        let heavy_bytes = self.last_heavy.map_or(0, |(bytes, _)| bytes);
         self.usage
             .is_some_and(|it| it.bytes_below(MEMORY_TIGHT_PERCENT) <= heavy_bytes)
     }
@@ -113,12 +113,12 @@ impl MemoryMonitor {
         else {
             return true;
         };
-        let must_wait = self.heavy.is_some_and(|(unseen_bytes, ticks)| {
+        let must_wait = self.last_heavy.is_some_and(|(unmeasured_bytes, ticks)| {
             ticks < GROWTH_UNMEASURED_TICKS
-                && usage.bytes_below(MEMORY_FULL_PERCENT) < unseen_bytes + bytes
+                && usage.bytes_below(MEMORY_FULL_PERCENT) < unmeasured_bytes + bytes
         });
         if !must_wait {
-            self.heavy = Some((bytes, 0));
+            self.last_heavy = Some((bytes, 0));
         }
         !must_wait
     }
@@ -239,7 +239,9 @@ impl MemoryMonitor {
                  and for its caches"
             ),
         };
-        let holes = self.usage.filter(|it| fragmentation::is_high(*it));
+        let holes = self
+            .usage
+            .filter(|it| fragmentation::is_worth_repacking(*it));
         let holes = holes.map_or_else(String::new, |it| {
             format!(", of which {} MiB are holes", it.hole_bytes >> 20)
         });
@@ -253,8 +255,8 @@ impl MemoryMonitor {
     /// Records a new measurement, and returns whether the mark has changed.
     fn measure(&mut self, usage: MemoryUse) -> bool {
         let mark = marks::next_mark(self.mark, usage, self.reserve.bytes());
-        self.heavy = self
-            .heavy
+        self.last_heavy = self
+            .last_heavy
             .map(|(bytes, ticks)| (bytes, ticks + 1))
             .filter(|(_, ticks)| *ticks < GROWTH_REMEMBERED_TICKS);
         self.in_flight_bytes_max = marks::in_flight_bytes_max(usage, self.reserve.bytes());
@@ -267,34 +269,34 @@ impl MemoryMonitor {
 #[derive(Debug, Default)]
 pub(crate) struct StateHolders {
     /// The number of consecutive checks that found too few members with the state.
-    misses: u8,
+    failed_checks: u8,
     /// Whether the state counts as large (see `LARGE_STATE_DIVISOR`). Only then is a member that does not apply assumed
     /// to have dropped the state.
     is_large: bool,
     /// The members that were rebuilding their machines at the last check. They do not apply entries either, but that
     /// does not mean that they lack memory.
-    builders: Vec<ReplicaNumber>,
+    rebuilding: Vec<ReplicaNumber>,
 }
 
 impl StateHolders {
     /// Returns whether the members with the state do not form a quorum. This takes two consecutive checks, because a
     /// single check may catch a member that is restarting.
     pub(crate) const fn are_too_few(&self) -> bool {
-        self.misses > 1
+        self.failed_checks > 1
     }
 
     /// Returns whether the member is assumed to have dropped this group's large state. Its node may report free memory
     /// again, but does not have enough for this group.
     pub(crate) fn has_dropped(&self, replica: &Replica, number: ReplicaNumber) -> bool {
-        self.is_large && is_not_applying(replica, number) && !self.builders.contains(&number)
+        self.is_large && is_not_applying(replica, number) && !self.rebuilding.contains(&number)
     }
 
-    fn update(&mut self, replica: &Replica, is_building: impl Fn(ReplicaNumber) -> bool) {
+    fn update(&mut self, replica: &Replica, is_rebuilding: impl Fn(ReplicaNumber) -> bool) {
         let members = replica.progress().map(|it| it.number);
-        self.builders = members.filter(|it| is_building(*it)).collect();
-        let is_alone = !replica.is_true_of_quorum(|number| !self.has_dropped(replica, number));
-        self.misses = if is_alone {
-            self.misses.saturating_add(1)
+        self.rebuilding = members.filter(|it| is_rebuilding(*it)).collect();
+        let lacks_quorum = !replica.is_true_of_quorum(|number| !self.has_dropped(replica, number));
+        self.failed_checks = if lacks_quorum {
+            self.failed_checks.saturating_add(1)
         } else {
             0
         };
@@ -338,20 +340,21 @@ pub(crate) fn on_tick<S: Environment>(groups: &mut Groups, context: &mut ShardCo
     let used_bytes = usage.used_bytes + context.memory.reserve.bytes();
     for id in context.memory.allowances.on_tick(groups, used_bytes) {
         if context.memory.is_slowed(id) {
-            context.notices.push(Notice::of_slowing(id));
+            context.notices.push(Notice::of_throttling(id));
         } else if let Some(group) = groups.get_mut(&id) {
             group.resume_applying(context);
         }
     }
-    let is_relieved = !context.memory.is_exhausted() && context.memory.unload_tick.take().is_some();
-    if is_relieved {
+    let has_exhaustion_ended =
+        !context.memory.is_exhausted() && context.memory.unload_tick.take().is_some();
+    if has_exhaustion_ended {
         broadcast_largest(context, LargestStates::default());
     } else if context.memory.is_exhausted() {
         unload_largest(groups, context, usage);
     }
     // Memory has fallen below the exhausted or the critical mark, so resume all groups. Those that must still wait will
     // pause again.
-    if is_relieved || (was_critical && !context.memory.is_above(MEMORY_CRITICAL_PERCENT)) {
+    if has_exhaustion_ended || (was_critical && !context.memory.is_above(MEMORY_CRITICAL_PERCENT)) {
         groups
             .values_mut()
             .for_each(|group| group.resume_applying(context));
@@ -360,7 +363,7 @@ pub(crate) fn on_tick<S: Environment>(groups: &mut Groups, context: &mut ShardCo
         context.memory.has_too_few_holders = false;
         groups
             .values_mut()
-            .for_each(|group| note_size(group, context, usage));
+            .for_each(|group| check_state_size(group, context, usage));
     }
 }
 
@@ -386,12 +389,12 @@ fn unload_largest<S: Environment>(
     let states = groups.values().filter(|it| it.id() != GroupId::SYSTEM);
     let bytes = states.map(|it| it.memory_bytes()).max().unwrap_or(0);
     let is_writing = groups.values().any(|it| it.is_writing_checkpoint());
-    let waiting = groups.values_mut().filter(|it| {
+    let paused = groups.values_mut().filter(|it| {
         it.machine.state.is_running()
             && !it.is_set_aside()
-            && it.must_wait_for_memory(&context.memory)
+            && it.pauses_when_exhausted(&context.memory)
     });
-    let largest = waiting.max_by_key(|it| it.memory_bytes());
+    let largest = paused.max_by_key(|it| it.memory_bytes());
     broadcast_largest(
         context,
         LargestStates::new(
@@ -422,7 +425,11 @@ fn broadcast_largest<S: Environment>(context: &mut ShardContext<S>, largest: Lar
 ///
 /// Without the new checkpoint, a restart would have to load the old, larger state. A member that lacks the memory for
 /// the old state would also never be offered the smaller state.
-fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, usage: MemoryUse) {
+fn check_state_size<S: Environment>(
+    group: &mut Group,
+    context: &mut ShardContext<S>,
+    usage: MemoryUse,
+) {
     group.classify_state_size(&context.memory);
     if let Some(leader) = group.as_leader() {
         let LeaderState { holders, kept, .. } = &mut *leader.state;
@@ -430,24 +437,24 @@ fn note_size<S: Environment>(group: &mut Group, context: &mut ShardContext<S>, u
         context.memory.has_too_few_holders |= leader.state.holders.are_too_few();
     }
     // A member that does not apply may be waiting for a smaller state. Any shrinkage is then worth a checkpoint.
-    let is_awaited = group.is_leading()
+    let has_waiting_member = group.is_leading()
         && group
             .replica
             .progress()
             .any(|it| !it.applies && it.sticky_ticks.is_some());
-    let worth_bytes = if is_awaited {
+    let min_shrink_bytes = if has_waiting_member {
         1
     } else {
         usage.limit_bytes / LARGE_STATE_DIVISOR
     };
-    if group.state_bytes() >= worth_bytes
+    if group.state_bytes() >= min_shrink_bytes
         && !group.is_rebuilding()
         && let Some(fullness) = group.machine.host.fullness()
     {
         group
             .machine
             .triggers
-            .on_size(fullness.state_bytes, worth_bytes);
+            .on_size(fullness.state_bytes, min_shrink_bytes);
         group.schedule_visit(context);
     }
 }
@@ -457,16 +464,13 @@ impl Group {
     ///
     /// A leader continues up to the critical mark, because some replica must serve the deletions that free memory. This
     /// includes a new leader that is still loading its state.
-    pub(crate) fn must_wait_for_memory(&self, memory: &MemoryMonitor) -> bool {
+    pub(crate) fn pauses_when_exhausted(&self, memory: &MemoryMonitor) -> bool {
         self.id() != GroupId::SYSTEM
             && (!self.is_leading() || memory.is_above(MEMORY_CRITICAL_PERCENT))
     }
 
     /// Called when this replica becomes leader. Resumes applying, because a leader pauses only at the critical mark.
-    pub(crate) fn review_memory_as_leader<S: Environment>(
-        &mut self,
-        context: &mut ShardContext<S>,
-    ) {
+    pub(crate) fn resume_as_leader<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.classify_state_size(&context.memory);
         self.resume_applying(context);
     }

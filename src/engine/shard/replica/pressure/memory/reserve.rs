@@ -26,7 +26,7 @@ pub(super) struct MemoryReserve {
     /// scanned every `SHRINK_TICKS`, which is much longer.
     groups: BTreeSet<GroupId>,
     /// The memory that the log used before its cache was shrunk. `None` unless the cache is being kept small.
-    log_bytes: Option<u64>,
+    unshrunk_log_bytes: Option<u64>,
     /// This shard's share of the reserve.
     shard_bytes: u64,
     node_bytes: u64,
@@ -56,7 +56,7 @@ impl MemoryReserve {
         log: &mut Log<impl Disk>,
     ) {
         if tick.is_multiple_of(SHRINK_TICKS) {
-            self.log_bytes.take_if(|_| mark < MemoryMark::Full);
+            self.unshrunk_log_bytes.take_if(|_| mark < MemoryMark::Full);
             self.groups = groups
                 .values()
                 .filter(|it| requested_bytes(it).is_some())
@@ -65,9 +65,9 @@ impl MemoryReserve {
         }
         if tick.is_multiple_of(RESERVE_TICKS) {
             if mark == MemoryMark::Exhausted {
-                self.log_bytes.get_or_insert(log.memory_bytes());
+                self.unshrunk_log_bytes.get_or_insert(log.memory_bytes());
             }
-            let cache_bytes = self.log_bytes.map_or(0, |before| {
+            let cache_bytes = self.unshrunk_log_bytes.map_or(0, |before| {
                 log.shrink_cache();
                 before.saturating_sub(log.memory_bytes())
             });

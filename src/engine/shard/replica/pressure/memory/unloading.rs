@@ -20,7 +20,7 @@ use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::checkpoint::{DecodeFailure, DecodedState};
 use crate::shard::replica::group::machine_state::MachineState;
 use crate::shard::replica::{ColdResult, Group, ShardContext, Task};
-use crate::storage::memory_left_for_states;
+use crate::storage::memory_left_for_group;
 use margay_machine::Host;
 use margay_raft::Configuration;
 use margay_types::Index;
@@ -35,7 +35,7 @@ pub(crate) struct ReloadState {
 
 impl ReloadState {
     /// Returns whether the replica has dropped its state or tried to load one, and has not caught up since.
-    pub(crate) fn has_begun(&self) -> bool {
+    pub(crate) fn has_attempts(&self) -> bool {
         self.attempts.is_some()
     }
 
@@ -115,7 +115,7 @@ impl Group {
     }
 
     /// Drops the machine, so that it is built again from the newest checkpoint, as after a restart.
-    pub(crate) fn drop_for_build<S: Environment>(&mut self, context: &mut ShardContext<S>) {
+    pub(crate) fn drop_for_rebuild<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         assert!(
             !self.is_leading() && !self.is_writing_checkpoint(),
             "group {} needs its machine",
@@ -131,9 +131,9 @@ impl Group {
         let stopped = host.stopped().cloned().expect("it has no machine");
         // A checkpoint in progress shares data with the state, and would keep that data in memory.
         self.cancel_checkpoint(context);
-        self.end_reads(context);
+        self.refuse_all_reads(context);
         self.replace_host(context, host, self.machine.applied_configuration.clone());
-        self.stop_serving(context, MachineState::of(stopped));
+        self.stop_serving(context, MachineState::from_stopped(stopped));
     }
 
     /// Schedules the first attempt to reload. Called when the replica is left without a machine for lack of memory.
@@ -159,12 +159,12 @@ impl Group {
 
     /// Returns whether the replica's own checkpoint may fit into memory, or is already being read.
     pub(crate) fn may_own_state_fit<S: Environment>(&self, context: &ShardContext<S>) -> bool {
-        let (attempt, before) = (
+        let (attempt, previous) = (
             self.new_attempt(context, self.state_bytes_at_checkpoint()),
             self.reload_state.attempts.as_ref(),
         );
-        before.is_some_and(|it| it.is_reading)
-            || attempt.is_worth_trying(before.and_then(|it| it.own))
+        previous.is_some_and(|it| it.is_reading)
+            || attempt.is_worth_trying(previous.and_then(|it| it.own))
     }
 
     /// Postpones the next read of the replica's own checkpoint. Called after each such read. Also called when another
@@ -182,7 +182,7 @@ impl Group {
     ) -> LoadAttempt {
         LoadAttempt::new(
             state_bytes,
-            memory_left_for_states(context.log.disk(), self.id()),
+            memory_left_for_group(context.log.disk(), self.id()),
             context.now_ns,
         )
     }
@@ -205,10 +205,10 @@ impl Group {
             attempt.replace_previous(&mut attempts.own);
             let description = self.identity.description();
             let host = description
-                .host_of(&context.registry, self.identity.created())
+                .host_for_replica(&context.registry, self.identity.created())
                 .ok();
-            let members = description.configuration().map(|it| (Index::ZERO, it));
-            self.load_host(context, host.zip(members));
+            let initial_config = description.configuration().map(|it| (Index::ZERO, it));
+            self.load_host(context, host.zip(initial_config));
         } else if let Some(chunks) = context.log.read_newest_checkpoint(group) {
             attempt.replace_previous(&mut attempts.own);
             attempts.is_reading = true;
@@ -267,7 +267,7 @@ impl Group {
         };
         // A state may refer to old log entries, its *live set*. Record that set now, because it is still unknown if
         // startup did not decode the checkpoint.
-        self.on_live_set_found(context, Some(host.live().cloned().unwrap_or_default()));
+        self.on_live_set_loaded(context, Some(host.live().cloned().unwrap_or_default()));
         self.replace_host(context, host, configuration);
         self.resume_log_time(context);
         if let Some(mut leader) = self.as_leader() {

@@ -26,16 +26,16 @@ pub(super) struct RepackAttempt {
     group: GroupId,
     /// The lowest acceptable index of the checkpoint. With an older checkpoint, the replica would have to replay the
     /// entries that fragmented its memory.
-    checkpoint_min: Index,
+    checkpoint_index_min: Index,
     /// The index of the checkpoint whose verification was last started, and the result.
-    verified: Option<(Index, VerifyResult)>,
+    verification: Option<(Index, VerifyResult)>,
     /// When the attempt last made progress. The attempt is abandoned `REPACK_TIMEOUT_NS` later.
     progress_ns: u64,
     /// Until this time, a leader waits so that its followers can repack first.
     yields_until_ns: u64,
     /// The time at which the leader's consent expires. Until then, and somewhat longer, the leader lets no other member
     /// repack.
-    admitted_until_ns: u64,
+    consent_until_ns: u64,
 }
 
 /// What the caller of `RepackAttempt::step` must do next.
@@ -49,14 +49,14 @@ pub(super) enum RepackAction {
 }
 
 impl RepackAttempt {
-    pub(super) const fn new(group: GroupId, checkpoint_min: Index, now_ns: u64) -> Self {
+    pub(super) const fn new(group: GroupId, checkpoint_index_min: Index, now_ns: u64) -> Self {
         Self {
             group,
-            checkpoint_min,
-            verified: None,
+            checkpoint_index_min,
+            verification: None,
             progress_ns: now_ns,
             yields_until_ns: now_ns + FOLLOWERS_FIRST_NS,
-            admitted_until_ns: 0,
+            consent_until_ns: 0,
         }
     }
 
@@ -64,8 +64,8 @@ impl RepackAttempt {
         self.group
     }
 
-    pub(super) const fn checkpoint_min(&self) -> Index {
-        self.checkpoint_min
+    pub(super) const fn checkpoint_index_min(&self) -> Index {
+        self.checkpoint_index_min
     }
 
     /// Handles a message about repacking. A leader gets `Asks` from a follower that wants consent. A follower gets
@@ -74,7 +74,7 @@ impl RepackAttempt {
         match message {
             Repack::Asks(_) => self.yields_until_ns = now_ns + FOLLOWERS_FIRST_NS,
             Repack::Admitted(asked_ns) if asked_ns <= now_ns => {
-                self.admitted_until_ns = asked_ns + 2 * STREAM_REPEAT_NS
+                self.consent_until_ns = asked_ns + 2 * STREAM_REPEAT_NS
             }
             Repack::Later => self.progress_ns = now_ns,
             Repack::Admitted(_) | _ => {}
@@ -96,15 +96,15 @@ impl RepackAttempt {
         }
         // Repacking resets the machine to the checkpoint, but does not reset the last applied Raft configuration. So
         // the checkpoint must already include that configuration.
-        self.checkpoint_min = self
-            .checkpoint_min
+        self.checkpoint_index_min = self
+            .checkpoint_index_min
             .max(group.machine.applied_configuration.0);
         if group.is_writing_checkpoint() {
             self.on_progress(now_ns);
-        } else if group.checkpoints.index() < self.checkpoint_min {
+        } else if group.checkpoints.index() < self.checkpoint_index_min {
             group.request_checkpoint(context);
-        } else if let Some(verified) = self.verify(group, context) {
-            match verified.get() {
+        } else if let Some(verification) = self.verify(group, context) {
+            match verification.get() {
                 None => self.on_progress(now_ns),
                 Some(Ok(())) => return self.request_consent(group, context),
                 Some(Err(error)) => {
@@ -129,18 +129,18 @@ impl RepackAttempt {
         context: &ShardContext<S>,
     ) -> Option<VerifyResult> {
         let newest = group.checkpoints.index();
-        if self.verified.as_ref().is_none_or(|it| it.0 != newest) {
-            let (chunks, verified) = (
+        if self.verification.as_ref().is_none_or(|it| it.0 != newest) {
+            let (chunks, verification) = (
                 context.log.read_newest_checkpoint(self.group)?,
                 VerifyResult::default(),
             );
-            self.verified = Some((newest, Rc::clone(&verified)));
+            self.verification = Some((newest, Rc::clone(&verification)));
             context.log.disk().spawn(Box::pin(async move {
                 let result = read_all(chunks).await;
-                verified.get_or_init(|| result);
+                verification.get_or_init(|| result);
             }));
         }
-        self.verified.as_ref().map(|it| Rc::clone(&it.1))
+        self.verification.as_ref().map(|it| Rc::clone(&it.1))
     }
 
     /// Asks the leader for consent, and returns `Drop` once the replica has it. If this replica is the leader, it
@@ -150,16 +150,18 @@ impl RepackAttempt {
         group: &mut Group,
         context: &mut ShardContext<S>,
     ) -> RepackAction {
-        let (now_ns, own) = (context.now_ns, group.replica.number());
+        let (now_ns, own_number) = (context.now_ns, group.replica.number());
         match group.replica.leader() {
-            Some(leader) if leader == own => match consent::decide(group, context, own) {
-                Consent::Given if now_ns >= self.yields_until_ns => {
-                    group.hand_over(context, |it| it.applies)
+            Some(leader) if leader == own_number => {
+                match consent::decide(group, context, own_number) {
+                    Consent::Given if now_ns >= self.yields_until_ns => {
+                        group.hand_over(context, |it| it.applies)
+                    }
+                    Consent::Later if !group.replica.is_transferring() => self.progress_ns = now_ns,
+                    Consent::Given | Consent::Later | Consent::Refused => {}
                 }
-                Consent::Later if !group.replica.is_transferring() => self.progress_ns = now_ns,
-                Consent::Given | Consent::Later | Consent::Refused => {}
-            },
-            Some(_) if now_ns < self.admitted_until_ns && !group.is_loading() => {
+            }
+            Some(_) if now_ns < self.consent_until_ns && !group.is_loading() => {
                 return RepackAction::Drop;
             }
             Some(leader) => {

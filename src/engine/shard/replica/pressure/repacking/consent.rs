@@ -35,17 +35,17 @@ pub(super) fn decide<S: Environment>(
     if mutant::is(Mutant::AllRepackAtOnce) {
         return Consent::Given;
     }
-    let (replica, own) = (&group.replica, group.replica.number());
+    let (replica, own_number) = (&group.replica, group.replica.number());
     let others = || {
         replica
             .progress()
-            .filter(|it| it.number != member && it.number != own)
+            .filter(|it| it.number != member && it.number != own_number)
     };
-    // Temporary obstacles: the leader is new, a leadership transfer or a backup (`hold`) is in progress, or another
-    // member is rebuilding its machine.
+    // Temporary obstacles: the leader is new, a leadership transfer or a backup (`backup_hold`) is in progress, or
+    // another member is rebuilding its machine.
     if group.tenure.is_new(context.alarms.tick())
         || replica.is_transferring()
-        || state.hold.is_active()
+        || state.backup_hold.is_active()
         || others().any(|it| state.kept.is_rebuilding(it.number, context.now_ns))
     {
         return Consent::Later;
@@ -56,18 +56,21 @@ pub(super) fn decide<S: Environment>(
             && node_of(it.number).is_some_and(|node| context.peers.is_up(node, group.id()))
     };
     let is_ready =
-        |it: &MemberProgress| is_up(it) && !it.is_fenced && !state.is_behind(it.match_index);
+        |it: &MemberProgress| is_up(it) && !it.is_fenced && !state.is_member_behind(it.match_index);
     // Do not count on a member whose node is draining or leaving (*shedding*).
-    let stays = |number: ReplicaNumber| {
+    let can_be_relied_on = |number: ReplicaNumber| {
         number != member
-            && node_of(number).is_some_and(|node| !context.nodes.is_shedding(node))
-            && (number == own || others().any(|it| it.number == number && is_ready(&it)))
+            && node_of(number).is_some_and(|node| !context.nodes.sheds_leadership(node))
+            && (number == own_number || others().any(|it| it.number == number && is_ready(&it)))
     };
     // A reachable member that does not apply entries may have failed to rebuild its machine. Refuse in that case,
     // because `member` would fail in the same way.
     let are_all_applying =
         is_healthy(group, context) && others().filter(is_up).all(|it| it.applies);
-    match are_all_applying && group.is_settled() && replica.is_true_of_quorum(stays) {
+    match are_all_applying
+        && group.is_steady_without_backup()
+        && replica.is_true_of_quorum(can_be_relied_on)
+    {
         true => Consent::Given,
         false => Consent::Refused,
     }

@@ -61,19 +61,19 @@ struct RepackPass {
 impl Repacker {
     /// Starts, continues or ends a pass. Called periodically.
     ///
-    /// `may_begin` says whether a group may be repacked now. If it is false, the pass skips its groups. The caller
+    /// `may_repack` says whether a group may be repacked now. If it is false, the pass skips its groups. The caller
     /// passes false while the node is stopping, or has no disk space for extra checkpoints.
     pub(crate) fn maintain<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,
         builds: &mut MachineBuilds,
-        may_begin: bool,
+        may_repack: bool,
     ) {
         let Some(usage) = context.memory.usage() else {
             return;
         };
-        if !fragmentation::is_high(usage) {
+        if !fragmentation::is_worth_repacking(usage) {
             self.skipped.clear();
         }
         let Some(pass) = &mut self.pass else {
@@ -88,12 +88,14 @@ impl Repacker {
         if pass.dropped.is_some() {
             return;
         }
-        if (pass.attempt.is_some() || !pass.waiting.is_empty()) && !fragmentation::is_low(usage) {
+        if (pass.attempt.is_some() || !pass.waiting.is_empty())
+            && !fragmentation::has_few_holes(usage)
+        {
             // Loading a state takes some extra memory. If memory is tight, repack only if this is the shard's only
             // eligible state. Otherwise other states may share its pages, and dropping it may free too little.
             let has_memory = !context.memory.is_tight() || pass.state_count == 1;
-            let may_begin = may_begin && has_memory && context.versions.rules() >= Rules::KEEPING;
-            pass.advance(groups, context, builds, may_begin);
+            let may_repack = may_repack && has_memory && context.versions.rules() >= Rules::KEEPING;
+            pass.advance(groups, context, builds, may_repack);
         } else {
             self.fragmentation
                 .on_pass_ended(usage, pass.skipped.is_empty(), context.now_ns);
@@ -108,9 +110,9 @@ impl Repacker {
         let is_candidate = |it: &Group| {
             it.id() != GroupId::SYSTEM && !is_tiny(it.memory_bytes(), usage.limit_bytes)
         };
-        let all = groups.values().filter(|it| is_candidate(it));
+        let eligible = groups.values().filter(|it| is_candidate(it));
         let waiting = match self.skipped.is_empty() || self.fragmentation.has_grown(usage) {
-            true => all
+            true => eligible
                 .map(|it| (it.id(), it.machine.host.applied_index()))
                 .collect(),
             false => self.skipped.clone(),
@@ -142,7 +144,7 @@ impl Repacker {
                     leader
                         .state
                         .kept
-                        .on_rebuilding(envelope.from, 0, context.now_ns);
+                        .on_rebuild_report(envelope.from, 0, context.now_ns);
                     Repack::Admitted(asked_ns)
                 }
                 (Consent::Later, _) => Repack::Later,
@@ -183,7 +185,7 @@ impl RepackPass {
         groups: &mut Groups,
         context: &mut ShardContext<S>,
         builds: &mut MachineBuilds,
-        may_begin: bool,
+        may_repack: bool,
     ) {
         let now_ns = context.now_ns;
         let next = || {
@@ -198,16 +200,16 @@ impl RepackPass {
         let Some(group) = groups.get_mut(&id) else {
             return;
         };
-        match if may_begin {
+        match if may_repack {
             attempt.step(group, context)
         } else {
             RepackAction::Skip
         } {
             RepackAction::Wait => self.attempt = Some(attempt),
-            RepackAction::Skip => self.skipped.extend([(id, attempt.checkpoint_min())]),
+            RepackAction::Skip => self.skipped.extend([(id, attempt.checkpoint_index_min())]),
             RepackAction::Drop => {
                 builds.add(id, group.memory_bytes());
-                group.drop_for_build(context);
+                group.drop_for_rebuild(context);
                 self.dropped = Some(id);
                 context.notices.push(Notice::of_repacking(id));
             }

@@ -207,7 +207,7 @@ fn http_tls_policy(config: &Config, security: &Security) -> Option<HttpTlsPolicy
         store: Arc::clone(&security.store),
         clients: http.client_certificates()?,
         allows_plain: http != HttpTls::Server && security.mode == SecurityMode::Mixed,
-        has_open_probes: http == HttpTls::OpenProbes,
+        allows_plain_probes: http == HttpTls::OpenProbes,
     })
 }
 
@@ -242,7 +242,7 @@ fn watch(data: &Path, lock: &DirectoryLock, shards: Shards<ShardCore>) -> Option
     let give_up = move |missing: &Path| {
         tracing::error!(%code, missing = %missing.display(), "the data directory is gone: the node stops");
         for shard in all.ids() {
-            all.force_visit(shard, Box::new(move |core| core.give_up(code)));
+            all.force_visit(shard, Box::new(move |core| core.mark_failed(code)));
         }
     };
     let lock = lock.file().ok()?;
@@ -293,7 +293,7 @@ impl BootPlan {
                 // Shard 0 has failed. Give it time to report its own error first. It then asks this shard to stop,
                 // which ends the pause early.
                 let _ = environment.disk.pause(STOP_REQUEST_TIMEOUT).await;
-                return Err(RuntimeError::Core {
+                return Err(RuntimeError::Component {
                     message: "the first shard of this node did not start".to_owned(),
                     code: Code::ShardFailed,
                 });
@@ -317,7 +317,7 @@ impl BootPlan {
             shard_count: environment.shard_count,
             ..self.facts
         };
-        facts.driver.epoll_because = environment.epoll_because;
+        facts.driver.epoll_because = environment.epoll_reason;
         let shard = Shard::new(
             facts.clone(),
             self.machines,
@@ -326,7 +326,7 @@ impl BootPlan {
             environment.clock,
         );
         Ok(ShardCore::new(facts, shard)
-            .lacking_security_mode(self.lacks_security_mode)
+            .with_missing_security_mode(self.lacks_security_mode)
             .with_security(self.security))
     }
 }
@@ -377,7 +377,7 @@ fn boot_failure(error: &BootError) -> RuntimeError {
         )
         | BootError::Restore(_) => Code::DirectoryFailed,
     };
-    RuntimeError::Core {
+    RuntimeError::Component {
         message: error.to_string(),
         code,
     }
@@ -450,7 +450,7 @@ fn facts(
             sync: match disk.durability {
                 _ if disk.hazard == Some(Hazard::NoFlushes) => IoSettings::WITHOUT_FLUSHES,
                 disk_probe::Durability::Reported => IoSettings::WRITES_THROUGH,
-                _ if disk.buffered_because.is_some() => "fdatasync",
+                _ if disk.buffered_reason.is_some() => "fdatasync",
                 disk_probe::Durability::Proven | disk_probe::Durability::Unproven => {
                     "O_DIRECT RWF_DSYNC"
                 }

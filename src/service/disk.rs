@@ -16,8 +16,8 @@ pub(super) fn prepare(config: &Config) -> Result<(DiskFacts, IoReport), RuntimeE
         hazard.warn(&disk.directory);
     }
     let mut risks = Vec::new();
-    risks.extend(copy_on_write::avoid(&config.data).map(|it| (Code::CopyOnWrite, it)));
-    if let Some(reason) = &disk.buffered_because {
+    risks.extend(copy_on_write::make_overwritable(&config.data).map(|it| (Code::CopyOnWrite, it)));
+    if let Some(reason) = &disk.buffered_reason {
         if config.direct_io == DirectIo::Auto {
             tracing::warn!(code = %Code::DirectIoUnavailable, reason, "no direct I/O: syncing buffered files");
         }
@@ -30,7 +30,7 @@ pub(super) fn prepare(config: &Config) -> Result<(DiskFacts, IoReport), RuntimeE
         }
     }
     let mut report = IoReport::default();
-    report.buffered_because.clone_from(&disk.buffered_because);
+    report.buffered_because.clone_from(&disk.buffered_reason);
     for (code, reason) in risks {
         tracing::warn!(%code, reason, "{}", code.title());
         report.warnings.push((code.number(), reason));

@@ -40,7 +40,7 @@ impl Cluster {
     #[must_use]
     #[track_caller]
     pub fn start(nodes: u16) -> Self {
-        Self::form(Program::OfTests, nodes)
+        Self::form(Program::TestExecutable, nodes)
     }
 
     /// Starts a cluster whose nodes run `binary`, and waits until it is healthy. The binary must have the command line
@@ -48,7 +48,7 @@ impl Cluster {
     #[must_use]
     #[track_caller]
     pub fn of(binary: impl Into<PathBuf>, nodes: u16) -> Self {
-        Self::form(Program::Built(binary.into()), nodes)
+        Self::form(Program::Binary(binary.into()), nodes)
     }
 
     /// Returns the comma-separated addresses of all nodes, in the form that `Client::connect`, `--endpoints` and
@@ -114,7 +114,7 @@ impl Cluster {
     /// `node replace` makes it one. The servers may then know it by a different number, which [`Node::number`] returns.
     #[track_caller]
     pub fn add_node(&mut self) -> usize {
-        let mut node = self.next_node();
+        let mut node = self.make_next_node();
         node.format();
         node.start();
         self.nodes.push(node);
@@ -179,7 +179,7 @@ impl Cluster {
             "a cluster has 1 to {NODES_MAX} nodes, not {count}"
         );
         let parent = test_folder::parent();
-        let folder = match TestFolder::make(&parent) {
+        let folder = match TestFolder::create(&parent) {
             Ok(folder) => folder,
             Err(error) => panic!("no folder in {}: {error}", parent.display()),
         };
@@ -203,19 +203,19 @@ impl Cluster {
     /// directories by incarnation makes both orders the same.
     #[track_caller]
     fn format(&mut self, count: u16) {
-        let mut blank = Vec::new();
+        let mut formatted = Vec::new();
         for number in 1..=count {
             let data = self.folder.path().join(format!("blank-{number}"));
-            let words = ["format", "-o", "json", "--data"].map(OsStr::new);
+            let arguments = ["format", "-o", "json", "--data"].map(OsStr::new);
             let report = self
                 .program
-                .run(&[&words[..], &[data.as_os_str()]].concat());
+                .run(&[&arguments[..], &[data.as_os_str()]].concat());
             let report: Value = serde_json::from_str(&report).unwrap_or_default();
-            blank.push((report["incarnation"].to_string(), data));
+            formatted.push((report["incarnation"].to_string(), data));
         }
-        blank.sort();
-        for (_, data) in blank {
-            let node = self.next_node();
+        formatted.sort();
+        for (_, data) in formatted {
+            let node = self.make_next_node();
             fs::rename(data, node.data()).expect("the folder is ours");
             self.nodes.push(node);
         }
@@ -223,7 +223,7 @@ impl Cluster {
 
     /// Creates the `Node` with the next number, without formatting, starting or adding it.
     #[track_caller]
-    fn next_node(&self) -> Node {
+    fn make_next_node(&self) -> Node {
         let name = format!("n{}", self.nodes.len() + 1);
         Node::of(self.program.clone(), self.folder.path().join(name))
     }
@@ -249,12 +249,12 @@ impl Cluster {
             from_group: group,
             groups_max: 1,
         };
-        let leads = |(number, node): (usize, &Node)| {
+        let claim_of = |(number, node): (usize, &Node)| {
             let status = operator::status(&node.address(), &request, REQUEST_TIMEOUT).ok()?;
             let replica = status.groups.first().filter(|it| it.group == group)?;
             (replica.role == ReplicaRole::Leader).then_some((replica.term, number))
         };
-        let leaders = (1..).zip(&self.nodes).filter_map(leads);
+        let leaders = (1..).zip(&self.nodes).filter_map(claim_of);
         leaders.max().map(|(_, number)| number)
     }
 }
@@ -266,13 +266,13 @@ mod tests {
     /// This test executable does not invoke `server!`, so its nodes have no server to run.
     #[test]
     #[should_panic(expected = "margay::testing::server!")]
-    fn tests_that_name_no_server_are_told_how() {
+    fn start_without_a_server_panics_with_a_hint() {
         drop(Cluster::start(1));
     }
 
     #[test]
     #[should_panic(expected = "1 to 7 nodes, not 0")]
-    fn a_cluster_of_no_node_is_refused() {
+    fn an_empty_cluster_is_refused() {
         drop(Cluster::start(0));
     }
 }

@@ -10,31 +10,31 @@ use std::io;
 use std::path::Path;
 
 /// The name of the file that the owner of a directory keeps locked.
-const OWNER: &str = "owner";
+const LOCK_FILE: &str = "owner";
 
 /// The temporary name under which the lock file is created and locked. Under its final name, another run could find it
 /// still unlocked, and remove the directory.
-const OWNER_NEW: &str = "owner.new";
+const LOCK_FILE_NEW: &str = "owner.new";
 
 /// Marks a new directory as owned by this process, for as long as the returned file stays open.
 pub(crate) fn own(directory: &Path) -> io::Result<File> {
-    let new = directory.join(OWNER_NEW);
-    let owner = File::create_new(&new)?;
-    flock(&owner, FlockOperation::NonBlockingLockExclusive)?;
-    fs::rename(new, directory.join(OWNER))?;
-    Ok(owner)
+    let new = directory.join(LOCK_FILE_NEW);
+    let lock_file = File::create_new(&new)?;
+    flock(&lock_file, FlockOperation::NonBlockingLockExclusive)?;
+    fs::rename(new, directory.join(LOCK_FILE))?;
+    Ok(lock_file)
 }
 
 /// Removes the abandoned directories in `parent` whose names start with `prefix`. Errors are ignored, because no run
 /// depends on the removal. For example, removing another user's directory may fail.
 pub(crate) fn remove_left_over(parent: &Path, prefix: &str) {
     let entries = fs::read_dir(parent).into_iter().flatten().flatten();
-    let named = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
-    for entry in named {
-        let Ok(owner) = File::open(entry.path().join(OWNER)) else {
+    let matching = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
+    for entry in matching {
+        let Ok(lock_file) = File::open(entry.path().join(LOCK_FILE)) else {
             continue;
         };
-        if flock(&owner, FlockOperation::NonBlockingLockExclusive).is_ok() {
+        if flock(&lock_file, FlockOperation::NonBlockingLockExclusive).is_ok() {
             let _ = fs::remove_dir_all(entry.path());
         }
     }
@@ -45,22 +45,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_belonged_to_somebody_who_has_ended_is_removed() {
+    fn only_abandoned_directories_with_the_prefix_are_removed() {
         let parent = tempfile::tempdir().expect("a directory can be made");
-        let [alive, ended, strange, other] =
+        let [alive, ended, without_lock, other_prefix] =
             ["run-a", "run-b", "run-c", "b"].map(|name| parent.path().join(name));
-        for directory in [&alive, &ended, &strange, &other] {
+        for directory in [&alive, &ended, &without_lock, &other_prefix] {
             fs::create_dir(directory).expect("it is new");
         }
-        let owner = own(&alive).expect("it is new");
-        for directory in [&ended, &other] {
+        let lock_file = own(&alive).expect("it is new");
+        for directory in [&ended, &other_prefix] {
             // Unlock explicitly: a child process of another test may have inherited the descriptor, and its lock.
             own(directory)
                 .and_then(|it| it.unlock())
                 .expect("it is new");
         }
         remove_left_over(parent.path(), "run-");
-        assert!(alive.exists() && strange.exists() && other.exists() && !ended.exists());
-        drop(owner);
+        assert!(
+            alive.exists() && without_lock.exists() && other_prefix.exists() && !ended.exists()
+        );
+        drop(lock_file);
     }
 }

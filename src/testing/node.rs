@@ -18,12 +18,12 @@ use std::thread;
 use std::time::Duration;
 
 /// How long `pause` waits for all threads of the process to stop. A thread that hangs in the kernel never stops.
-const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeout of one request to a node.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of replicas to request in one status response.
-const PAGE_GROUPS: u32 = 1_000;
+const REPLICAS_PER_PAGE: u32 = 1_000;
 /// The number of log lines that are printed for each node when a test fails.
 const LINES_SHOWN: usize = 40;
 
@@ -57,7 +57,7 @@ impl Node {
     #[must_use]
     #[track_caller]
     pub fn new(binary: impl Into<PathBuf>, data: impl Into<PathBuf>) -> Self {
-        Self::of(Program::Built(binary.into()), data.into())
+        Self::of(Program::Binary(binary.into()), data.into())
     }
 
     #[track_caller]
@@ -103,7 +103,7 @@ impl Node {
 
     /// Sets the binary that the node runs, for example to test an upgrade.
     pub fn set_binary(&mut self, binary: impl Into<PathBuf>) {
-        self.program = Program::Built(binary.into());
+        self.program = Program::Binary(binary.into());
     }
 
     /// Sets the node's `--cores` option. For example, `anywhere:3` gives the node three shards.
@@ -126,9 +126,9 @@ impl Node {
     /// Creates and formats the node's data directory.
     #[track_caller]
     pub fn format(&self) {
-        let words = ["format", "--data"].map(OsStr::new);
+        let arguments = ["format", "--data"].map(OsStr::new);
         self.program
-            .run(&[&words[..], &[self.data.as_os_str()]].concat());
+            .run(&[&arguments[..], &[self.data.as_os_str()]].concat());
     }
 
     /// Kills the node and gives it a new, blank data directory, as if its disk had been replaced. The node keeps its
@@ -168,12 +168,12 @@ impl Node {
     pub fn command(&self) -> Command {
         let parent = getpid().as_raw_nonzero().to_string();
         let listen = format!("listen={}", self.address);
-        let mut words = vec!["--parent", &parent, "run", "--profile", "laptop"];
-        words.extend(["--cores", &self.cores, "--set", &listen]);
-        words.extend(self.settings.iter().flat_map(|it| ["--set", it]));
-        let mut words: Vec<OsString> = words.into_iter().map(OsString::from).collect();
-        words.extend(["--data".into(), self.data.clone().into()]);
-        self.program.command(&self.wrapper, &words)
+        let mut arguments = vec!["--parent", &parent, "run", "--profile", "laptop"];
+        arguments.extend(["--cores", &self.cores, "--set", &listen]);
+        arguments.extend(self.settings.iter().flat_map(|it| ["--set", it]));
+        let mut arguments: Vec<OsString> = arguments.into_iter().map(OsString::from).collect();
+        arguments.extend(["--data".into(), self.data.clone().into()]);
+        self.program.command(&self.wrapper, &arguments)
     }
 
     /// Waits until the node answers requests. Call this after [`spawn`](Self::spawn).
@@ -198,7 +198,7 @@ impl Node {
         self.process().send(Signal::STOP);
         // The kernel delivers the signal to one thread, and the other threads keep running until that thread is
         // scheduled. Wait until all threads have stopped.
-        let deadline = Deadline::after(STOP_TIMEOUT);
+        let deadline = Deadline::after(PAUSE_TIMEOUT);
         while self.process().has_running_thread() && deadline.pause(POLL_INTERVAL) {}
     }
 
@@ -254,7 +254,7 @@ impl Node {
         let page = |from_group| {
             let request = StatusRequest {
                 from_group,
-                groups_max: PAGE_GROUPS,
+                groups_max: REPLICAS_PER_PAGE,
             };
             operator::status(&self.address, &request, REQUEST_TIMEOUT).map_err(|it| it.to_string())
         };

@@ -35,15 +35,15 @@ impl Port {
     /// Fails if `count` is too large for the range of ports. Also fails if 1,000 attempts find no free ports, with the
     /// error of the last attempt.
     pub fn draw(count: u16) -> io::Result<Vec<Self>> {
-        let mut last = io::Error::other("none was tried");
+        let mut last_error = io::Error::other("none was tried");
         for _ in 0..DRAWS_MAX {
             let first = random_first_port(count)?;
             match (first..first + count).map(Self::claim).collect() {
-                Ok(row) => return Ok(row),
-                Err(error) => last = error,
+                Ok(ports) => return Ok(ports),
+                Err(error) => last_error = error,
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
     /// Returns the port number.
@@ -96,14 +96,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_taken_once_and_below_the_range_of_the_kernel() {
-        let row = Port::draw(3).expect("ports are free");
-        let numbers: Vec<u16> = row.iter().map(Port::number).collect();
+    fn drawn_ports_are_exclusive_and_below_the_ephemeral_range() {
+        let ports = Port::draw(3).expect("ports are free");
+        let numbers: Vec<u16> = ports.iter().map(Port::number).collect();
         assert_eq!(numbers, [numbers[0], numbers[0] + 1, numbers[0] + 2]);
         assert!(numbers.iter().all(|it| (PORT_MIN..PORT_END).contains(it)));
         assert!(Port::claim(numbers[1]).is_err());
         assert!(Port::draw(u16::MAX).is_err());
-        drop(row);
+        drop(ports);
         // A child that another test is starting may still have a copy of the claim.
         assert!((0..6_000).any(|_| {
             std::thread::sleep(std::time::Duration::from_millis(10));
@@ -112,9 +112,9 @@ mod tests {
     }
 
     #[test]
-    fn a_port_at_which_a_stranger_listens_is_not_free() {
-        let stranger = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
-        let number = stranger.local_addr().expect("it is bound").port();
+    fn a_port_with_a_listener_cannot_be_claimed() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
+        let number = listener.local_addr().expect("it is bound").port();
         let error = Port::claim(number).expect_err("it is taken");
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
     }

@@ -96,11 +96,12 @@ impl Process {
             .into_iter()
             .flatten()
             .flatten();
-        let mut states = threads.filter_map(|it| fs::read_to_string(it.path().join("stat")).ok());
+        let mut thread_stats =
+            threads.filter_map(|it| fs::read_to_string(it.path().join("stat")).ok());
         // Ignore the worker threads of io_uring, named `iou-*`. Signals do not stop them, and they run none of the
         // program's code. For other threads, check the state letter that follows the name: `T` and `t` mean stopped,
         // and `Z` and `X` mean exited.
-        states.any(|it| {
+        thread_stats.any(|it| {
             !it.contains("(iou-")
                 && it
                     .rsplit_once(") ")

@@ -14,17 +14,17 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 /// The name of the test that [`server!`](super::server) generates.
-const TEST: &str = "margay_server";
+const SERVER_TEST: &str = "margay_server";
 /// The environment variable that passes the server's arguments to the test executable. Its name must not begin with
 /// `MARGAY_`, because the server reads such variables as settings.
-const VARIABLE: &str = "BECOME_MARGAY";
-/// The byte that separates the arguments in `VARIABLE`.
+const ARGUMENTS_VARIABLE: &str = "BECOME_MARGAY";
+/// The byte that separates the arguments in `ARGUMENTS_VARIABLE`.
 const SEPARATOR: u8 = 0x1f;
 /// The marker that `become_server` prints before it runs the server. Any output before the marker comes from the test
 /// harness.
 const START_MARKER: &str = "\u{2}";
 /// The prefix of the environment variables that the server reads as settings.
-const VARIABLE_PREFIX: &[u8] = b"MARGAY_";
+const SETTING_PREFIX: &[u8] = b"MARGAY_";
 /// The panic message for a test executable that did not run a server when it was asked to.
 const NO_SERVER: &str = "no test of this program is a server for the nodes; write this beside your tests:\n\n    \
     margay::testing::server!(margay::Server::new().ready_machines());\n";
@@ -33,9 +33,9 @@ const NO_SERVER: &str = "no test of this program is a server for the nodes; writ
 #[derive(Clone, Debug)]
 pub(super) enum Program {
     /// The test executable itself, which runs the server in the test that [`server!`](super::server) generates.
-    OfTests,
+    TestExecutable,
     /// The server binary at this path.
-    Built(PathBuf),
+    Binary(PathBuf),
 }
 
 impl Program {
@@ -50,13 +50,13 @@ impl Program {
         let mut command = Command::new(words.next().expect("the path is among them"));
         command.args(words);
         match self {
-            Self::Built(_) => command.args(arguments),
-            Self::OfTests => command
-                .args([TEST, "--nocapture", "--test-threads=1"])
-                .env(VARIABLE, joined(arguments)),
+            Self::Binary(_) => command.args(arguments),
+            Self::TestExecutable => command
+                .args([SERVER_TEST, "--nocapture", "--test-threads=1"])
+                .env(ARGUMENTS_VARIABLE, join_arguments(arguments)),
         };
         for (name, _) in std::env::vars_os() {
-            if name.as_bytes().starts_with(VARIABLE_PREFIX) {
+            if name.as_bytes().starts_with(SETTING_PREFIX) {
                 command.env_remove(name);
             }
         }
@@ -70,8 +70,8 @@ impl Program {
             Ok(output) => output,
             Err(error) => panic!("cannot run {}: {error}", self.path().display()),
         };
-        let all = String::from_utf8_lossy(&output.stdout);
-        let Some(printed) = self.server_output(&all) else {
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let Some(printed) = self.server_output(&stdout) else {
             panic!("{NO_SERVER}");
         };
         if output.status.success() {
@@ -87,24 +87,26 @@ impl Program {
     /// blocked.
     pub(super) fn starter(&self) -> &'static Starter {
         match self {
-            Self::Built(_) => &starter::PLAIN,
-            Self::OfTests => &starter::BLOCKING,
+            Self::Binary(_) => &starter::DEFAULT_SIGNALS,
+            Self::TestExecutable => &starter::BLOCKED_SIGNALS,
         }
     }
 
     fn path(&self) -> PathBuf {
         match self {
-            Self::Built(path) => path.clone(),
-            Self::OfTests => std::env::current_exe().expect("the kernel knows what runs here"),
+            Self::Binary(path) => path.clone(),
+            Self::TestExecutable => {
+                std::env::current_exe().expect("the kernel knows what runs here")
+            }
         }
     }
 
-    /// Returns the part of the standard output `all` that the server printed, without the output of the test harness.
-    /// Returns `None` if the test executable did not run a server.
-    fn server_output<'a>(&self, all: &'a str) -> Option<&'a str> {
+    /// Returns the part of the standard output `stdout` that the server printed, without the output of the test
+    /// harness. Returns `None` if the test executable did not run a server.
+    fn server_output<'a>(&self, stdout: &'a str) -> Option<&'a str> {
         match self {
-            Self::Built(_) => Some(all),
-            Self::OfTests => all.split_once(START_MARKER).map(|(_, own)| own),
+            Self::Binary(_) => Some(stdout),
+            Self::TestExecutable => stdout.split_once(START_MARKER).map(|(_, rest)| rest),
         }
     }
 }
@@ -112,7 +114,7 @@ impl Program {
 /// If this test executable was started to act as a server, runs `server` and then exits the process. In an ordinary
 /// test run, returns immediately.
 pub fn become_server(server: impl FnOnce() -> Server) {
-    let Some(arguments) = std::env::var_os(VARIABLE) else {
+    let Some(arguments) = std::env::var_os(ARGUMENTS_VARIABLE) else {
         return;
     };
     let mut output = io::stdout();
@@ -124,7 +126,7 @@ pub fn become_server(server: impl FnOnce() -> Server) {
     std::process::exit(exit.number().into());
 }
 
-fn joined(arguments: &[impl AsRef<OsStr>]) -> OsString {
+fn join_arguments(arguments: &[impl AsRef<OsStr>]) -> OsString {
     let words = arguments.iter().map(|word| word.as_ref().as_bytes());
     let words: Vec<&[u8]> = words.collect();
     OsString::from_vec(words.join(&SEPARATOR))

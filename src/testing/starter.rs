@@ -15,12 +15,13 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
 /// Spawns processes that receive signals normally, as if they were started from a shell.
-pub(super) static PLAIN: LazyLock<Starter> = LazyLock::new(|| Starter::spawn_thread(|| ()));
+pub(super) static DEFAULT_SIGNALS: LazyLock<Starter> =
+    LazyLock::new(|| Starter::spawn_thread(|| ()));
 /// Spawns processes in which SIGTERM and SIGINT are blocked from the start.
 ///
 /// A server needs these signals blocked in all of its threads. In a test executable, the test harness has started
 /// threads before the server runs, and the server cannot change their signal masks.
-pub(super) static BLOCKING: LazyLock<Starter> =
+pub(super) static BLOCKED_SIGNALS: LazyLock<Starter> =
     LazyLock::new(|| Starter::spawn_thread(Signals::block));
 
 /// A handle to a thread that spawns processes on request.
@@ -30,15 +31,15 @@ impl Starter {
     /// Starts a thread that runs `prepare`, and then spawns the requested processes. The processes inherit the changes
     /// that `prepare` makes to the thread, such as its signal mask.
     fn spawn_thread<T: 'static>(prepare: fn() -> T) -> Self {
-        let (orders, taken) = channel::<(Command, Sender<_>)>();
+        let (sender, requests) = channel::<(Command, Sender<_>)>();
         thread::spawn(move || {
             let _prepared = prepare();
-            for (mut command, started) in taken {
+            for (mut command, reply) in requests {
                 // Sending cannot fail, because the requester waits for the result.
-                let _ = started.send(command.spawn());
+                let _ = reply.send(command.spawn());
             }
         });
-        Self(orders)
+        Self(sender)
     }
 
     /// Spawns `command` from this starter's thread. Otherwise behaves like [`Process::start`].
@@ -57,10 +58,10 @@ impl Starter {
 
     fn spawn(&self, mut command: Command, log: &Path) -> io::Result<Child> {
         command.stderr(OpenOptions::new().create(true).append(true).open(log)?);
-        let (started, child) = channel();
-        let gone = || io::Error::other("the thread that starts processes has ended");
-        self.0.send((command, started)).map_err(|_| gone())?;
-        child.recv().map_err(|_| gone())?
+        let (reply, child) = channel();
+        let thread_gone = || io::Error::other("the thread that starts processes has ended");
+        self.0.send((command, reply)).map_err(|_| thread_gone())?;
+        child.recv().map_err(|_| thread_gone())?
     }
 }
 
@@ -73,6 +74,6 @@ impl Process {
     #[must_use]
     #[track_caller]
     pub fn start(command: Command, log: impl AsRef<Path>) -> Self {
-        PLAIN.start(command, log.as_ref())
+        DEFAULT_SIGNALS.start(command, log.as_ref())
     }
 }

@@ -27,7 +27,7 @@ impl TestFolder {
     ///
     /// # Errors
     /// Fails if the folder or its lock file cannot be created.
-    pub(super) fn make(parent: &Path) -> io::Result<Self> {
+    pub(super) fn create(parent: &Path) -> io::Result<Self> {
         fs::create_dir_all(parent)?;
         remove_left_over(parent, PREFIX);
         let folder = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?;
@@ -50,14 +50,14 @@ impl TestFolder {
 /// * The system's temporary folder. It comes last because it is often in memory, and a node warns if its data is stored
 ///   there.
 pub(super) fn parent() -> PathBuf {
-    let system = std::env::temp_dir();
+    let system_temp = std::env::temp_dir();
     if std::env::var_os("TMPDIR").is_some() {
-        return system;
+        return system_temp;
     }
     let program = std::env::current_exe().unwrap_or_default();
-    let built = program
+    let target_folder = program
         .parent()
         .filter(|folder| folder.ends_with(DEPS_FOLDER))
         .and_then(|folder| folder.ancestors().nth(2));
-    built.map_or(system, |target| target.join("tmp"))
+    target_folder.map_or(system_temp, |target| target.join("tmp"))
 }

@@ -9,7 +9,7 @@ pub const PREFIX: &str = "TLS: ";
 
 /// Certificate errors that can be recognised only by a name in their `Debug` output. Each name is paired with an
 /// explanation, which is worded to follow "the certificate".
-const FAULTS: [(&str, &str); 5] = [
+const FAULTS_BY_NAME: [(&str, &str); 5] = [
     (
         "UnsupportedCertVersion",
         "is of X.509 version 1: sign it with extensions",
@@ -77,7 +77,7 @@ pub(crate) fn describe_fault(fault: &CertificateError) -> String {
         format!("lacks the extended key usage for {required}")
     } else {
         let text = format!("{fault:?}");
-        let known = FAULTS.iter().find(|(name, _)| text.contains(name));
+        let known = FAULTS_BY_NAME.iter().find(|(name, _)| text.contains(name));
         // Keep only the error's name, because the `Debug` output may continue with long lists of bytes.
         let name = text.split(['{', '[']).next().unwrap_or_default().trim();
         known.map_or_else(
@@ -94,7 +94,7 @@ fn explain_alert(alert: AlertDescription, own: &Certificate) -> String {
     let refuses = "the other side refuses the certificate of this one";
     if alert == Alert::CertificateExpired {
         match own.validity_fault() {
-            Some(lapse) => format!("{refuses}, which {lapse}"),
+            Some(fault) => format!("{refuses}, which {fault}"),
             None => {
                 format!("{refuses} as expired or not yet valid; check its chain and the clocks")
             }

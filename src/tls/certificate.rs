@@ -74,7 +74,7 @@ pub struct Certificate {
     subject: Vec<u8>,
     issuer: Vec<u8>,
     /// The first and the last second of the validity period, in seconds since 1970.
-    valid: (u64, u64),
+    validity_seconds: (u64, u64),
     /// Whether the extended key usage is absent, or allows server authentication.
     is_for_servers: bool,
     /// Whether the key usage is absent, or allows a TLS handshake.
@@ -89,20 +89,20 @@ impl Certificate {
         let alternatives = alternatives.iter().flat_map(|it| &it.value.general_names);
         let hosts: Vec<String> = alternatives.filter_map(alternative_name).collect();
         let subject = parsed.subject();
-        let common: Vec<_> = subject.iter_common_name().collect();
+        let common_names: Vec<_> = subject.iter_common_name().collect();
         // If there are several common names, the certificate gets no name. The authority may have verified only one of
         // them, and Margay cannot know which.
-        let name = match common[..] {
+        let name = match common_names[..] {
             [] => hosts.first().map(String::as_str),
             [only] => only.as_str().ok(),
             // One form with two common names is accepted: Active Directory puts the name of a container before the
             // account's name.
-            [container, own] if matches!(container.as_str(), Ok("Users" | "Computers")) => {
-                own.as_str().ok()
+            [container, account] if matches!(container.as_str(), Ok("Users" | "Computers")) => {
+                account.as_str().ok()
             }
             _ => None,
         };
-        let is_fit = |name: &&str| {
+        let is_valid_name = |name: &&str| {
             (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
         };
         let units = subject.iter_organizational_unit();
@@ -113,11 +113,11 @@ impl Certificate {
         let [from, until] = [validity.not_before, validity.not_after]
             .map(|time| u64::try_from(time.timestamp()).unwrap_or(0));
         Some(Self {
-            name: name.filter(is_fit).map(str::to_owned),
+            name: name.filter(is_valid_name).map(str::to_owned),
             units: units.collect(),
             subject: subject.as_raw().to_vec(),
             issuer: parsed.issuer().as_raw().to_vec(),
-            valid: (from, until),
+            validity_seconds: (from, until),
             is_for_servers: usage.is_none_or(|it| it.value.server_auth),
             // As in OpenSSL, any one of these three usages is enough. Many setup guides set only `keyEncipherment`, and
             // clients accept such certificates.
@@ -155,11 +155,11 @@ impl Certificate {
     /// Returns the name of the node's cluster, or `None` if this is not the certificate of a node.
     #[must_use]
     pub fn cluster(&self) -> Option<&str> {
-        self.unit(NODE_UNIT)
+        self.unit_after(NODE_UNIT)
     }
 
     /// Returns the rest of the first organisational unit that begins with `prefix`.
-    pub(crate) fn unit(&self, prefix: &str) -> Option<&str> {
+    pub(crate) fn unit_after(&self, prefix: &str) -> Option<&str> {
         self.units.iter().find_map(|it| it.strip_prefix(prefix))
     }
 
@@ -173,21 +173,21 @@ impl Certificate {
     /// dates, the issuer or the key usage.
     #[must_use]
     pub fn is_for(&self, address: &str) -> bool {
-        let known = ParsedCertificate::try_from(&self.der).ok();
-        let both = known.zip(host_of(address));
-        both.is_some_and(|(parsed, host)| verify_server_name(&parsed, &host).is_ok())
+        let parsed_der = ParsedCertificate::try_from(&self.der).ok();
+        let pair = parsed_der.zip(host_of(address));
+        pair.is_some_and(|(parsed, host)| verify_server_name(&parsed, &host).is_ok())
     }
 
     /// Returns the last second of the validity period, in seconds since 1970.
     #[must_use]
     pub const fn expiry_seconds(&self) -> u64 {
-        self.valid.1
+        self.validity_seconds.1
     }
 
     /// Returns the end of the validity period as an RFC 3339 timestamp.
     #[must_use]
     pub fn expiry(&self) -> String {
-        date(self.valid.1)
+        date(self.validity_seconds.1)
     }
 
     /// Returns whether the extended key usage allows a server to use this certificate. Clients refuse a server whose
@@ -217,13 +217,15 @@ impl Certificate {
     /// Returns the length of the validity period in seconds.
     #[must_use]
     pub const fn lifetime_seconds(&self) -> u64 {
-        self.valid.1.saturating_sub(self.valid.0)
+        self.validity_seconds
+            .1
+            .saturating_sub(self.validity_seconds.0)
     }
 
     /// Returns `None` if the current time is within the validity period. Otherwise returns a phrase that is worded to
     /// follow "the certificate", such as "has expired on ...".
     pub(crate) fn validity_fault(&self) -> Option<String> {
-        let (now, (from, until)) = (unix_seconds(), self.valid);
+        let (now, (from, until)) = (unix_seconds(), self.validity_seconds);
         if now < from {
             Some(format!("is not valid before {}", date(from)))
         } else {
@@ -249,7 +251,7 @@ fn alternative_name(name: &GeneralName<'_>) -> Option<String> {
     let GeneralName::IPAddress(bytes) = name else {
         return None;
     };
-    let short = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-    let address = short.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+    let ipv4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+    let address = ipv4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
     Some(address.ok()?.to_string())
 }

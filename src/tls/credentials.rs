@@ -18,12 +18,12 @@ use rustls::{ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocol
 use std::path::Path;
 use std::sync::Arc;
 
-/// How long before a certificate's expiry the warning begins, at most. [`NOTICE_DIVISOR`] shortens this period for
+/// How long before a certificate's expiry the warning begins, at most. [`WARNING_DIVISOR`] shortens this period for
 /// short-lived certificates.
-const NOTICE_SECONDS: u64 = 14 * 24 * 3_600;
-/// The expiry warning is limited to the last `1 / NOTICE_DIVISOR` of a certificate's lifetime. For example, a one-day
+const WARNING_SECONDS: u64 = 14 * 24 * 3_600;
+/// The expiry warning is limited to the last `1 / WARNING_DIVISOR` of a certificate's lifetime. For example, a one-day
 /// certificate that is renewed twice a day causes no warning.
-const NOTICE_DIVISOR: u64 = 4;
+const WARNING_DIVISOR: u64 = 4;
 
 /// The purpose of a set of credentials, which determines how strictly they are validated when they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl Credentials {
         };
         let trust = Trust::new(files.authorities.as_deref(), &authorities, &provider)?;
         let (chain, key) = read_chain(files, contents, &provider)?;
-        check(&chain, &trust, usage).map_err(|fault| {
+        check_for_usage(&chain, &trust, usage).map_err(|fault| {
             FileError::new(&files.certificate, format!("the certificate {fault}"))
         })?;
         let own = Arc::new(SingleCertAndKey::from(key));
@@ -144,16 +144,18 @@ impl Credentials {
     /// this side's own certificate, only its direct issuer is considered, and not a root above that issuer.
     #[must_use]
     pub fn first_to_expire(&self) -> &Certificate {
-        let mut link = self.certificate();
-        let mut first = link;
+        let mut current = self.certificate();
+        let mut first = current;
         // The files may still contain the old certificate of a renewed authority. So at each step, follow the issuer
         // that expires last.
         for _ in 0..self.chain.len() {
             let all = self.authorities.iter().chain(&self.chain);
-            let issuers = all.filter(|it| it.is_issuer_of(link));
-            link = issuers.max_by_key(|it| it.expiry_seconds()).unwrap_or(link);
-            if link.expiry_seconds() < first.expiry_seconds() {
-                first = link;
+            let issuers = all.filter(|it| it.is_issuer_of(current));
+            current = issuers
+                .max_by_key(|it| it.expiry_seconds())
+                .unwrap_or(current);
+            if current.expiry_seconds() < first.expiry_seconds() {
+                first = current;
             }
         }
         first
@@ -165,10 +167,10 @@ impl Credentials {
     pub fn expiry_warning(&self) -> Option<String> {
         let first = self.first_to_expire();
         let (name, date) = (first.name().unwrap_or("an authority"), first.expiry());
-        let notice_seconds = NOTICE_SECONDS.min(first.lifetime_seconds() / NOTICE_DIVISOR);
+        let warning_seconds = WARNING_SECONDS.min(first.lifetime_seconds() / WARNING_DIVISOR);
         match first.expiry_seconds().checked_sub(unix_seconds()) {
             None => Some(format!("the certificate of {name} has expired on {date}")),
-            Some(left) if left < notice_seconds => {
+            Some(left) if left < warning_seconds => {
                 Some(format!("the certificate of {name} expires on {date}"))
             }
             Some(_) => self.expired_authorities_warning(),
@@ -181,14 +183,14 @@ impl Credentials {
     /// `first_to_expire` does not cover this case. It looks only at the issuers of this side's certificate, and a
     /// server may trust other authorities for its clients.
     fn expired_authorities_warning(&self) -> Option<String> {
-        let last = self
+        let latest = self
             .authorities
             .iter()
             .max_by_key(|it| it.expiry_seconds())?;
-        (last.expiry_seconds() < unix_seconds()).then(|| {
+        (latest.expiry_seconds() < unix_seconds()).then(|| {
             format!(
                 "every authority in its CA file has expired, the last on {}",
-                last.expiry()
+                latest.expiry()
             )
         })
     }
@@ -287,10 +289,10 @@ fn read_chain(
             .iter()
             .find_map(|it| load(keys::with_public_key(secret?, it)?))
     });
-    let kinds = "the key must be RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519";
-    let also = secret.map_or("", |_| ", and match its certificate");
-    let key = key.ok_or_else(|| FileError::new(&files.key, format!("{kinds}{also}")))?;
-    let certified = |chain: &[Certificate]| CertifiedKey::new(ders(chain), Arc::clone(&key));
+    let key_rule = "the key must be RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519";
+    let match_hint = secret.map_or("", |_| ", and match its certificate");
+    let key = key.ok_or_else(|| FileError::new(&files.key, format!("{key_rule}{match_hint}")))?;
+    let certified = |chain: &[Certificate]| CertifiedKey::new(to_der_list(chain), Arc::clone(&key));
     let Some(own) = (0..chain.len()).find(|at| certified(&chain[*at..]).keys_match().is_ok())
     else {
         if let Err(Error::InvalidCertificate(fault)) = certified(&chain).keys_match() {
@@ -305,13 +307,13 @@ fn read_chain(
     Ok((chain, certified))
 }
 
-fn ders(certificates: &[Certificate]) -> Vec<CertificateDer<'static>> {
+fn to_der_list(certificates: &[Certificate]) -> Vec<CertificateDer<'static>> {
     certificates.iter().map(|it| it.der().clone()).collect()
 }
 
 /// Checks this side's certificate against the requirements of `usage`. The error is a phrase that is worded to follow
 /// "the certificate".
-fn check(chain: &[Certificate], trust: &Trust, usage: Usage) -> Result<(), String> {
+fn check_for_usage(chain: &[Certificate], trust: &Trust, usage: Usage) -> Result<(), String> {
     let own = &chain[0];
     if own.name().is_none() {
         return Err("needs one common name, of at most 128 bytes".to_owned());
@@ -332,7 +334,7 @@ fn check(chain: &[Certificate], trust: &Trust, usage: Usage) -> Result<(), Strin
         return Err("names no host: it needs subject alternative names".to_owned());
     }
     trust
-        .verify(own, &ders(&chain[1..]))
+        .verify(own, &to_der_list(&chain[1..]))
         .map_err(|error| describe_error(&error))
 }
 
@@ -359,13 +361,14 @@ pub fn client_fault(authorities: &Path, certificate: &Path) -> Result<Option<Str
     });
     let trust = Trust::new(Some(authorities), &read(authorities)?, &provider)?;
     let chain = read(certificate)?;
-    let verified =
-        trust
-            .verifier
-            .verify_client_cert(chain[0].der(), &ders(&chain[1..]), UnixTime::now());
-    let kinds = "needs a key that is RSA of 2048 to 8192 bits, P-256, P-384 or Ed25519";
+    let verified = trust.verifier.verify_client_cert(
+        chain[0].der(),
+        &to_der_list(&chain[1..]),
+        UnixTime::now(),
+    );
+    let key_rule = "needs a key that is RSA of 2048 to 8192 bits, P-256, P-384 or Ed25519";
     Ok(match verified {
-        Ok(_) => (!keys::has_supported_key(&chain[0], &provider)).then(|| kinds.to_owned()),
+        Ok(_) => (!keys::has_supported_key(&chain[0], &provider)).then(|| key_rule.to_owned()),
         Err(error) => Some(describe_error(&error)),
     })
 }
@@ -383,7 +386,7 @@ impl Trust {
             let (roots, verifier) = (Arc::new(roots), WebPkiClientVerifier::no_client_auth());
             return Ok(Self { roots, verifier });
         };
-        for der in ders(authorities) {
+        for der in to_der_list(authorities) {
             roots.add(der).map_err(|it| FileError::new(path, it))?;
         }
         let roots = Arc::new(roots);

@@ -124,7 +124,7 @@ fn normalise_pem(bytes: &[u8]) -> String {
 
 /// Returns whether `bytes` look like DER: a sequence tag, followed by a length that takes several bytes. The first byte
 /// of such a length is at least 0x80, so it is not ASCII.
-fn is_binary(bytes: &[u8]) -> bool {
+fn looks_like_der(bytes: &[u8]) -> bool {
     matches!(bytes, [DER_SEQUENCE, 0x80..=0xff, ..])
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn certificates(
     bytes: &[u8],
 ) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let refused = |reason: &str| Err(FileError::new(path, reason));
-    if is_binary(bytes) {
+    if looks_like_der(bytes) {
         return refused(
             "it is binary, not PEM: convert it with `openssl x509 -inform der` or `openssl pkcs12 -nokeys`",
         );
@@ -162,7 +162,7 @@ pub(crate) fn certificates(
 /// Parses the first private key in the content of a PEM file.
 pub(crate) fn key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, FileError> {
     let text = normalise_pem(bytes);
-    let reason = if is_binary(bytes) {
+    let reason = if looks_like_der(bytes) {
         "it is binary, not PEM: convert it with `openssl pkey -inform der` or `openssl pkcs12 -nocerts -noenc`"
     } else if text.contains("ENCRYPTED") {
         "the key has a password: remove it with `openssl pkey`"

@@ -46,7 +46,7 @@ impl HostRule {
 
     /// Decides how to treat a request with this `Host` header. A request without the header is served.
     pub fn evaluate(&self, host: Option<&[u8]>) -> HostVerdict {
-        if (!self.refuses && !self.must_warn.load(Relaxed)) || host.is_none_or(is_local) {
+        if (!self.refuses && !self.must_warn.load(Relaxed)) || host.is_none_or(is_localhost_or_ip) {
             HostVerdict::Serve
         } else if self.refuses {
             HostVerdict::Refuse
@@ -67,7 +67,7 @@ pub fn unmapped(mut address: SocketAddr) -> SocketAddr {
 
 /// Returns whether a `Host` header names `localhost`, a subdomain of it, or an IP address. An attacker cannot change
 /// what these resolve to.
-fn is_local(host: &[u8]) -> bool {
+fn is_localhost_or_ip(host: &[u8]) -> bool {
     let host = String::from_utf8_lossy(host).to_ascii_lowercase();
     let name = match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next(),
@@ -83,15 +83,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_foreign_name_is_told_once_or_refused() {
+    fn a_foreign_host_name_warns_once_or_is_refused() {
         let rule = |refuses| HostRule::new("127.0.0.1:1".parse().unwrap(), false, refuses);
-        let (open, strict) = (rule(false), rule(true));
+        let (lenient, strict) = (rule(false), rule(true));
         for host in ["LocalHost:1", "a.localhost", "10.0.0.1:1", "[::1]:1"] {
             assert_eq!(strict.evaluate(Some(host.as_bytes())), HostVerdict::Serve);
         }
         let foreign = Some(&b"localhost.example:1"[..]);
         assert_eq!(
-            [&open, &open, &strict].map(|it| it.evaluate(foreign)),
+            [&lenient, &lenient, &strict].map(|it| it.evaluate(foreign)),
             [HostVerdict::Warn, HostVerdict::Serve, HostVerdict::Refuse]
         );
     }

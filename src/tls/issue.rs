@@ -14,7 +14,7 @@ use std::time::Duration;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// How far the start of a certificate's validity is backdated, to tolerate clock skew.
-const EARLY_SECONDS: u64 = 600;
+const BACKDATE_SECONDS: u64 = 600;
 
 /// The reason why a certificate could not be issued.
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,7 @@ pub struct IssuedCertificate {
 #[must_use]
 pub fn valid_for(time: Duration) -> RangeInclusive<u64> {
     let now = unix_seconds();
-    now.saturating_sub(EARLY_SECONDS)..=now.saturating_add(time.as_secs())
+    now.saturating_sub(BACKDATE_SECONDS)..=now.saturating_add(time.as_secs())
 }
 
 /// A certificate authority with its private key, which can issue certificates.
@@ -58,7 +58,7 @@ impl Authority {
         // The name includes the current time, so that a replacement authority has a different name from the old one.
         let name = format!("Margay authority of {}", date(unix_seconds()));
         let unit = format!("{AUTHORITY_UNIT}{cluster}");
-        let mut params = subject(CertificateParams::default(), (&name, &unit), &valid);
+        let mut params = with_subject(CertificateParams::default(), (&name, &unit), &valid);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate()?;
@@ -79,25 +79,25 @@ impl Authority {
     pub fn read(certificate: &Path, key: &Path) -> Result<Self, FileError> {
         let all = read_certificates(certificate, &files::read(certificate)?)?;
         let pair = KeyPair::try_from(&files::key(key, &files::read(key)?)?);
-        let kinds = "the key must be in PKCS#8, as `openssl pkey` writes it";
-        let pair = pair.map_err(|_| FileError::new(key, kinds))?;
-        let has_key = |it: &Certificate| {
+        let format_hint = "the key must be in PKCS#8, as `openssl pkey` writes it";
+        let pair = pair.map_err(|_| FileError::new(key, format_hint))?;
+        let matches_key = |it: &Certificate| {
             let parsed = X509Certificate::from_der(it.der());
             parsed.is_ok_and(|(_, it)| it.public_key().raw == pair.subject_public_key_info())
         };
-        let other = format!("the key does not match {}", certificate.display());
-        let own = all.into_iter().find(has_key);
-        let own = own.ok_or_else(|| FileError::new(key, other))?;
-        if let Some(lapse) = own.validity_fault() {
+        let mismatch = format!("the key does not match {}", certificate.display());
+        let matching = all.into_iter().find(matches_key);
+        let matching = matching.ok_or_else(|| FileError::new(key, mismatch))?;
+        if let Some(fault) = matching.validity_fault() {
             return Err(FileError::new(
                 certificate,
-                format!("the authority {lapse}"),
+                format!("the authority {fault}"),
             ));
         }
-        let issuer = Issuer::from_ca_cert_der(own.der(), pair);
+        let issuer = Issuer::from_ca_cert_der(matching.der(), pair);
         Ok(Self {
             issuer: issuer.map_err(|error| FileError::new(certificate, error))?,
-            certificate: own,
+            certificate: matching,
         })
     }
 
@@ -111,7 +111,7 @@ impl Authority {
     /// created in another way.
     #[must_use]
     pub fn cluster(&self) -> Option<&str> {
-        self.certificate.unit(AUTHORITY_UNIT)
+        self.certificate.unit_after(AUTHORITY_UNIT)
     }
 
     /// Issues the certificate for the node `name` of `cluster`. `hosts` are the host names and IP addresses by which
@@ -126,7 +126,7 @@ impl Authority {
         valid: RangeInclusive<u64>,
     ) -> Result<IssuedCertificate, IssueError> {
         let unit = format!("{NODE_UNIT}{cluster}");
-        self.sign(subject(
+        self.sign(with_subject(
             CertificateParams::new(hosts)?,
             (name, &unit),
             &valid,
@@ -145,7 +145,7 @@ impl Authority {
         valid: RangeInclusive<u64>,
     ) -> Result<IssuedCertificate, IssueError> {
         let params = CertificateParams::new(hosts)?;
-        self.sign(subject(params, (name, "margay-client"), &valid))
+        self.sign(with_subject(params, (name, "margay-client"), &valid))
     }
 
     /// Generates a key, and signs a certificate for it. The certificate is valid for a client. If `params` names any
@@ -165,7 +165,7 @@ impl Authority {
 }
 
 /// Sets the subject (common name and organisational unit) and the validity period in `params`.
-fn subject(
+fn with_subject(
     mut params: CertificateParams,
     (name, unit): (&str, &str),
     valid: &RangeInclusive<u64>,

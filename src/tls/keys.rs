@@ -19,8 +19,8 @@ const CURVE_KEY_START: [u8; 4] = [0x02, 1, 1, 0x04];
 pub(crate) fn has_supported_key(certificate: &Certificate, provider: &CryptoProvider) -> bool {
     X509Certificate::from_der(certificate.der()).is_ok_and(|(_, parsed)| {
         let key = parsed.public_key();
-        let mut known = provider.signature_verification_algorithms.all.iter();
-        known.any(|it| find(key.raw, &it.public_key_alg_id()).is_some())
+        let mut algorithms = provider.signature_verification_algorithms.all.iter();
+        algorithms.any(|it| find_subslice(key.raw, &it.public_key_alg_id()).is_some())
             && !matches!(key.parsed(), Ok(PublicKey::RSA(it)) if !RSA_BITS.contains(&it.key_size()))
     })
 }
@@ -28,7 +28,7 @@ pub(crate) fn has_supported_key(certificate: &Certificate, provider: &CryptoProv
 /// Returns the part of a P-256 or P-384 private key that holds its version and its secret, still DER-encoded. The
 /// secret has 32 or 48 bytes. Returns `None` if `key` has no such part.
 pub(crate) fn curve_secret<'a>(key: &'a PrivateKeyDer<'_>) -> Option<&'a [u8]> {
-    let rest = &key.secret_der()[find(key.secret_der(), &CURVE_KEY_START)?..];
+    let rest = &key.secret_der()[find_subslice(key.secret_der(), &CURVE_KEY_START)?..];
     let bytes = rest
         .get(CURVE_KEY_START.len())
         .filter(|it| matches!(it, 32 | 48))?;
@@ -47,23 +47,23 @@ pub(crate) fn with_public_key(
     certificate: &Certificate,
 ) -> Option<PrivateKeyDer<'static>> {
     let (_, parsed) = X509Certificate::from_der(certificate.der()).ok()?;
-    let bits = der_value(
+    let bit_string = der_element(
         0x03,
         &[&[0], &*parsed.public_key().subject_public_key.data].concat(),
     )?;
-    let key = der_value(0x30, &[secret, &der_value(0xa1, &bits)?].concat())?;
+    let key = der_element(0x30, &[secret, &der_element(0xa1, &bit_string)?].concat())?;
     Some(PrivateKeyDer::Sec1(key.into()))
 }
 
 /// Encodes a DER element with the given tag. A length of 128 or more is prefixed with 0x81. Returns `None` if `value`
 /// is longer than 255 bytes.
-fn der_value(tag: u8, value: &[u8]) -> Option<Vec<u8>> {
+fn der_element(tag: u8, value: &[u8]) -> Option<Vec<u8>> {
     Some(match u8::try_from(value.len()).ok()? {
         length @ ..0x80 => [&[tag, length], value].concat(),
         length => [&[tag, 0x81, length], value].concat(),
     })
 }
 
-fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
+fn find_subslice(bytes: &[u8], part: &[u8]) -> Option<usize> {
     bytes.windows(part.len()).position(|it| it == part)
 }

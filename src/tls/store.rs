@@ -38,7 +38,7 @@ struct FileState {
     /// The contents from which the current credentials were built.
     in_use: Contents,
     /// The result of the latest read of the files.
-    last: Result<Contents, FileError>,
+    last_read: Result<Contents, FileError>,
 }
 
 impl fmt::Debug for Store {
@@ -59,11 +59,11 @@ impl Store {
     pub fn open(files: Files, usage: Usage) -> Result<Self, FileError> {
         let in_use = files.read()?;
         let credentials = Credentials::new(&files, &in_use, usage)?;
-        let last = Ok(in_use.clone());
+        let last_read = Ok(in_use.clone());
         Ok(Self {
             files,
             usage,
-            file_state: Mutex::new(FileState { in_use, last }),
+            file_state: Mutex::new(FileState { in_use, last_read }),
             state: Mutex::new((Arc::new(credentials), None)),
             addresses: Mutex::default(),
         })
@@ -100,7 +100,7 @@ impl Store {
     /// Reads the files, and switches to the new credentials if the files have changed and are valid.
     pub fn reload(&self) -> ReloadResult {
         let mut file_state = lock(&self.file_state);
-        file_state.last = self.files.read();
+        file_state.last_read = self.files.read();
         self.apply_last_read(&mut file_state)
     }
 
@@ -108,20 +108,20 @@ impl Store {
     /// from the previous read, they may be in the middle of an update, and the result is `Unchanged`.
     pub fn reload_if_settled(&self) -> ReloadResult {
         let mut file_state = lock(&self.file_state);
-        let before = std::mem::replace(&mut file_state.last, self.files.read());
-        if before != file_state.last {
+        let before = std::mem::replace(&mut file_state.last_read, self.files.read());
+        if before != file_state.last_read {
             return ReloadResult::Unchanged;
         }
         self.apply_last_read(&mut file_state)
     }
 
     fn apply_last_read(&self, file_state: &mut FileState) -> ReloadResult {
-        if file_state.last.as_ref() == Ok(&file_state.in_use) {
+        if file_state.last_read.as_ref() == Ok(&file_state.in_use) {
             lock(&self.state).1 = None;
             return ReloadResult::Unchanged;
         }
-        let read = file_state.last.clone();
-        match read.and_then(|contents| Ok((self.successor(&contents)?, contents))) {
+        let read = file_state.last_read.clone();
+        match read.and_then(|contents| Ok((self.build_successor(&contents)?, contents))) {
             Ok((credentials, contents)) => {
                 file_state.in_use = contents;
                 *lock(&self.state) = (Arc::new(credentials), None);
@@ -136,12 +136,14 @@ impl Store {
 
     /// Builds new credentials from `contents`, and checks that they may replace the current ones. If they lack an
     /// authority that is trusted now, their `Credentials::epoch` is one higher.
-    fn successor(&self, contents: &Contents) -> Result<Credentials, FileError> {
+    fn build_successor(&self, contents: &Contents) -> Result<Credentials, FileError> {
         let old = self.current();
         let mut new = Credentials::new(&self.files, contents, self.usage)?;
-        let [own, other] = [&*old, &new].map(|it| it.certificate().cluster().unwrap_or_default());
-        if self.usage == Usage::Node && own != other {
-            let reason = format!("the certificate is for cluster {other}, not for {own}");
+        let [old_cluster, new_cluster] =
+            [&*old, &new].map(|it| it.certificate().cluster().unwrap_or_default());
+        if self.usage == Usage::Node && old_cluster != new_cluster {
+            let reason =
+                format!("the certificate is for cluster {new_cluster}, not for {old_cluster}");
             return Err(FileError::new(&self.files.certificate, reason));
         }
         if let Some(regression) = self.regression(old.certificate(), new.certificate()) {
@@ -161,8 +163,8 @@ impl Store {
     /// key usage for servers. Other changes, such as a different issuer, are not detected.
     fn regression(&self, old: &Certificate, new: &Certificate) -> Option<String> {
         let addresses = lock(&self.addresses).clone();
-        let named: Vec<&String> = addresses.iter().filter(|it| old.is_for(it)).collect();
-        if let Some(address) = named.iter().find(|it| !new.is_for(it)) {
+        let covered: Vec<&String> = addresses.iter().filter(|it| old.is_for(it)).collect();
+        if let Some(address) = covered.iter().find(|it| !new.is_for(it)) {
             return Some(format!("does not name the host of {address}"));
         }
         if self.usage != Usage::Server {
@@ -173,12 +175,12 @@ impl Store {
         }
         // The old certificate may match none of the addresses, for example if the server listens on 0.0.0.0. Then it is
         // unknown which name clients use, so the new certificate must keep at least one host of the old one.
-        let keeps_one = old.hosts().is_empty()
+        let keeps_a_host = old.hosts().is_empty()
             || old
                 .hosts()
                 .iter()
                 .any(|it| new.hosts().contains(it) || new.is_for(&format!("{it}:0")));
-        (named.is_empty() && !keeps_one)
+        (covered.is_empty() && !keeps_a_host)
             .then(|| format!("names none of the hosts {}", old.hosts().join(", ")))
     }
 }

@@ -30,7 +30,7 @@ pub struct Stream {
     has_received: bool,
     /// The time at which the connection was opened. `is_trusted_by` checks the validity periods of certificates against
     /// this time.
-    began: UnixTime,
+    opened_at: UnixTime,
 }
 
 impl Stream {
@@ -40,8 +40,8 @@ impl Stream {
     /// # Errors
     /// Fails if the host is neither a valid DNS name nor an IP address.
     pub fn connect(credentials: Arc<Credentials>, address: &str) -> Result<Self, Failure> {
-        let unfit = || Failure(format!("no certificate can name the host of {address}"));
-        let host = host_of(address).ok_or_else(unfit)?;
+        let invalid_host = || Failure(format!("no certificate can name the host of {address}"));
+        let host = host_of(address).ok_or_else(invalid_host)?;
         let connection = ClientConnection::new(Arc::clone(&credentials.client), host);
         Self::new(connection.map(Connection::from), credentials)
     }
@@ -67,7 +67,7 @@ impl Stream {
             connection,
             credentials,
             has_received: false,
-            began: UnixTime::now(),
+            opened_at: UnixTime::now(),
         })
     }
 
@@ -143,7 +143,7 @@ impl Stream {
     #[must_use]
     pub fn is_trusted_by(&self, credentials: &Credentials) -> bool {
         let chain = Chain {
-            presented_at: self.began,
+            presented_at: self.opened_at,
             ..Chain::of(&self.connection)
         };
         !self.is_handshaking() && credentials.trusts(&chain)

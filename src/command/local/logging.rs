@@ -49,7 +49,7 @@ struct RecordingStderr;
 
 impl Write for RecordingStderr {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        diagnosis::note_log(bytes);
+        diagnosis::record_log(bytes);
         io::stderr().write_all(bytes).map(|()| bytes.len())
     }
 

@@ -44,27 +44,27 @@ pub(crate) fn runtime_failure(error: RuntimeError) -> Failure {
             .with("call", what)
             .with("reason", source)
             .remedy("raise the limit, or grant the permission, that the reason names"),
-        RuntimeError::Executor { shard, reason } => {
+        RuntimeError::ShardThread { shard, reason } => {
             failure.with("shard", shard).with("reason", reason)
         }
         RuntimeError::Panicked { shard, message } => failure
             .with("shard", shard)
             .with("panic", message)
             .remedy("restart the node, and report this with the log above"),
-        RuntimeError::Core {
+        RuntimeError::Component {
             message,
             code: Code::DirectoryFailed,
         } => failure
             .with("reason", message)
             .remedy("check that nothing in the directory was moved, changed or deleted, and that its disk works;")
             .remedy("if there are other members, leave this node down and check them: margay status"),
-        RuntimeError::Core {
+        RuntimeError::Component {
             message,
             code: Code::HttpRefused,
         } => failure
             .with("reason", message)
             .remedy("set `http.listen` to a free port above 1023 on an address of this host, or to off"),
-        RuntimeError::Core { message, code: _ } => failure.with("reason", message),
+        RuntimeError::Component { message, code: _ } => failure.with("reason", message),
     }
 }
 

@@ -31,7 +31,7 @@ impl SettingOptions {
     pub(crate) fn layers(&self, globals: &Globals) -> Layers {
         let mut layers = base_layers(globals, self.profile.as_deref());
         for assignment in &self.set {
-            layers.add_set(assignment);
+            layers.add_assignment(assignment);
         }
         for (key, text, flag) in [
             ("data", &self.data, "--data"),

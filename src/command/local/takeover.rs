@@ -19,7 +19,7 @@ use crate::cluster::service_state::ServiceAnswer;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::Config;
-use margay_node::runtime::is_taken;
+use margay_node::runtime::is_address_in_use;
 use margay_node::runtime::service_state;
 use margay_types::GroupId;
 use std::net::SocketAddr;
@@ -67,7 +67,7 @@ impl PortConflicts {
     pub(crate) fn begin(config: &Config) -> Self {
         let awaits_import = Marker::new(&config.data, AWAITS_IMPORT_FILE);
         let first_opening = FirstOpening::load(&config.data);
-        let is_awaiting = !config.services.creates_store || !awaits_import.is_absent();
+        let is_awaiting = !config.services.creates_keyspace || !awaits_import.is_absent();
         service_state::update(|it| it.services.awaits_import = is_awaiting);
         let release = Deadline::after(RELEASE_TIMEOUT);
         let mut ports: Vec<Port> = Vec::new();
@@ -78,7 +78,7 @@ impl PortConflicts {
             );
             // `None` means that there is no file. `Some(None)` means that the file names no store yet.
             let group: Option<Option<GroupId>> = file.read().as_deref().map(parse_group);
-            while group.is_none() && is_taken(address) && release.pause(POLL_PAUSE) {}
+            while group.is_none() && is_address_in_use(address) && release.pause(POLL_PAUSE) {}
             ports.push(Port {
                 address,
                 file,
@@ -104,7 +104,7 @@ impl PortConflicts {
             if port.has_file && port.file.is_absent() {
                 port.clear();
             }
-            port.is_taken_now = is_taken(port.address);
+            port.is_taken_now = is_address_in_use(port.address);
             port.is_newly_taken |= port.is_taken_now;
             if port.is_taken_now && port.refused_group.is_none() {
                 await_import(&self.awaits_import);

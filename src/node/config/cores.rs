@@ -48,7 +48,7 @@ impl Cores {
         let mut cores = Vec::new();
         for part in text.split(',') {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
-            let (first, last) = (core(first)?, core(last)?);
+            let (first, last) = (core_number(first)?, core_number(last)?);
             if first > last {
                 return Err(format!(
                     "`{part}` is not a range: its end is below its start"
@@ -66,7 +66,7 @@ impl Cores {
     }
 }
 
-fn core(text: &str) -> Result<usize, String> {
+fn core_number(text: &str) -> Result<usize, String> {
     let number = text.trim().parse();
     number
         .ok()
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_makes_no_sense_is_refused() {
+    fn an_invalid_list_is_refused() {
         for text in [
             "",
             "5-3",

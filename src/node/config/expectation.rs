@@ -67,7 +67,7 @@ impl Expectation {
             None => (None, Severity::Warning, None),
         };
         let table = format!("expects.{}", fact.name());
-        let count_before = problems.len();
+        let problems_before = problems.len();
         let mut condition = None;
         for (Entry { key, text, .. }, source) in entries {
             let read = match key.splitn(3, '.').nth(2) {
@@ -90,7 +90,7 @@ impl Expectation {
                 problems.push(refused_value(key, source, &reason).value(text));
             }
         }
-        if severity == Severity::Off || problems.len() > count_before {
+        if severity == Severity::Off || problems.len() > problems_before {
             return None;
         }
         let Some(condition) = condition.or(old_condition) else {
@@ -113,11 +113,11 @@ impl Expectation {
     /// Returns whether `value` meets the expectation. Returns `None` if the condition is `AtLeast` or `AtMost`, and
     /// `value` cannot be converted to a number.
     pub fn is_met_by(&self, value: &str) -> Option<bool> {
-        let rank = || self.fact.form().rank(value).ok();
+        let number = || self.fact.form().to_number(value).ok();
         Some(match &self.condition {
             Condition::Is(words) => words.iter().any(|parse_choice| parse_choice == value),
-            Condition::AtLeast(bound, _) => rank()? >= *bound,
-            Condition::AtMost(bound, _) => rank()? <= *bound,
+            Condition::AtLeast(bound, _) => number()? >= *bound,
+            Condition::AtMost(bound, _) => number()? <= *bound,
         })
     }
 }
@@ -132,10 +132,10 @@ impl Condition {
     /// Parses the value `text` of the key `at_least`, `at_most` or `is`. `form` is the type of the fact's values.
     fn parse(key: &str, form: Form, text: &str) -> Result<Self, String> {
         match key {
-            "at_least" => Ok(Self::AtLeast(form.rank(text)?, text.to_owned())),
-            "at_most" => Ok(Self::AtMost(form.rank(text)?, text.to_owned())),
+            "at_least" => Ok(Self::AtLeast(form.to_number(text)?, text.to_owned())),
+            "at_most" => Ok(Self::AtMost(form.to_number(text)?, text.to_owned())),
             _ => {
-                let words = text.split('|').map(|it| parse_choice(form, it.trim()));
+                let words = text.split('|').map(|it| accepted_word(form, it.trim()));
                 words.collect::<Result<_, _>>().map(Self::Is)
             }
         }
@@ -143,7 +143,7 @@ impl Condition {
 }
 
 /// Checks one of the `|`-separated words of an `is` condition against `form`, and returns the word if it is valid.
-fn parse_choice(form: Form, text: &str) -> Result<String, String> {
+fn accepted_word(form: Form, text: &str) -> Result<String, String> {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
     match form {
         Form::Choice(words) if words.contains(&text) => Ok(text.to_owned()),

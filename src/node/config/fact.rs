@@ -86,12 +86,12 @@ facts! {
 impl Fact {
     /// Returns whether the fact concerns the disk of the data directory. The table above must list these facts last,
     /// starting with `FileSystem`.
-    pub fn is_of_disk(self) -> bool {
+    pub fn concerns_disk(self) -> bool {
         self >= Self::FileSystem
     }
 
     /// Returns whether determining the fact requires test writes to the disk.
-    pub fn is_probed(self) -> bool {
+    pub fn needs_test_writes(self) -> bool {
         matches!(
             self,
             Self::DirectIo | Self::Persistent | Self::Durable | Self::SyncWrite
@@ -101,20 +101,20 @@ impl Fact {
 
 impl Form {
     /// Converts a value of this form to a number, so that it can be compared with a bound.
-    pub(super) fn rank(self, text: &str) -> Result<u64, String> {
-        let ranked = match self {
+    pub(super) fn to_number(self, text: &str) -> Result<u64, String> {
+        let converted = match self {
             Self::Choice(_) | Self::Name => Err("this fact is not a number: use `is`"),
             Self::Count | Self::Bytes if text == "unlimited" => Ok(u64::MAX),
             Self::Count => text.parse().map_err(|_| "it must be a whole number"),
             Self::Bytes => return size(text),
-            Self::Version => rank_version(text).ok_or("it must be a version, such as \"6.1\""),
+            Self::Version => version_to_number(text).ok_or("it must be a version, such as \"6.1\""),
         };
-        ranked.map_err(str::to_owned)
+        converted.map_err(str::to_owned)
     }
 }
 
 /// Converts a version such as `6.1` or `6.12.9-200.fc41` to a number that sorts by major, minor and patch version.
-fn rank_version(text: &str) -> Option<u64> {
+fn version_to_number(text: &str) -> Option<u64> {
     let numbers = text
         .split(|it: char| !it.is_ascii_digit() && it != '.')
         .next()?;
@@ -140,10 +140,10 @@ mod tests {
         ];
         assert!(
             ascending
-                .map(|it| rank_version(it).unwrap())
+                .map(|it| version_to_number(it).unwrap())
                 .is_sorted_by(|a, b| a < b)
         );
-        assert_eq!(rank_version("six"), None);
+        assert_eq!(version_to_number("six"), None);
     }
 
     #[test]

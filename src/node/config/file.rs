@@ -42,21 +42,21 @@ pub(super) fn entries(
         problems,
     };
     let (table, errors) = DeTable::parse_recoverable(toml);
-    let mut broken = Vec::new();
+    let mut error_lines = Vec::new();
     for error in errors {
         let line = line(toml, error.span().map_or(0, |span| span.start));
         // The parser may report several errors for one mistake.
-        if broken.last() != Some(&line) {
+        if error_lines.last() != Some(&line) {
             let text = toml.lines().nth(line - 1).unwrap_or_default();
             let reason = pasting_mistake(text).unwrap_or_else(|| error.message().to_owned());
-            reader.refuse(line, reason);
-            broken.push(line);
+            reader.report_malformed(line, reason);
+            error_lines.push(line);
         }
     }
     reader.table("", table.get_ref());
     // Drop the entries of lines with syntax errors, because the parser has only guessed their values.
     let mut entries = reader.entries;
-    entries.retain(|entry| !broken.contains(&entry.line));
+    entries.retain(|entry| !error_lines.contains(&entry.line));
     entries
 }
 
@@ -127,23 +127,23 @@ impl Reader<'_> {
             DeValue::Boolean(flag) => flag.to_string(),
             DeValue::Datetime(time) => time.to_string(),
             other @ (DeValue::Integer(_) | DeValue::Float(_) | DeValue::Array(_)) => {
-                let form = if other.is_array() {
+                let hint = if other.is_array() {
                     r#": write a list as one string, "a,b""#
                 } else {
                     ""
                 };
                 let reason = format!(
-                    "`{key}` cannot be a value of type {}{form}",
+                    "`{key}` cannot be a value of type {}{hint}",
                     other.type_str()
                 );
-                return self.refuse(line, reason);
+                return self.report_malformed(line, reason);
             }
         };
         self.entries.push(Entry { key, text, line });
     }
 
     /// Reports that the file is malformed at `line`.
-    fn refuse(&mut self, line: usize, reason: String) {
+    fn report_malformed(&mut self, line: usize, reason: String) {
         let subject = Subject::File(self.name.to_owned());
         let problem = Problem::new(Code::FileMalformed, subject)
             .source((self.source_at)(line))
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn nested_and_dotted_keys_are_one_and_know_their_lines() {
+    fn nested_keys_become_dotted_keys_with_line_numbers() {
         let toml = "listen = \"0.0.0.0:1\"\n\n[log]\nspares = 3\nsegment_bytes = \"8MiB\"\n";
         let (entries, problems) = read(toml);
         let found: Vec<(&str, &str, usize)> = entries
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_toml_or_no_value_of_a_setting_is_refused_with_its_line() {
+    fn bad_syntax_and_unsupported_types_are_refused_with_their_line() {
         for toml in [
             "a = 1\nb = ",
             "a = 1\nb = [1]",
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_what_pasting_has_left_in_the_line() {
+    fn the_error_names_the_pasting_mistake() {
         for (toml, cause) in [
             ("a =\u{a0}1", "no-break space (U+00A0) in column 4"),
             ("\u{a0}\u{a0}a = 1", "no-break space"),
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn all_broken_lines_are_told_and_the_good_ones_are_read() {
+    fn all_broken_lines_are_reported_and_the_good_ones_are_read() {
         let (entries, problems) = read("a = \nb = 2\nc = [1]\nd = 4\ne 5\n");
         let lines = problems.iter().map(|problem| {
             let source_at = problem.source.as_ref().and_then(Source::line);

@@ -104,7 +104,7 @@ impl Layers {
     }
 
     /// Adds the setting from one `--set KEY=VALUE`.
-    pub fn add_set(&mut self, assignment: &str) {
+    pub fn add_assignment(&mut self, assignment: &str) {
         let source = Source::Flag("--set".to_owned());
         match assignment.split_once('=') {
             Some((key, text)) => self.add(key.trim(), text.trim().to_owned(), source),
@@ -161,12 +161,12 @@ impl Layers {
         parse: fn(&Setting, &str) -> Result<T, String>,
         problems: &mut Vec<Problem>,
     ) -> Option<T> {
-        let Some(all) = self.values.get(setting.key) else {
+        let Some(sourced_values) = self.values.get(setting.key) else {
             problems.push(missing_value(setting));
             return None;
         };
         let mut value = None;
-        for sourced in all {
+        for sourced in sourced_values {
             match parse(setting, &sourced.text) {
                 Ok(parsed) => value = Some(parsed),
                 Err(reason) => problems.push(
@@ -190,8 +190,8 @@ impl Layers {
 
     /// Adds a value for a known setting. It overrides the earlier values.
     fn put(&mut self, setting: &Setting, text: String, source: Source) {
-        let all = self.values.entry(setting.key).or_default();
-        all.push(SourcedValue { text, source });
+        let sourced_values = self.values.entry(setting.key).or_default();
+        sourced_values.push(SourcedValue { text, source });
     }
 }
 
@@ -232,14 +232,14 @@ fn non_utf8_value(setting: &Setting, value: &OsStr, source: Source) -> Problem {
 
 /// Returns a problem if the unknown variable `name` looks like a misspelling of one of Margay's variables.
 fn misspelled_variable(name: &str, source: Source) -> Option<Problem> {
-    let meant = SETTINGS
+    let intended = SETTINGS
         .iter()
         .map(|setting| setting.variable())
         .find(|variable| strsim::levenshtein(name, variable) <= VARIABLE_TYPO_DISTANCE_MAX)?;
     let subject = Subject::Setting(name.to_owned());
     let problem = Problem::new(Code::UnknownSetting, subject)
         .source(source)
-        .nearest_or(Some(&meant), "");
+        .suggest_or_remedy(Some(&intended), "");
     Some(problem)
 }
 
@@ -257,14 +257,14 @@ mod tests {
         let mut layers = Layers::new();
         assert_eq!(layers.get("log.spares"), Some(("2", &Source::Default)));
         layers.add_environment(variable("MARGAY_LOG_SPARES", "3"));
-        layers.add_set("log.spares = 4");
+        layers.add_assignment("log.spares = 4");
         let flag = Source::Flag("--set".to_owned());
         assert_eq!(layers.get("log.spares"), Some(("4", &flag)));
         assert_eq!(layers.problems(), []);
     }
 
     #[test]
-    fn a_variable_that_is_almost_ours_is_refused_and_a_foreign_one_left_alone() {
+    fn a_misspelled_variable_is_refused_and_an_unrelated_one_ignored() {
         let mut layers = Layers::new();
         layers.add_environment(variable("MARGAY_SERVICE_HOST", "10.0.0.1"));
         assert_eq!(layers.problems(), []);
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_that_is_no_text_is_refused() {
+    fn a_variable_that_is_not_utf8_is_refused() {
         let mut layers = Layers::new();
         let value = OsString::from_vec(b"/data/\xff".to_vec());
         layers.add_environment([("MARGAY_DATA".into(), value)]);
@@ -284,7 +284,7 @@ mod tests {
     #[test]
     fn an_assignment_without_a_value_is_refused() {
         let mut layers = Layers::new();
-        layers.add_set("listen");
+        layers.add_assignment("listen");
         assert_eq!(layers.problems()[0].code, Code::ValueRefused);
     }
 }

@@ -47,7 +47,7 @@ pub use layers::Layers;
 pub use problem::{Problem, Problems, Subject};
 pub use profile::Profile;
 pub use security::{HttpTls, MODE_WARNING, SecurityConfig, SecurityMode};
-pub use services::{DoorConfig, FoundingConfig, ServicesConfig};
+pub use services::{FoundingConfig, ProxyConfig, ServicesConfig};
 pub use setting::{Range, Restart, SETTINGS, Setting};
 pub use source::Source;
 
@@ -140,11 +140,11 @@ impl Config {
     /// Returns all problems that were found in any source, sorted by location.
     pub fn new(layers: &Layers) -> Result<Self, Problems> {
         let mut problems = layers.problems();
-        let is_unread = problems
+        let has_unread_file = problems
             .iter()
             .any(|problem| matches!(problem.code, Code::FileUnreadable | Code::FileMalformed));
         let config = Self::read(layers, &mut problems);
-        if is_unread {
+        if has_unread_file {
             // A setting that seems to be missing may be in the part of a file that could not be read.
             problems.retain(|problem| problem.code != Code::ValueMissing);
         }
@@ -205,7 +205,7 @@ impl Config {
         let refuses_other_hosts =
             layers.value(&setting::HTTP_HOSTS, security::parse_local_only, problems);
         Some(Self {
-            lacks_security_mode: security::lacks_mode(layers),
+            lacks_security_mode: security::has_cert_without_mode(layers),
             security,
             services,
             memory_limit_bytes: memory_limit_bytes?,
@@ -234,9 +234,9 @@ impl Config {
 
 /// Returns the keys and unparsed values of the settings that affect performance.
 fn tuning(layers: &Layers) -> Vec<(String, String)> {
-    let subjects = ["shards.", "io.", "disk.", "log.", "memory.", "election."];
+    let prefixes = ["shards.", "io.", "disk.", "log.", "memory.", "election."];
     let keys = SETTINGS.iter().map(|it| it.key);
-    keys.filter(|key| subjects.iter().any(|it| key.starts_with(it)))
+    keys.filter(|key| prefixes.iter().any(|it| key.starts_with(it)))
         .filter_map(|key| Some((key.to_owned(), layers.get(key)?.0.trim().to_owned())))
         .collect()
 }
@@ -249,27 +249,29 @@ fn port_conflict(
     http: Option<SocketAddr>,
     services: &ServicesConfig,
 ) -> Option<Problem> {
-    let own = [
+    let node_addresses = [
         (setting::LISTEN.key, listen),
         (setting::HTTP_LISTEN.key, http),
     ];
-    let own = own.into_iter().filter_map(|(key, it)| Some((key, it?)));
-    let doors = services
-        .doors()
+    let node_addresses = node_addresses
+        .into_iter()
+        .filter_map(|(key, it)| Some((key, it?)));
+    let proxy_addresses = services
+        .proxies()
         .flat_map(|(key, door)| door.listen.iter().map(move |it| (key, *it)));
-    let all: Vec<(&str, SocketAddr)> = own.chain(doors).collect();
-    let is_shared = |one: SocketAddr, other: SocketAddr| {
-        let is_any = one.ip().is_unspecified() || other.ip().is_unspecified();
-        one.port() == other.port() && (is_any || one.ip() == other.ip())
+    let all: Vec<(&str, SocketAddr)> = node_addresses.chain(proxy_addresses).collect();
+    let in_conflict = |one: SocketAddr, other: SocketAddr| {
+        let has_wildcard = one.ip().is_unspecified() || other.ip().is_unspecified();
+        one.port() == other.port() && (has_wildcard || one.ip() == other.ip())
     };
-    let (key, rival) = all.iter().enumerate().find_map(|(at, (key, address))| {
-        let (rival, _) = all[..at].iter().find(|it| is_shared(it.1, *address))?;
-        Some((*key, rival))
+    let (key, earlier_key) = all.iter().enumerate().find_map(|(at, (key, address))| {
+        let (earlier_key, _) = all[..at].iter().find(|it| in_conflict(it.1, *address))?;
+        Some((*key, earlier_key))
     })?;
     let (text, source) = layers.get(key)?;
     let problem = Problem::new(Code::ValueRefused, Subject::Setting(key.to_owned()));
     let problem = problem.value(text).source(source.clone());
-    Some(problem.reason(format!("`{rival}` has this port")))
+    Some(problem.reason(format!("`{earlier_key}` has this port")))
 }
 
 #[cfg(test)]
@@ -279,18 +281,18 @@ mod tests {
     #[test]
     fn the_defaults_and_a_directory_make_a_configuration() {
         let mut layers = Layers::new();
-        layers.add_set("data=/data/n1");
+        layers.add_assignment("data=/data/n1");
         let config = Config::new(&layers).expect("nothing is wrong");
         assert_eq!(config.data, PathBuf::from("/data/n1"));
         assert_eq!(config.cores, Cores::Auto);
     }
 
     #[test]
-    fn the_http_port_is_off_or_a_whole_address_of_its_own() {
+    fn http_listen_is_off_or_a_full_address_without_conflict() {
         let read = |text: &str| {
             let mut layers = Layers::new();
-            layers.add_set("data=/data/n1");
-            layers.add_set(&format!("http.listen={text}"));
+            layers.add_assignment("data=/data/n1");
+            layers.add_assignment(&format!("http.listen={text}"));
             Config::new(&layers).ok().map(|config| config.http_listen)
         };
         assert_eq!(read("off"), Some(None));
@@ -316,7 +318,7 @@ mod tests {
             "spare=3",
             "log.segment_bytes",
         ] {
-            layers.add_set(assignment);
+            layers.add_assignment(assignment);
         }
         let problems = Config::new(&layers).expect_err("four things are wrong, one is missing");
         let codes: Vec<Code> = problems.all().iter().map(|problem| problem.code).collect();
@@ -327,10 +329,10 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_another_stands_above_must_make_sense_all_the_same() {
+    fn an_overridden_value_must_still_be_valid() {
         let mut layers = Layers::new();
         for assignment in ["data=/data/n1", "log.spares=1", "log.spares=2"] {
-            layers.add_set(assignment);
+            layers.add_assignment(assignment);
         }
         let problems = Config::new(&layers).expect_err("the first of them is out of range");
         assert_eq!(problems.all().len(), 1);

@@ -2,10 +2,10 @@
 
 use strsim::levenshtein;
 
-/// Returns the name in `names` that is most similar to the unknown name `wrong`. Returns `None` if even that name
+/// Returns the name in `names` that is most similar to the unknown name `unknown`. Returns `None` if even that name
 /// differs in more than about a third of its letters.
 pub(super) fn nearest<'a>(
-    wrong: &str,
+    unknown: &str,
     names: impl IntoIterator<Item = &'a str>,
 ) -> Option<&'a str> {
     names
@@ -13,15 +13,19 @@ pub(super) fn nearest<'a>(
         .map(|name| {
             // Two names can have the same last part, like `etcd.listen` and `http.listen`. The distance to the whole
             // name breaks such ties.
-            let whole = levenshtein(wrong, name);
-            (whole.min(distance_to_key(wrong, name)), whole, name)
+            let full_distance = levenshtein(unknown, name);
+            (
+                full_distance.min(distance_to_key(unknown, name)),
+                full_distance,
+                name,
+            )
         })
         .min()
         .filter(|(distance, _, name)| *distance <= 1.max(name.len() / 3))
         .map(|(.., name)| name)
 }
 
-/// Returns the edit distance between `wrong` and the `key` part of `name`, which has the form `table.key`. This
+/// Returns the edit distance between `unknown` and the `key` part of `name`, which has the form `table.key`. This
 /// recognises a key that was written without its table.
 ///
 /// Returns 0 for three other common mistakes. With the name `log.spares`, these are:
@@ -29,13 +33,15 @@ pub(super) fn nearest<'a>(
 /// * the table alone: `log`;
 /// * an extra table in front: `margay.log.spares`;
 /// * a difference only in case: `LOG.SPARES`.
-fn distance_to_key(wrong: &str, name: &str) -> usize {
+fn distance_to_key(unknown: &str, name: &str) -> usize {
     let (table, key) = name.rsplit_once('.').unwrap_or((name, name));
-    let has_extra_table = wrong.split_once('.').is_some_and(|(_, rest)| rest == name);
-    if wrong == table || has_extra_table || wrong.eq_ignore_ascii_case(name) {
+    let has_extra_table = unknown
+        .split_once('.')
+        .is_some_and(|(_, rest)| rest == name);
+    if unknown == table || has_extra_table || unknown.eq_ignore_ascii_case(name) {
         return 0;
     }
-    levenshtein(wrong, key)
+    levenshtein(unknown, key)
 }
 
 #[cfg(test)]
@@ -45,7 +51,7 @@ mod tests {
     const NAMES: [&str; 3] = ["listen", "log.spares", "log.segment_bytes"];
 
     #[test]
-    fn a_slip_of_the_finger_finds_the_name_that_was_meant() {
+    fn a_typo_finds_the_intended_name() {
         assert_eq!(nearest("lisen", NAMES), Some("listen"));
         assert_eq!(nearest("logs.spare", NAMES), Some("log.spares"));
         assert_eq!(nearest("segment_bytes", NAMES), Some("log.segment_bytes"));
@@ -54,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn what_resembles_nothing_gets_no_advice() {
+    fn an_extra_table_or_other_case_matches_but_an_unrelated_name_does_not() {
         assert_eq!(nearest("margay.log.spares", NAMES), Some("log.spares"));
         assert_eq!(nearest("LISTEN", NAMES), Some("listen"));
         assert_eq!(nearest("quorum", NAMES), None);

@@ -86,7 +86,7 @@ impl Problem {
     pub(super) fn unknown_key(key: &str, part: &str, names: &[&str]) -> Self {
         let remedy = format!("it is one of: {}", names.join(", "));
         Self::new(Code::UnknownSetting, Subject::Setting(key.to_owned()))
-            .nearest_or(nearest(part, names.iter().copied()), remedy)
+            .suggest_or_remedy(nearest(part, names.iter().copied()), remedy)
     }
 
     pub(super) fn value(mut self, value: &str) -> Self {
@@ -110,7 +110,7 @@ impl Problem {
     }
 
     /// Adds `nearest` as the suggested name, or adds `remedy` if there is no suggestion.
-    pub(super) fn nearest_or(self, nearest: Option<&str>, remedy: impl Display) -> Self {
+    pub(super) fn suggest_or_remedy(self, nearest: Option<&str>, remedy: impl Display) -> Self {
         match nearest {
             Some(nearest) => Self {
                 nearest: Some(nearest.to_owned()),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn problems_stand_in_the_order_of_their_places_and_what_is_missing_comes_last() {
+    fn problems_are_sorted_by_location_with_missing_values_last() {
         let missing = Problem::new(Code::ValueMissing, Subject::Setting("data".to_owned()));
         let flag = unknown(1).source(Source::Flag("--set".to_owned()));
         let found = vec![missing.clone(), flag.clone(), unknown(10), unknown(9)];
@@ -221,12 +221,12 @@ mod tests {
             .without_missing()
             .expect("three do not only lack a value");
         assert_eq!(rest.all().len(), 3);
-        let alone = Problems::sorted(vec![missing]).expect("there is one");
-        assert_eq!(alone.without_missing(), None);
+        let only_missing = Problems::sorted(vec![missing]).expect("there is one");
+        assert_eq!(only_missing.without_missing(), None);
     }
 
     #[test]
-    fn a_failure_tells_the_first_problem_and_counts_the_others() {
+    fn a_failure_reports_the_first_problem_and_counts_the_others() {
         let two = Problems::sorted(vec![unknown(2), unknown(1)]).expect("there are some");
         let text = Failure::from(two).to_string();
         assert!(text.contains("k1") && !text.contains("k2"), "{text}");

@@ -78,7 +78,7 @@ impl Profile {
 
     /// Returns whether `name` refers to an existing file, and not to an embedded profile.
     pub fn is_file(name: &str) -> bool {
-        embedded(name).is_none() && Path::new(name).exists()
+        embedded_toml(name).is_none() && Path::new(name).exists()
     }
 
     /// Reads a profile and the profiles that it extends. `name` is the name of an embedded profile, or the path of a
@@ -93,14 +93,14 @@ impl Profile {
             read_extends_chain(Self::BASE, problems),
         ];
         for entries in files.into_iter().flatten().rev() {
-            profile.add(entries, problems);
+            profile.merge_file(entries, problems);
         }
         profile
     }
 
     /// Merges the entries of one file into the profile. They override those of the files that were added before.
-    fn add(&mut self, entries: Vec<(Entry, Source)>, problems: &mut Vec<Problem>) {
-        let mut expected: BTreeMap<Fact, Vec<_>> = BTreeMap::new();
+    fn merge_file(&mut self, entries: Vec<(Entry, Source)>, problems: &mut Vec<Problem>) {
+        let mut entries_by_fact: BTreeMap<Fact, Vec<_>> = BTreeMap::new();
         for (entry, source) in entries {
             match entry.key.split_once('.') {
                 Some(("node", key)) => {
@@ -110,7 +110,10 @@ impl Profile {
                 Some(("expects", key)) => {
                     let name = key.split_once('.').map_or(key, |(name, _)| name);
                     match Fact::ALL.iter().find(|fact| fact.name() == name) {
-                        Some(fact) => expected.entry(*fact).or_default().push((entry, source)),
+                        Some(fact) => entries_by_fact
+                            .entry(*fact)
+                            .or_default()
+                            .push((entry, source)),
                         None => problems.push(unknown_fact(&entry.key, name).source(source)),
                     }
                 }
@@ -124,7 +127,7 @@ impl Profile {
                 Some(_) | None => problems.push(misplaced_key(&entry.key).source(source)),
             }
         }
-        for (fact, entries) in expected {
+        for (fact, entries) in entries_by_fact {
             let inherited = self.expects.remove(&fact);
             let read = Expectation::read(fact, &entries, inherited, problems);
             self.expects.extend(read.map(|it| (fact, it)));
@@ -138,12 +141,12 @@ fn read_extends_chain(name: &str, problems: &mut Vec<Problem>) -> Vec<Vec<(Entry
     let mut files = Vec::new();
     let mut seen = Vec::new();
     let mut next = Some((name.to_owned(), None));
-    while let Some((name, named_at)) = next.take() {
+    while let Some((name, extends_source)) = next.take() {
         let toml = match read_toml(&name, &mut seen) {
             Ok(toml) => toml,
             Err(problem) => {
                 problems.push(Problem {
-                    source: named_at,
+                    source: extends_source,
                     ..*problem
                 });
                 break;
@@ -170,7 +173,7 @@ fn read_extends_chain(name: &str, problems: &mut Vec<Problem>) -> Vec<Vec<(Entry
     files
 }
 
-fn embedded(name: &str) -> Option<&'static str> {
+fn embedded_toml(name: &str) -> Option<&'static str> {
     PROFILES
         .iter()
         .find(|(known, _)| *known == name)
@@ -179,7 +182,7 @@ fn embedded(name: &str) -> Option<&'static str> {
 
 /// Returns the TOML text of a profile. `seen` collects the files of the `extends` chain so far, to detect a cycle.
 fn read_toml(name: &str, seen: &mut Vec<PathBuf>) -> Result<String, Box<Problem>> {
-    if let Some(toml) = embedded(name) {
+    if let Some(toml) = embedded_toml(name) {
         return Ok(toml.to_owned());
     }
     if !Path::new(name).exists() {
@@ -199,7 +202,7 @@ fn read_toml(name: &str, seen: &mut Vec<PathBuf>) -> Result<String, Box<Problem>
 /// Resolves `parent`, the value of `extends` in the profile `child`. A relative path starts at the folder of `child`,
 /// so that the result does not depend on the working directory.
 fn resolve_parent(child: &str, parent: &str) -> String {
-    if parent.is_empty() || embedded(parent).is_some() {
+    if parent.is_empty() || embedded_toml(parent).is_some() {
         return parent.to_owned();
     }
     Path::new(child)
@@ -215,10 +218,10 @@ fn unknown_fact(key: &str, name: &str) -> Problem {
 
 /// Returns the problem for a key that is outside the tables `node`, `expects` and `proof`.
 fn misplaced_key(key: &str) -> Problem {
-    let first = key.split_once('.').map_or(key, |(first, _)| first);
-    let meant = nearest(first, [EXTENDS, "node", "expects", "proof"]).filter(|it| *it != first);
+    let table = key.split_once('.').map_or(key, |(table, _)| table);
+    let intended = nearest(table, [EXTENDS, "node", "expects", "proof"]).filter(|it| *it != table);
     Problem::new(Code::UnknownSetting, Subject::Setting(key.to_owned()))
-        .nearest_or(meant, "put settings of a profile below [node]")
+        .suggest_or_remedy(intended, "put settings of a profile below [node]")
 }
 
 /// Returns the problem for a file that could not be read.
@@ -237,9 +240,11 @@ fn unknown_profile(name: &str) -> Problem {
     let remedy = format!("give a file, or one of: {}", names.join(", "));
     // `resolve_parent` treats a misspelt profile name as a file, and may prepend a folder. Ignore that folder when
     // looking for a similar name.
-    let last = name.rsplit_once('/').map_or(name, |(_, last)| last);
+    let file_name = name
+        .rsplit_once('/')
+        .map_or(name, |(_, file_name)| file_name);
     Problem::new(Code::UnknownProfile, Subject::Profile(name.to_owned()))
-        .nearest_or(nearest(last, names), remedy)
+        .suggest_or_remedy(nearest(file_name, names), remedy)
 }
 
 #[cfg(test)]
@@ -248,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn profiles_of_the_binary_hold_settings_that_exist() {
+    fn embedded_profiles_are_valid() {
         for (name, _) in PROFILES {
             let mut problems = Vec::new();
             let profile = Profile::read(name, &mut problems);
@@ -266,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_profile_that_does_not_exist_is_named_with_the_one_that_was_meant() {
+    fn an_unknown_profile_gets_a_suggestion() {
         let mut problems = Vec::new();
         assert_eq!(Profile::read("labtop", &mut problems).settings, []);
         let [problem] = &problems[..] else {

@@ -118,18 +118,21 @@ impl SecurityConfig {
             read_required(&setting::SECURITY_CA),
             read_required(&setting::SECURITY_CERT),
         );
-        let (key, names) = (
+        let (key, admin_names) = (
             read_required(&setting::SECURITY_KEY),
             read_required(&setting::SECURITY_ADMIN),
         );
-        let names = names?;
-        let names = names.split(',').map(str::trim).filter(|it| !it.is_empty());
+        let admin_names = admin_names?;
+        let admin_names = admin_names
+            .split(',')
+            .map(str::trim)
+            .filter(|it| !it.is_empty());
         Some(Self {
             mode: mode?,
             authorities: authorities?.into(),
             certificate: certificate?.into(),
             key: key?.into(),
-            administrators: names.map(str::to_owned).collect(),
+            administrators: admin_names.map(str::to_owned).collect(),
             http: http?,
         })
     }
@@ -140,7 +143,7 @@ pub const MODE_WARNING: &str = "`security.cert` is set and `security.mode` is no
                               everything: set it to required or mixed, or write out off";
 
 /// Returns whether `security.cert` is set, while `security.mode` has only its default value.
-pub(super) fn lacks_mode(layers: &Layers) -> bool {
+pub(super) fn has_cert_without_mode(layers: &Layers) -> bool {
     let is_default = |it: &Setting| {
         layers
             .get(it.key)

@@ -31,7 +31,7 @@ pub struct FoundingConfig {
 /// if the proxy's `listen` setting is not `off`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct DoorConfig {
+pub struct ProxyConfig {
     /// The addresses on which the proxy listens.
     pub listen: Vec<SocketAddr>,
     /// Additional command line arguments for the proxy, split as a shell would split them.
@@ -45,42 +45,42 @@ pub struct ServicesConfig {
     /// `cluster.*`: the settings for founding a cluster, if `cluster.nodes` is set.
     pub founding: Option<FoundingConfig>,
     /// `etcd.listen` and `etcd.options`: the settings of the door (the etcd proxy), if the node runs one.
-    pub etcd: Option<DoorConfig>,
+    pub etcd: Option<ProxyConfig>,
     /// `etcd.create`: whether founding the cluster also creates the keyspace (named data set) that the door serves.
-    pub creates_store: bool,
+    pub creates_keyspace: bool,
     /// `gateway.*`: the settings of the gateway (the JSON proxy), if the node runs one.
-    pub gateway: Option<DoorConfig>,
+    pub gateway: Option<ProxyConfig>,
 }
 
 impl ServicesConfig {
     /// Parses the settings, and adds errors to `problems`. A service is left out if one of its settings has no valid
     /// value.
     pub(super) fn read(layers: &Layers, problems: &mut Vec<Problem>) -> Self {
-        let mut door = |listen: &Setting, options: &Setting| {
-            let listen = layers.value(listen, addresses, problems);
+        let mut proxy = |listen: &Setting, options: &Setting| {
+            let listen = layers.value(listen, parse_addresses, problems);
             let options = layers.value(options, split_words, problems);
-            Some(DoorConfig {
+            Some(ProxyConfig {
                 listen: listen.filter(|it| !it.is_empty())?,
                 options: options?,
             })
         };
         Self {
-            etcd: door(&setting::ETCD_LISTEN, &setting::ETCD_OPTIONS),
-            gateway: door(&setting::GATEWAY_LISTEN, &setting::GATEWAY_OPTIONS),
-            creates_store: layers.value(&setting::ETCD_CREATE, value::boolean, problems)
+            etcd: proxy(&setting::ETCD_LISTEN, &setting::ETCD_OPTIONS),
+            gateway: proxy(&setting::GATEWAY_LISTEN, &setting::GATEWAY_OPTIONS),
+            creates_keyspace: layers.value(&setting::ETCD_CREATE, value::boolean, problems)
                 == Some(true),
             founding: FoundingConfig::read(layers, problems),
         }
     }
 
     /// Returns the enabled proxies (door and gateway), each with the key of its `listen` setting.
-    pub fn doors(&self) -> impl Iterator<Item = (&'static str, &DoorConfig)> {
+    pub fn proxies(&self) -> impl Iterator<Item = (&'static str, &ProxyConfig)> {
         let both = [
             (setting::ETCD_LISTEN.key, &self.etcd),
             (setting::GATEWAY_LISTEN.key, &self.gateway),
         ];
         both.into_iter()
-            .filter_map(|(key, door)| Some((key, door.as_ref()?)))
+            .filter_map(|(key, proxy)| Some((key, proxy.as_ref()?)))
     }
 }
 
@@ -131,10 +131,10 @@ fn nodes(_: &Setting, text: &str) -> Result<Vec<String>, String> {
 }
 
 fn parse_timestamp(_: &Setting, text: &str) -> Result<Option<u64>, String> {
-    let form = "it must be a time with Z or an offset like +01:00, such as 2027-01-05T12:00:00Z; \
+    let message = "it must be a time with Z or an offset like +01:00, such as 2027-01-05T12:00:00Z; \
                 `date -u -d '1 hour' +%FT%TZ` prints one";
     non_empty(text)
-        .map(|it| unix_seconds(it).ok_or_else(|| form.to_owned()))
+        .map(|it| unix_seconds(it).ok_or_else(|| message.to_owned()))
         .transpose()
 }
 
@@ -154,7 +154,7 @@ fn unix_seconds(text: &str) -> Option<u64> {
 }
 
 /// Parses a comma-separated list of socket addresses. Returns an empty list for `off`.
-fn addresses(_: &Setting, text: &str) -> Result<Vec<SocketAddr>, String> {
+fn parse_addresses(_: &Setting, text: &str) -> Result<Vec<SocketAddr>, String> {
     if text.trim() == "off" {
         return Ok(Vec::new());
     }
@@ -182,12 +182,12 @@ mod tests {
 
     fn read(assignments: &[&str]) -> (ServicesConfig, usize) {
         let (mut layers, mut problems) = (Layers::new(), Vec::new());
-        assignments.iter().for_each(|it| layers.add_set(it));
+        assignments.iter().for_each(|it| layers.add_assignment(it));
         (ServicesConfig::read(&layers, &mut problems), problems.len())
     }
 
     #[test]
-    fn a_list_is_the_same_however_it_is_spelt() {
+    fn node_lists_are_normalised() {
         let until = "cluster.found_until=1970-01-01T00:01:00Z";
         let [one, other] = ["cluster.nodes=a, b:7400", "cluster.nodes=a:7400,b"].map(|nodes| {
             read(&["cluster.name=prod", nodes, until])
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_incomplete_or_malformed_is_refused() {
+    fn incomplete_or_malformed_settings_are_refused() {
         assert_eq!(read(&["cluster.found_until="]).1, 0);
         for wrong in [
             "cluster.nodes=a",

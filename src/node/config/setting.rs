@@ -42,16 +42,16 @@ impl Range {
 
     /// Formats the minimum and the maximum. Sizes include their unit.
     #[must_use]
-    pub fn bound_texts(self) -> [String; 2] {
+    pub fn format_bounds(self) -> [String; 2] {
         match self {
             Self::Count(min, max) => [min, max].map(|count| count.to_string()),
-            Self::Bytes(min, max) => [min, max].map(size_text),
+            Self::Bytes(min, max) => [min, max].map(format_size),
         }
     }
 }
 
 /// Formats a size in the largest unit that divides it.
-fn size_text(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     let unit = UNITS
         .iter()
         .find(|(_, factor)| bytes.is_multiple_of(*factor));
@@ -62,7 +62,7 @@ fn size_text(bytes: u64) -> String {
 /// Formats the range as in `4MiB..1GiB`.
 impl fmt::Display for Range {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.bound_texts().join(".."))
+        formatter.write_str(&self.format_bounds().join(".."))
     }
 }
 
@@ -86,7 +86,7 @@ pub struct Setting {
     /// `address:port`.
     pub unit: &'static str,
     /// A description for operators: what the setting does, and what changing it costs.
-    pub consequence: &'static str,
+    pub description: &'static str,
     /// Whether a change needs a restart.
     pub restart: Restart,
 }
@@ -123,7 +123,7 @@ pub(super) const DATA: Setting = Setting {
     default: None,
     range: None,
     unit: "directory",
-    consequence: "the directory with all data of the node; a disk of its own keeps \
+    description: "the directory with all data of the node; a disk of its own keeps \
                   the writes of other programs from slowing down the log",
     restart: Restart::Needed,
 };
@@ -133,7 +133,7 @@ pub(super) const LISTEN: Setting = Setting {
     default: Some("[::]:7400"),
     range: None,
     unit: "address:port",
-    consequence: "the address for clients, other nodes and operators; the cluster keeps the address that the \
+    description: "the address for clients, other nodes and operators; the cluster keeps the address that the \
                   bootstrap named, so do not change it later; [::] is all of IPv4 and IPv6, 0.0.0.0 of IPv4 alone",
     restart: Restart::Needed,
 };
@@ -143,7 +143,7 @@ pub(super) const HTTP_LISTEN: Setting = Setting {
     default: Some("off"),
     range: None,
     unit: "off, or address:port",
-    consequence: "the address of the node's metrics, probes and page, usually with port 7480; it changes nothing, \
+    description: "the address of the node's metrics, probes and page, usually with port 7480; it changes nothing, \
                   and shows the names of nodes and keyspaces to whoever http.tls lets in",
     restart: Restart::Needed,
 };
@@ -153,7 +153,7 @@ pub(super) const CORES: Setting = Setting {
     default: Some("auto"),
     range: None,
     unit: "auto, cores, or anywhere:N",
-    consequence: "one shard runs on each of these cores; keep interrupts and other programs off them; auto takes \
+    description: "one shard runs on each of these cores; keep interrupts and other programs off them; auto takes \
                   7 in 8 of the cores that the process may use, within its quota, or as many as the directory has \
                   shards; anywhere:N runs N shards that are not pinned, for several nodes on one host",
     restart: Restart::Needed,
@@ -164,7 +164,7 @@ pub(super) const POLL: Setting = Setting {
     default: Some("0"),
     range: Some(Range::Count(0, 10_000)),
     unit: "microseconds",
-    consequence: "for how long a shard polls after its last work before it sleeps; it saves the time to wake up, and \
+    description: "for how long a shard polls after its last work before it sleeps; it saves the time to wake up, and \
                   keeps the core busy; only pinned shards poll",
     restart: Restart::Needed,
 };
@@ -174,7 +174,7 @@ pub(super) const DISK_IOPS: Setting = Setting {
     default: Some(NONE),
     range: Some(Range::Count(10, 10_000_000)),
     unit: "a second, or none",
-    consequence: "the operations that the disk allows this node; the logs write larger batches to stay below it, \
+    description: "the operations that the disk allows this node; the logs write larger batches to stay below it, \
                   instead of being throttled; `margay check disk --measure` finds it",
     restart: Restart::Needed,
 };
@@ -184,7 +184,7 @@ pub(super) const DISK_BANDWIDTH: Setting = Setting {
     default: Some(NONE),
     range: Some(Range::Bytes(MEBIBYTE, MEBIBYTE << 20)),
     unit: "bytes a second, or none",
-    consequence: "the bytes that the disk allows this node; background work gets what the logs leave, and load beyond \
+    description: "the bytes that the disk allows this node; background work gets what the logs leave, and load beyond \
                   it is refused",
     restart: Restart::Needed,
 };
@@ -194,7 +194,7 @@ pub(super) const WRITE_INTERVAL: Setting = Setting {
     default: Some("0"),
     range: Some(Range::Count(0, 20_000)),
     unit: "microseconds",
-    consequence: "the least time between two durable writes of a shard; it saves processor time and wear, and a \
+    description: "the least time between two durable writes of a shard; it saves processor time and wear, and a \
                   command takes up to twice that much longer",
     restart: Restart::Needed,
 };
@@ -204,7 +204,7 @@ pub(super) const IO_DRIVER: Setting = Setting {
     default: Some("auto"),
     range: None,
     unit: "auto, uring or epoll",
-    consequence: "how the shards reach sockets and disk; auto takes io_uring if it works, and otherwise epoll with \
+    description: "how the shards reach sockets and disk; auto takes io_uring if it works, and otherwise epoll with \
                   threads, which is slower; with uring, the node does not start without io_uring",
     restart: Restart::Needed,
 };
@@ -214,7 +214,7 @@ pub(super) const IO_DIRECT: Setting = Setting {
     default: Some("auto"),
     range: None,
     unit: "auto, on or off",
-    consequence: "whether the log bypasses the page cache; auto does if the file system can; buffered files are as \
+    description: "whether the log bypasses the page cache; auto does if the file system can; buffered files are as \
                   durable, but slower; with on, the node does not start without direct I/O",
     restart: Restart::Needed,
 };
@@ -224,7 +224,7 @@ pub(super) const IN_FLIGHT_WRITES: Setting = Setting {
     default: Some("1"),
     range: Some(Range::Count(1, 4)),
     unit: "writes",
-    consequence: "durable writes of a log that are under way at once; more of them use a disk with deep queues \
+    description: "durable writes of a log that are under way at once; more of them use a disk with deep queues \
                   better, but make each write smaller",
     restart: Restart::Needed,
 };
@@ -234,7 +234,7 @@ pub(super) const SEGMENT_BYTES: Setting = Setting {
     default: Some("64MiB"),
     range: Some(Range::Bytes(4 * MEBIBYTE, 1024 * MEBIBYTE)),
     unit: "bytes, a multiple of 4096",
-    consequence: "the size of a segment, the unit in which the log takes and frees disk space; a log keeps the size \
+    description: "the size of a segment, the unit in which the log takes and frees disk space; a log keeps the size \
                   that it was made with",
     restart: Restart::Needed,
 };
@@ -244,7 +244,7 @@ pub(super) const SPARES: Setting = Setting {
     default: Some("2"),
     range: Some(Range::Count(2, 64)),
     unit: "segments",
-    consequence: "segments that each shard keeps ready for use; more of them absorb longer bursts of writes",
+    description: "segments that each shard keeps ready for use; more of them absorb longer bursts of writes",
     restart: Restart::Needed,
 };
 
@@ -253,7 +253,7 @@ pub(super) const RESERVE_CHECKPOINTS: Setting = Setting {
     default: Some("false"),
     range: None,
     unit: "true or false",
-    consequence: "whether each shard keeps disk space for a checkpoint of all its states, so that deleting always \
+    description: "whether each shard keeps disk space for a checkpoint of all its states, so that deleting always \
                   frees space; states are then refused growth at about half of the disk",
     restart: Restart::Needed,
 };
@@ -263,7 +263,7 @@ pub(super) const MEMORY_LIMIT: Setting = Setting {
     default: Some("auto"),
     range: None,
     unit: "auto, or bytes",
-    consequence: "the memory that the node may use, if that is less than its host, its control group and its resource \
+    description: "the memory that the node may use, if that is less than its host, its control group and its resource \
                   limits allow; set it if other programs need memory, too; at 90 % the node refuses to grow",
     restart: Restart::Needed,
 };
@@ -273,7 +273,7 @@ pub(super) const ELECTION_TIMEOUT_MIN: Setting = Setting {
     default: Some("50"),
     range: Some(Range::Count(50, 60_000)),
     unit: "milliseconds",
-    consequence: "the least election timeout of this node, whatever `election_timeout` of the cluster says; nodes \
+    description: "the least election timeout of this node, whatever `election_timeout` of the cluster says; nodes \
                   that are far apart need it to elect their first leader; give all nodes the same",
     restart: Restart::Needed,
 };
@@ -286,7 +286,7 @@ pub(super) const SECURITY_MODE: Setting = Setting {
     default: Some("off"),
     range: None,
     unit: "off, mixed or required",
-    consequence: "whether connections need TLS and a certificate; mixed takes both kinds, for the time in which a \
+    description: "whether connections need TLS and a certificate; mixed takes both kinds, for the time in which a \
                   cluster changes; a connection without TLS may do everything",
     restart: Restart::Needed,
 };
@@ -296,7 +296,7 @@ pub(super) const SECURITY_CA: Setting = Setting {
     default: Some(NONE),
     range: None,
     unit: "file",
-    consequence: "the authorities whose certificates the node accepts, in PEM; the three files are read again when \
+    description: "the authorities whose certificates the node accepts, in PEM; the three files are read again when \
                   they change, and on SIGHUP",
     restart: Restart::Needed,
 };
@@ -306,7 +306,7 @@ pub(super) const SECURITY_CERT: Setting = Setting {
     default: Some(NONE),
     range: None,
     unit: "file",
-    consequence: "the certificate of the node, and those between it and an authority; it names the cluster, and the \
+    description: "the certificate of the node, and those between it and an authority; it names the cluster, and the \
                   host by which the cluster knows the node",
     restart: Restart::Needed,
 };
@@ -316,7 +316,7 @@ pub(super) const SECURITY_KEY: Setting = Setting {
     default: Some(NONE),
     range: None,
     unit: "file",
-    consequence: "the key of that certificate; whoever reads it can do everything in the cluster",
+    description: "the key of that certificate; whoever reads it can do everything in the cluster",
     restart: Restart::Needed,
 };
 
@@ -325,7 +325,7 @@ pub(super) const SECURITY_ADMIN: Setting = Setting {
     default: Some(NONE),
     range: None,
     unit: "names, with commas",
-    consequence: "the principals that may do everything at this node, whatever is granted, and also without a quorum; \
+    description: "the principals that may do everything at this node, whatever is granted, and also without a quorum; \
                   give all nodes the same",
     restart: Restart::Needed,
 };
@@ -335,7 +335,7 @@ pub(super) const HTTP_TLS: Setting = Setting {
     default: Some("auto"),
     range: None,
     unit: "auto, open-probes, server or off",
-    consequence: "TLS of the HTTP port; auto follows security.mode; open-probes also answers /livez and /readyz in \
+    description: "TLS of the HTTP port; auto follows security.mode; open-probes also answers /livez and /readyz in \
                   plain text; server needs TLS but no certificate of the client, for browsers; off has no TLS",
     restart: Restart::Needed,
 };
@@ -345,7 +345,7 @@ pub(super) const HTTP_HOSTS: Setting = Setting {
     default: Some("any"),
     range: None,
     unit: "any or local",
-    consequence: "with local, the HTTP port answers only requests for localhost or an IP address, so that no web page \
+    description: "with local, the HTTP port answers only requests for localhost or an IP address, so that no web page \
                   can read it by turning its own name to this host",
     restart: Restart::Needed,
 };
@@ -355,7 +355,7 @@ pub(super) const CLUSTER_NAME: Setting = Setting {
     default: Some(NONE),
     range: None,
     unit: "name",
-    consequence: "the name of the cluster that the nodes of cluster.nodes found",
+    description: "the name of the cluster that the nodes of cluster.nodes found",
     restart: Restart::Needed,
 };
 
@@ -364,7 +364,7 @@ pub(super) const CLUSTER_NODES: Setting = Setting {
     default: Some(NONE),
     range: None,
     unit: "hosts, with commas",
-    consequence: "the nodes that found the cluster, by the addresses at which all others reach them; give all the \
+    description: "the nodes that found the cluster, by the addresses at which all others reach them; give all the \
                   same list; a member ignores it",
     restart: Restart::Needed,
 };
@@ -374,7 +374,7 @@ pub(super) const FOUND_UNTIL: Setting = Setting {
     default: Some(NONE),
     range: None,
     unit: "time with Z or an offset, at most a day ahead",
-    consequence: "until then, blank nodes found the cluster, and a node formats an empty directory unless systemd \
+    description: "until then, blank nodes found the cluster, and a node formats an empty directory unless systemd \
                   runs it; so until then, losing all disks makes a new, empty cluster",
     restart: Restart::Needed,
 };
@@ -384,7 +384,7 @@ pub(super) const ETCD_LISTEN: Setting = Setting {
     default: Some("off"),
     range: None,
     unit: "off, or addresses with ports",
-    consequence: "the node runs a door for the clients of etcd there, usually with port 2379; door and gateway take \
+    description: "the node runs a door for the clients of etcd there, usually with port 2379; door and gateway take \
                   up to a quarter of the memory",
     restart: Restart::Needed,
 };
@@ -394,7 +394,7 @@ pub(super) const ETCD_CREATE: Setting = Setting {
     default: Some("true"),
     range: None,
     unit: "true or false",
-    consequence: "whether the keyspace of the door is created when the cluster is founded; with false, the door \
+    description: "whether the keyspace of the door is created when the cluster is founded; with false, the door \
                   waits for an import",
     restart: Restart::Needed,
 };
@@ -404,7 +404,7 @@ pub(super) const ETCD_OPTIONS: Setting = Setting {
     default: Some(NONE),
     range: None,
     unit: "options of `margay etcd`",
-    consequence: "further options of the door; unless they name others, it has the certificate of the node, and \
+    description: "further options of the door; unless they name others, it has the certificate of the node, and \
                   checks the roles of its callers",
     restart: Restart::Needed,
 };
@@ -414,7 +414,7 @@ pub(super) const GATEWAY_LISTEN: Setting = Setting {
     default: Some("off"),
     range: None,
     unit: "off, or address:port",
-    consequence: "the node runs a gateway for JSON there, usually with port 7580",
+    description: "the node runs a gateway for JSON there, usually with port 7580",
     restart: Restart::Needed,
 };
 
@@ -423,7 +423,7 @@ pub(super) const GATEWAY_OPTIONS: Setting = Setting {
     default: Some(NONE),
     range: None,
     unit: "options of `margay gateway`",
-    consequence: "further options of the gateway; with the certificate of the node, it always checks the roles of \
+    description: "further options of the gateway; with the certificate of the node, it always checks the roles of \
                   its callers",
     restart: Restart::Needed,
 };
@@ -480,12 +480,12 @@ mod tests {
     #[test]
     fn a_size_is_shown_in_the_largest_unit_that_fits() {
         for (bytes, text) in [(1, "1"), (4096, "4KiB"), (5 << 20, "5MiB")] {
-            assert_eq!(size_text(bytes), text);
+            assert_eq!(format_size(bytes), text);
         }
     }
 
     #[test]
-    fn unit_and_range_read_as_one() {
+    fn the_unit_is_combined_with_the_range() {
         assert_eq!(SPARES.unit_and_range(), "2..64 segments");
         assert_eq!(
             SEGMENT_BYTES.unit_and_range(),

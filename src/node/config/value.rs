@@ -108,7 +108,7 @@ fn check_range(setting: &Setting, number: u64) -> Result<u64, String> {
     match setting.range {
         Some(range) if number < range.min() || number > range.max() => Err(format!(
             "it must be between {}",
-            range.bound_texts().join(" and ")
+            range.format_bounds().join(" and ")
         )),
         Some(_) | None => Ok(number),
     }
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_out_of_range_or_form_is_refused() {
+    fn a_malformed_or_out_of_range_value_is_refused() {
         for text in [
             "1MiB",
             "2GiB",
@@ -157,8 +157,8 @@ mod tests {
             assert!(block_aligned_size(&SEGMENT_BYTES, text).is_err(), "{text}");
         }
         assert!(number(&SPARES, "1").is_err());
-        let all = "0.0.0.0:7400".parse().unwrap();
-        assert_eq!(address(&LISTEN, " 0.0.0.0 "), Ok(all));
+        let wildcard = "0.0.0.0:7400".parse().unwrap();
+        assert_eq!(address(&LISTEN, " 0.0.0.0 "), Ok(wildcard));
         assert!(address(&LISTEN, "localhost:7400").is_err());
         assert!(address(&LISTEN, "0.0.0.0:0").is_err());
     }

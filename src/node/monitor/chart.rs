@@ -42,12 +42,12 @@ pub(super) struct Chart {
 impl Chart {
     /// Stores the latest sample of a shard.
     pub(super) fn on_sample(&mut self, shard: ShardId, at_ns: u64, counts: &Counts) {
-        let timed = || (at_ns, counts.clone());
-        let known = self
+        let timed_counts = || (at_ns, counts.clone());
+        let samples = self
             .shards
             .entry(shard)
-            .or_insert_with(|| (timed(), timed()));
-        known.1 = timed();
+            .or_insert_with(|| (timed_counts(), timed_counts()));
+        samples.1 = timed_counts();
     }
 
     /// Adds a point that covers the activity since the previous point. Drops the oldest point if the chart is full.
@@ -58,7 +58,8 @@ impl Chart {
             let (earlier_ns, old) = std::mem::replace(earlier, later.clone());
             let (later_ns, new) = &*later;
             let seconds = (later_ns - earlier_ns).max(1) as f64 / 1e9;
-            let rate = |of: fn(&Counts) -> u64| (of(new) - of(&old)) as f64 / seconds;
+            let rate =
+                |counter: fn(&Counts) -> u64| (counter(new) - counter(&old)) as f64 / seconds;
             point.commands += rate(|it| it.commands.count());
             point.queries += rate(|it| it.queries);
             point.applied += rate(|it| it.applies.count());
@@ -106,7 +107,7 @@ mod tests {
                 .all(|it| (it.commands - 10.0).abs() < 1e-9)
         );
         chart.add_point(u64::MAX);
-        let silent = chart.points.back().unwrap();
-        assert_eq!((silent.commands, silent.command_p50), (0.0, None));
+        let idle_point = chart.points.back().unwrap();
+        assert_eq!((idle_point.commands, idle_point.command_p50), (0.0, None));
     }
 }

@@ -27,30 +27,30 @@ impl Collector for Snapshot {
 }
 
 /// Writes the description of one metric, followed by its values.
-fn encode(metric: &Metric, snapshot: &Snapshot, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+fn encode(metric: &Metric, snapshot: &Snapshot, out: &mut DescriptorEncoder<'_>) -> fmt::Result {
     // The Prometheus library appends `_total` to the name of a counter itself.
     let (name, help) = (metric.name.trim_end_matches("_total"), metric.help);
     let (kind, read) = match metric.source {
         Source::Gauge(read) => (MetricType::Gauge, read),
         Source::Counter(read) => (MetricType::Counter, read),
         Source::Histogram(read) => {
-            let all = read(snapshot);
-            let mut to = to.encode_descriptor(name, help, None, MetricType::Histogram)?;
-            let (sum, buckets) = (all.sum_seconds(), all.buckets());
-            return to.encode_histogram::<NoLabelSet>(sum, all.count(), &buckets, None);
+            let latencies = read(snapshot);
+            let mut out = out.encode_descriptor(name, help, None, MetricType::Histogram)?;
+            let (sum, buckets) = (latencies.sum_seconds(), latencies.buckets());
+            return out.encode_histogram::<NoLabelSet>(sum, latencies.count(), &buckets, None);
         }
     };
-    let mut to = to.encode_descriptor(name, help, None, kind)?;
-    let write = |to: &mut MetricEncoder<'_>, value: f64| match metric.source {
-        Source::Counter(_) => to.encode_counter::<NoLabelSet, _, f64>(&value, None),
-        Source::Gauge(_) | Source::Histogram(_) => to.encode_gauge(&value),
+    let mut out = out.encode_descriptor(name, help, None, kind)?;
+    let write = |out: &mut MetricEncoder<'_>, value: f64| match metric.source {
+        Source::Counter(_) => out.encode_counter::<NoLabelSet, _, f64>(&value, None),
+        Source::Gauge(_) | Source::Histogram(_) => out.encode_gauge(&value),
     };
-    for (values, value) in read(snapshot) {
-        let labels: Vec<_> = metric.labels.iter().copied().zip(values).collect();
+    for (label_values, value) in read(snapshot) {
+        let labels: Vec<_> = metric.labels.iter().copied().zip(label_values).collect();
         if labels.is_empty() {
-            write(&mut to, value)?;
+            write(&mut out, value)?;
         } else {
-            write(&mut to.encode_family(&labels)?, value)?;
+            write(&mut out.encode_family(&labels)?, value)?;
         }
     }
     Ok(())
@@ -64,7 +64,7 @@ mod tests {
 
     /// Users' dashboards and alerts rely on the metrics in `metrics.txt`. Add lines to that file, but change none.
     #[test]
-    fn names_types_and_labels_stay() {
+    fn names_types_and_labels_are_stable() {
         let line = |metric: &&Metric| {
             let kind = match metric.source {
                 Source::Gauge(_) => "gauge",
@@ -74,8 +74,8 @@ mod tests {
             [&[metric.name, kind], metric.labels].concat().join(" ")
         };
         let lines: Vec<String> = METRICS.iter().map(line).collect();
-        let pinned = include_str!("../../../tests/released/metrics.txt");
-        assert_eq!(lines, pinned.lines().collect::<Vec<_>>());
+        let released = include_str!("../../../tests/released/metrics.txt");
+        assert_eq!(lines, released.lines().collect::<Vec<_>>());
     }
 
     #[test]

@@ -82,13 +82,13 @@ impl Monitor {
     pub fn start(config: MonitorConfig) -> Result<Self, RuntimeError> {
         let address = config.listen;
         let socket = bind(address).map_err(|error| listen_error(address, &error))?;
-        let started =
+        let monitor =
             Self::spawn(socket.into(), config).map_err(|source| RuntimeError::Kernel {
                 what: "start the HTTP thread",
                 source,
             })?;
         tracing::info!(%address, "serving metrics, probes and the page");
-        Ok(started)
+        Ok(monitor)
     }
 
     fn spawn(socket: std::net::TcpListener, config: MonitorConfig) -> io::Result<Self> {
@@ -101,13 +101,18 @@ impl Monitor {
             let _context = runtime.enter();
             TcpListener::from_std(socket)?
         };
-        let usage = watch_usage(&config)?;
+        let usage = spawn_usage_thread(&config)?;
         let attached = Arc::new(OnceLock::new());
-        let (theirs, (stop, stopped)) = (Arc::clone(&attached), oneshot::channel());
+        let (thread_attached, (stop, stopped)) = (Arc::clone(&attached), oneshot::channel());
         let thread = thread::Builder::new().name("http".to_owned());
         let thread = thread.spawn(move || {
             avoid_shard_cores(&config.shards);
-            let node = Node::new(theirs, usage, config.shards.len(), config.clients_max);
+            let node = Node::new(
+                thread_attached,
+                usage,
+                config.shards.len(),
+                config.clients_max,
+            );
             LocalSet::new().block_on(&runtime, async {
                 let node = Rc::new(node);
                 node.spawn_tasks();
@@ -157,7 +162,7 @@ fn listen_error(address: SocketAddr, error: &RuntimeError) -> RuntimeError {
         Some(source) => source.to_string(),
         None => "the port is in use".to_owned(),
     };
-    RuntimeError::Core {
+    RuntimeError::Component {
         message: format!("{address}: {reason}"),
         code: Code::HttpRefused,
     }
@@ -167,7 +172,7 @@ fn listen_error(address: SocketAddr, error: &RuntimeError) -> RuntimeError {
 /// latest measurement, and the time in nanoseconds at which that measurement began.
 ///
 /// The thread hangs if the disk hangs, so it is never joined. It exits after the receiver has been dropped.
-fn watch_usage(config: &MonitorConfig) -> io::Result<watch::Receiver<(u64, Usage)>> {
+fn spawn_usage_thread(config: &MonitorConfig) -> io::Result<watch::Receiver<(u64, Usage)>> {
     let (sender, receiver) = watch::channel((0, Usage::default()));
     let (data, shards) = (config.data.clone(), config.shards.clone());
     let thread = thread::Builder::new().name("http-usage".to_owned());

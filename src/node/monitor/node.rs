@@ -81,12 +81,12 @@ impl Node {
     /// Polls a shard for samples, forever. A new poll is sent only after the previous one has ended, so polls do not
     /// pile up in the mailbox of a shard that hangs.
     async fn poll_shard(self: Rc<Self>, shard: ShardId) {
-        let (at, mut pending) = (usize::from(shard.number()), None);
+        let (index, mut pending) = (usize::from(shard.number()), None);
         loop {
             let sample = |it: &mut Shard<RingEnvironment>| (it.sample(), BootClock.now_ns());
             let answer = pending.get_or_insert_with(|| self.query_shard(shard, sample));
             let Ok(answer) = timeout(SHARD_POLL_PAUSE, answer).await else {
-                self.count_missed(shard);
+                self.count_missed_poll(shard);
                 continue;
             };
             pending = None;
@@ -95,12 +95,12 @@ impl Node {
                     self.chart
                         .borrow_mut()
                         .on_sample(shard, at_ns, &sample.counts);
-                    self.shards.borrow_mut()[at] = ShardView {
+                    self.shards.borrow_mut()[index] = ShardView {
                         sample: Some(sample),
                         missed_polls: 0,
                     };
                 }
-                Err(_) => self.count_missed(shard),
+                Err(_) => self.count_missed_poll(shard),
             }
             sleep(SHARD_POLL_PAUSE).await;
         }
@@ -108,7 +108,7 @@ impl Node {
 
     /// Counts a poll that the shard has not answered. Nothing is counted until the shard has recovered its log at
     /// startup.
-    fn count_missed(&self, shard: ShardId) {
+    fn count_missed_poll(&self, shard: ShardId) {
         let attached = self.attached.get();
         if attached.is_some_and(|it| it.shards.counters_of(shard).has_recovered()) {
             self.shards.borrow_mut()[usize::from(shard.number())].missed_polls += 1;
@@ -124,12 +124,12 @@ impl Node {
     ) -> oneshot::Receiver<T> {
         let (sender, receiver) = oneshot::channel();
         if let Some(attached) = self.attached.get() {
-            let visit = move |core: &mut ShardCore| {
+            let job = move |core: &mut ShardCore| {
                 if !sender.is_closed() {
                     let _ = sender.send(query(core.shard()));
                 }
             };
-            let _ = attached.shards.visit(shard, Box::new(visit));
+            let _ = attached.shards.visit(shard, Box::new(job));
         }
         receiver
     }
@@ -142,7 +142,7 @@ impl Node {
             counts.add(&sample.counts);
         }
         let attached = || self.attached.get().into_iter();
-        let facts =
+        let shard_counters =
             || attached().flat_map(|it| it.shards.ids().map(|shard| it.shards.counters_of(shard)));
         let (sampled_ns, usage) = *self.usage.borrow();
         let usage = (elapsed_since(sampled_ns) < USAGE_AGE_MAX).then_some(usage);
@@ -154,8 +154,8 @@ impl Node {
             usage: usage.unwrap_or_default(),
             up_seconds: elapsed_since(self.started_ns).as_secs_f64(),
             clients_max: self.clients_max,
-            broken_frames: facts().map(|it| it.broken_frames()).sum(),
-            tls_refusals: facts().map(|it| it.tls_refusals()).sum(),
+            broken_frames: shard_counters().map(|it| it.broken_frames()).sum(),
+            tls_refusals: shard_counters().map(|it| it.tls_refusals()).sum(),
         }
     }
 
@@ -165,7 +165,7 @@ impl Node {
     /// shards that answered. That number is added to the health problems as `LostReplica`.
     pub(super) async fn full_snapshot(&self) -> Snapshot {
         let began_ns = BootClock.now_ns();
-        let left = || METRICS_CACHE_TIME.saturating_sub(elapsed_since(began_ns));
+        let time_left = || METRICS_CACHE_TIME.saturating_sub(elapsed_since(began_ns));
         let pending: Vec<_> = (0..)
             .map(ShardId::new)
             .zip(self.shards.borrow().iter())
@@ -175,15 +175,17 @@ impl Node {
         let (mut inventory, mut answered) = (Inventory::default(), BTreeSet::new());
         let mut leaders_by_shard = Vec::new();
         for (shard, answer) in pending {
-            if let Ok(Ok(part)) = timeout(left(), answer).await {
-                leaders_by_shard.push((shard, part.leaders));
-                inventory.add(part);
+            if let Ok(Ok(shard_inventory)) = timeout(time_left(), answer).await {
+                leaders_by_shard.push((shard, shard_inventory.leaders));
+                inventory.add(shard_inventory);
                 answered.insert(shard);
             }
         }
         if answered.contains(&ShardId::FIRST) {
-            let known = std::mem::take(&mut inventory.known).into_iter().collect();
-            let lost = self.query_shard(ShardId::FIRST, move |it| it.lost_count(&known, &answered));
+            let known_groups = std::mem::take(&mut inventory.known).into_iter().collect();
+            let lost = self.query_shard(ShardId::FIRST, move |it| {
+                it.lost_count(&known_groups, &answered)
+            });
             if let Ok(Ok(count @ 1..)) = timeout(METRICS_CACHE_TIME, lost).await {
                 *inventory
                     .reasons

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_that_hangs_before_its_first_answer_does_not_pass_for_recovering() {
+    fn a_shard_that_hangs_before_its_first_answer_is_not_reported_as_recovering() {
         let (sample, missed_polls) = (None, SHARD_POLLS_MISSED_MAX);
         let snapshot = Snapshot {
             shards: vec![ShardView {
@@ -166,17 +166,17 @@ mod tests {
 
     #[test]
     fn only_a_shard_that_hangs_is_a_reason_to_restart() {
-        let unready = |change, code| assert_eq!(verdict(change, 0), (true, vec![code]));
-        unready(|it| it.is_disk_hung = true, Code::DiskHangs);
-        unready(|it| it.is_rewriting = true, Code::DamageFound);
-        unready(|it| it.is_stopping = true, Code::NodeStopping);
-        unready(|it| it.starting_replicas = 1, Code::NodeRecovering);
-        unready(|it| it.formation = Formation::Blank, Code::NotFormed);
-        unready(
+        let assert_unready = |change, code| assert_eq!(verdict(change, 0), (true, vec![code]));
+        assert_unready(|it| it.is_disk_hung = true, Code::DiskHangs);
+        assert_unready(|it| it.is_rewriting = true, Code::DamageFound);
+        assert_unready(|it| it.is_stopping = true, Code::NodeStopping);
+        assert_unready(|it| it.starting_replicas = 1, Code::NodeRecovering);
+        assert_unready(|it| it.formation = Formation::Blank, Code::NotFormed);
+        assert_unready(
             |it| it.state = Some(NodeState::Joining),
             Code::NodeNotActive,
         );
-        unready(
+        assert_unready(
             |it| it.state = Some(NodeState::Leaving),
             Code::NodeNotActive,
         );

@@ -27,17 +27,17 @@ pub(super) struct ResponseCache {
 }
 
 impl ResponseCache {
-    /// Creates a cache and starts its task. `make` computes a body, and also returns how long that body stays valid.
-    /// The task calls `make` only when a request finds no valid body.
-    pub(super) fn spawn(make: impl AsyncFn() -> (String, Duration) + 'static) -> Rc<Self> {
+    /// Creates a cache and starts its task. `compute` computes a body, and also returns how long that body stays valid.
+    /// The task calls `compute` only when a request finds no valid body.
+    pub(super) fn spawn(compute: impl AsyncFn() -> (String, Duration) + 'static) -> Rc<Self> {
         let cache = Rc::new(Self::default());
-        let own = Rc::clone(&cache);
+        let task_cache = Rc::clone(&cache);
         spawn_local(async move {
             loop {
-                own.refresh_request.notified().await;
-                if !own.is_fresh() {
-                    let (body, max_age) = make().await;
-                    own.newest.send_replace(CachedBody {
+                task_cache.refresh_request.notified().await;
+                if !task_cache.is_fresh() {
+                    let (body, max_age) = compute().await;
+                    task_cache.newest.send_replace(CachedBody {
                         body: body.into(),
                         at_ns: BootClock.now_ns(),
                         max_age,
@@ -72,7 +72,7 @@ mod tests {
     use tokio::task::{LocalSet, yield_now};
 
     #[test]
-    fn a_thousand_requests_cause_the_work_once() {
+    fn a_thousand_requests_share_one_computation() {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .build()
             .unwrap();
@@ -83,11 +83,11 @@ mod tests {
                 yield_now().await;
                 (count.get().to_string(), Duration::from_secs(3_600))
             });
-            let ask = |_| {
+            let spawn_request = |_| {
                 let cache = Rc::clone(&cache);
                 spawn_local(async move { cache.body().await })
             };
-            for request in (0..1_000).map(ask).collect::<Vec<_>>() {
+            for request in (0..1_000).map(spawn_request).collect::<Vec<_>>() {
                 assert_eq!(request.await.unwrap(), "1");
             }
             assert_eq!(cache.body().await, "1");

@@ -75,14 +75,14 @@ pub(super) struct Routes {
 impl Routes {
     /// Creates the routes, and starts the tasks that fill the two caches.
     pub(super) fn start(node: Rc<Node>, describe: DescribeFn, hosts: HostRule) -> Rc<Self> {
-        let (measured, asking) = (Rc::clone(&node), Rc::clone(&node));
+        let (metrics_node, cluster_node) = (Rc::clone(&node), Rc::clone(&node));
         let metrics = async move || {
             (
-                exposition(measured.full_snapshot().await),
+                exposition(metrics_node.full_snapshot().await),
                 METRICS_CACHE_TIME,
             )
         };
-        let cluster = async move || match describe_cluster(&asking, describe).await {
+        let cluster = async move || match describe_cluster(&cluster_node, describe).await {
             Ok(it) => (
                 it.json,
                 PAGE_CACHE_TIME + Duration::from_millis(it.group_count as u64),
@@ -150,8 +150,8 @@ impl Routes {
             }
             "/page/node.json" => response(ok, JSON, self.node_json().to_string()),
             "/page/cluster.json" => response(ok, JSON, self.cluster.body().await),
-            _ => match PAGE_FILES.iter().find(|(known, ..)| *known == path) {
-                Some((_, kind, content)) => response(ok, kind, *content),
+            _ => match PAGE_FILES.iter().find(|(file_path, ..)| *file_path == path) {
+                Some((_, content_type, content)) => response(ok, content_type, *content),
                 None => {
                     let text = "there is no such path: try /, /metrics, /livez or /readyz\n";
                     response(StatusCode::NOT_FOUND, TEXT, text)
@@ -192,15 +192,15 @@ impl Routes {
                 "remedy": program::short_commands(explanation.remedy),
             })
         });
-        let silences = snapshot
+        let silent_nodes = snapshot
             .shard_0_sample()
             .into_iter()
             .flat_map(|it| &it.silent_ms);
-        let silences: Vec<Value> = silences
+        let silent_nodes: Vec<Value> = silent_nodes
             .map(|(node, ms)| json!({ "node": node.number(), "silent_ms": ms }))
             .collect();
         json!({
-            "silences": silences,
+            "silences": silent_nodes,
             "name": name,
             "node": node,
             "findings": findings.collect::<Vec<_>>(),
@@ -211,8 +211,8 @@ impl Routes {
 
 /// Runs the blocking function `describe` on a new thread, and waits for its result.
 async fn describe_cluster(node: &Node, describe: DescribeFn) -> Result<ClusterDescription, String> {
-    let unknown = "this node knows no cluster yet";
-    let (cluster, endpoints) = node.endpoints().ok_or(unknown)?;
+    let no_cluster = "this node knows no cluster yet";
+    let (cluster, endpoints) = node.endpoints().ok_or(no_cluster)?;
     let (sender, receiver) = oneshot::channel();
     // The thread is not joined, so that a stopping node does not wait for it. It ends when `describe` returns or times
     // out.
@@ -224,13 +224,13 @@ async fn describe_cluster(node: &Node, describe: DescribeFn) -> Result<ClusterDe
 
 fn response(
     status: StatusCode,
-    kind: &'static str,
+    content_type: &'static str,
     body: impl Into<Bytes>,
 ) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body.into()));
     *response.status_mut() = status;
     for (name, value) in [
-        (header::CONTENT_TYPE, kind),
+        (header::CONTENT_TYPE, content_type),
         (header::CACHE_CONTROL, "no-store"),
         (header::CONTENT_SECURITY_POLICY, PAGE_POLICY),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),

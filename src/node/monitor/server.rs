@@ -3,7 +3,7 @@
 
 use super::node::elapsed_since;
 use super::routes::Routes;
-use super::tls::{HttpSocket, HttpTlsPolicy, admit};
+use super::tls::{HttpSocket, HttpTlsPolicy, negotiate_tls};
 use crate::runtime::BootClock;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 /// The longest wait for a new connection. After it, the accept loop checks for idle connections. The loop also pauses
 /// this long after a failed `accept`.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const ACCEPT_TIMEOUT: Duration = Duration::from_millis(500);
 
 struct Connection {
     task: JoinHandle<()>,
@@ -35,30 +35,30 @@ pub(super) async fn serve(listener: TcpListener, routes: Rc<Routes>, tls: Option
     let mut connections: Vec<Connection> = Vec::new();
     let mut epoch = None;
     loop {
-        let accepted = timeout(POLL_INTERVAL, listener.accept()).await;
-        let before = epoch;
+        let accepted = timeout(ACCEPT_TIMEOUT, listener.accept()).await;
+        let previous_epoch = epoch;
         epoch = tls.as_ref().map(|it| it.store.current().epoch());
         // The epoch increases each time a certificate authority stops being trusted. All connections are then closed,
         // so that their clients must present their certificates again.
-        let is_over = |it: &mut Connection| {
+        let must_close = |it: &mut Connection| {
             it.task.is_finished()
                 || elapsed_since(it.last_used_ns.get()) >= HTTP_IDLE
-                || epoch != before
+                || epoch != previous_epoch
         };
-        let mut ended: Vec<Connection> = connections.extract_if(.., is_over).collect();
+        let mut to_close: Vec<Connection> = connections.extract_if(.., must_close).collect();
         match accepted {
             Ok(Ok((socket, _))) => {
                 connections.push(Connection::spawn(socket, &routes, tls.clone()))
             }
             // Most likely file descriptors or memory have run out. Pause instead of spinning.
-            Ok(Err(_)) => sleep(POLL_INTERVAL).await,
+            Ok(Err(_)) => sleep(ACCEPT_TIMEOUT).await,
             Err(_) => {}
         }
         if connections.len() > HTTP_CONNECTIONS_MAX {
             connections.sort_by_key(|it| it.last_used_ns.get());
-            ended.push(connections.remove(0));
+            to_close.push(connections.remove(0));
         }
-        for Connection { task, .. } in ended {
+        for Connection { task, .. } in to_close {
             task.abort();
             // Wait for the aborted task, because its socket stays open until the task has ended.
             let _ = task.await;
@@ -72,19 +72,19 @@ pub(super) async fn serve(listener: TcpListener, routes: Rc<Routes>, tls: Option
 impl Connection {
     fn spawn(socket: TcpStream, routes: &Rc<Routes>, tls: Option<HttpTlsPolicy>) -> Self {
         let last_used_ns = Rc::new(Cell::new(BootClock.now_ns()));
-        let (routes, used) = (Rc::clone(routes), Rc::clone(&last_used_ns));
+        let (routes, last_used) = (Rc::clone(routes), Rc::clone(&last_used_ns));
         let task = spawn_local(async move {
-            let has_open_probes = tls.as_ref().is_some_and(|it| it.has_open_probes);
-            let (socket, is_served) = match admit(socket, tls).await {
+            let has_open_probes = tls.as_ref().is_some_and(|it| it.allows_plain_probes);
+            let (socket, is_allowed) = match negotiate_tls(socket, tls).await {
                 Some(HttpSocket::Allowed(socket)) => (socket, true),
                 Some(HttpSocket::NeedsTls(socket)) => (socket, false),
                 None => return,
             };
             let service = service_fn(move |request: Request<Incoming>| {
-                used.set(BootClock.now_ns());
+                last_used.set(BootClock.now_ns());
                 let (routes, (head, _)) = (Rc::clone(&routes), request.into_parts());
                 async move {
-                    Ok::<_, Infallible>(match is_served {
+                    Ok::<_, Infallible>(match is_allowed {
                         true => routes.answer(&head).await,
                         false => routes.answer_without_tls(head.uri.path(), has_open_probes),
                     })

@@ -258,16 +258,16 @@ fn labelled(label: impl ToString, value: u64) -> (Vec<String>, f64) {
 }
 
 /// Returns a single series with the sum of a value over all shards.
-fn sum(snapshot: &Snapshot, of: fn(&ShardSample) -> u64) -> Series {
-    single(snapshot.samples().map(of).sum())
+fn sum(snapshot: &Snapshot, value_of: fn(&ShardSample) -> u64) -> Series {
+    single(snapshot.samples().map(value_of).sum())
 }
 
 /// Returns a single series with a figure about the node's memory, from the first sample that has such figures.
-fn memory(snapshot: &Snapshot, of: fn(MemoryUse) -> u64) -> Series {
+fn memory(snapshot: &Snapshot, value_of: fn(MemoryUse) -> u64) -> Series {
     snapshot
         .samples()
         .find_map(|it| it.memory)
-        .map(of)
+        .map(value_of)
         .map(single)
         .unwrap_or_default()
 }
@@ -282,9 +282,10 @@ fn count_shards(snapshot: &Snapshot, predicate: fn(&ShardView) -> bool) -> Serie
     )
 }
 
-fn by_shard(snapshot: &Snapshot, of: fn(&ShardSample) -> u64) -> Series {
+fn by_shard(snapshot: &Snapshot, value_of: fn(&ShardSample) -> u64) -> Series {
     let shards = snapshot.shards.iter().enumerate();
-    let shards = shards.map(|(number, it)| labelled(number, it.sample.as_ref().map_or(0, of)));
+    let shards =
+        shards.map(|(number, it)| labelled(number, it.sample.as_ref().map_or(0, value_of)));
     shards.collect()
 }
 
@@ -295,9 +296,9 @@ fn shard_leaders(snapshot: &Snapshot) -> Series {
         .collect()
 }
 
-fn by_keyspace(snapshot: &Snapshot, of: fn(&KeyspaceInventory) -> Option<f64>) -> Series {
+fn by_keyspace(snapshot: &Snapshot, value_of: fn(&KeyspaceInventory) -> Option<f64>) -> Series {
     let keyspaces = snapshot.keyspaces().into_iter();
-    let keyspaces = keyspaces.filter_map(|(name, it)| Some((vec![name.clone()], of(it)?)));
+    let keyspaces = keyspaces.filter_map(|(name, it)| Some((vec![name.clone()], value_of(it)?)));
     keyspaces.collect()
 }
 
@@ -335,8 +336,8 @@ fn reasons(snapshot: &Snapshot) -> Series {
 
 fn peers(snapshot: &Snapshot) -> Series {
     // Only shard 0 reports the peers. Omit them while it hangs, because its last sample is out of date.
-    let first = snapshot.shards.first().filter(|shard| shard.is_serving());
-    let peers = first
+    let shard_0 = snapshot.shards.first().filter(|shard| shard.is_serving());
+    let peers = shard_0
         .into_iter()
         .flat_map(|it| &it.sample)
         .flat_map(|it| &it.peers);

@@ -29,7 +29,7 @@ pub struct HttpTlsPolicy {
     /// Whether connections without TLS are served too.
     pub allows_plain: bool,
     /// Whether the health probes (`/livez` and `/readyz`) are answered in plain text even if `allows_plain` is false.
-    pub has_open_probes: bool,
+    pub allows_plain_probes: bool,
 }
 
 /// A byte stream, with or without TLS.
@@ -42,7 +42,7 @@ pub(super) enum HttpSocket {
     /// A connection, with or without TLS, whose requests may be served.
     Allowed(Box<dyn Socket>),
     /// A plain-text connection to a port that requires TLS. Its requests are refused, except for health probes if
-    /// `has_open_probes` is set.
+    /// `allows_plain_probes` is set.
     NeedsTls(Box<dyn Socket>),
 }
 
@@ -51,13 +51,16 @@ pub(super) enum HttpSocket {
 ///
 /// Returns `None` if the connection or the handshake fails. A client whose handshake is refused gets a TLS alert with
 /// the reason.
-pub(super) async fn admit(socket: TcpStream, policy: Option<HttpTlsPolicy>) -> Option<HttpSocket> {
+pub(super) async fn negotiate_tls(
+    socket: TcpStream,
+    policy: Option<HttpTlsPolicy>,
+) -> Option<HttpSocket> {
     let Some(policy) = policy else {
         return Some(HttpSocket::Allowed(Box::new(socket)));
     };
-    let mut first = [0];
-    socket.peek(&mut first).await.ok()?;
-    if !begins_handshake(&first) {
+    let mut first_byte = [0];
+    socket.peek(&mut first_byte).await.ok()?;
+    if !begins_handshake(&first_byte) {
         return Some(match policy.allows_plain {
             true => HttpSocket::Allowed(Box::new(socket)),
             false => HttpSocket::NeedsTls(Box::new(socket)),

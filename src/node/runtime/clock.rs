@@ -77,7 +77,7 @@ mod tests {
 
     /// Time spent sleeping does not count as time spent waiting for a processor.
     #[test]
-    fn a_thread_that_sleeps_waits_for_no_processor() {
+    fn sleep_does_not_count_as_waiting_for_a_processor() {
         let (now_ns, waited_ns) = (BootClock.now_ns(), BootClock.waited_ns());
         std::thread::sleep(Duration::from_millis(200));
         let passed_ns = BootClock.now_ns() - now_ns;

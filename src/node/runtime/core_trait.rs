@@ -48,7 +48,7 @@ pub struct PeerHello {
     /// The id of the current run of the peer's process.
     pub boot_id: ProcessLife,
     /// The newest version of the cluster protocol that the peer supports.
-    pub newest: Rules,
+    pub newest_rules: Rules,
 }
 
 /// The event handlers of a shard, which its event loop calls. Here "core" means the shard's logic, and not a CPU core.
@@ -162,7 +162,7 @@ pub trait Core {
 
     /// Returns whether the shard has work left that does not depend on a new event. If so, the loop collects the events
     /// that are ready and starts the next turn without sleeping.
-    fn has_more(&self) -> bool;
+    fn has_pending_work(&self) -> bool;
 
     /// Asks the shard to accept no new work and to prepare for shutdown. The loop keeps running turns until
     /// `is_stopped` returns `true`, or until a timeout.

@@ -112,7 +112,7 @@ pub enum RuntimeError {
     /// The thread of a shard (the part of a server that runs on one CPU core) could not be started, or could not be
     /// pinned to its core.
     #[error("cannot start shard {shard}: {reason}")]
-    Executor {
+    ShardThread {
         /// The shard.
         shard: u16,
         /// The kernel's reason.
@@ -129,7 +129,7 @@ pub enum RuntimeError {
     /// A part of the server could not start, such as a shard or the HTTP port. For example, the shard's log cannot be
     /// recovered, or its configuration is refused.
     #[error("{message}")]
-    Core {
+    Component {
         /// The reason why the part could not start.
         message: String,
         /// The error code that identifies the reason.
@@ -146,12 +146,12 @@ impl RuntimeError {
             Self::NoDirectIo { .. } => Code::DirectIoUnavailable,
             Self::PortInUse { .. } | Self::Listen { .. } => Code::ListenRefused,
             Self::TooFewDescriptors { .. } => Code::LimitTooLow,
-            Self::Kernel { .. } | Self::Executor { .. } => Code::KernelRefused,
+            Self::Kernel { .. } | Self::ShardThread { .. } => Code::KernelRefused,
             Self::Panicked { .. } => Code::ShardPanicked,
             Self::DirectoryLocked { .. } | Self::LockedElsewhere { .. } => Code::DirectoryLocked,
             Self::DirectoryGone { .. } => Code::DirectoryGone,
             Self::Lock { .. } | Self::Directory { .. } => Code::DirectoryFailed,
-            Self::Core { code, .. } => *code,
+            Self::Component { code, .. } => *code,
         }
     }
 }

@@ -38,7 +38,7 @@ pub const HANDSHAKE_BYTES_MAX: usize = 24 << 10;
 /// The capacity, in steps, of each queue of the TLS handshake thread. A *step* is one batch of received handshake
 /// bytes. The thread has one queue for new handshakes, and one for handshakes in progress. A full queue drops its
 /// oldest step.
-/// Test: `begun_handshakes_go_first_then_the_newest_and_the_oldest_are_dropped`.
+/// Test: `steps_in_progress_go_first_then_the_newest_and_overflow_drops_the_oldest`.
 pub const HANDSHAKE_STEPS_MAX: usize = 2_048;
 
 /// The number of TLS connections that a core revalidates per tick, after a certificate authority was removed. The
@@ -83,7 +83,7 @@ pub const OPERATORS_RESERVED: usize = 16;
 
 /// The number of descriptors that each shard reserves for evicted connections (see [`PEERS_RESERVED`]). An evicted
 /// connection keeps its descriptor until the kernel has completed its operations.
-pub const EVICTED_CONNECTIONS_MAX: usize = 32;
+pub const EVICTED_DESCRIPTORS: usize = 32;
 
 /// The number of descriptors that are reserved for the process as a whole: for the standard streams, the directory
 /// lock, signals, directory listings and DNS lookups.
@@ -96,7 +96,7 @@ pub const SHARD_DESCRIPTORS: usize = 64;
 
 /// The minimum number of descriptors that each shard reserves for the segment files of its log. It applies even if the
 /// log has fewer segments.
-pub const SEGMENTS_RESERVED: usize = 128;
+pub const SEGMENT_DESCRIPTORS_MIN: usize = 128;
 
 /// The limit on one client's *backlog*, which is the bytes that wait to be sent to it. If a large response would exceed
 /// the limit, the client is told to retry later instead. The effective limit shrinks when the total backlog of all
@@ -104,13 +104,13 @@ pub const SEGMENTS_RESERVED: usize = 128;
 ///
 /// If a client reads nothing at all, the kernel closes its connection after
 /// [`margay_wire::vanishing::UNACKNOWLEDGED_MAX`].
-/// Test: `a_client_has_room_for_so_much_and_always_when_nothing_waits_for_it`.
+/// Test: `a_client_has_capacity_up_to_its_limit_or_with_no_backlog`.
 pub const CLIENT_BACKLOG_BYTES_MAX: u64 = 8 << 20;
 
 /// The maximum number of unsent bytes for all clients of a shard together. Beyond it, the slowest reader is
 /// disconnected: the client with the greatest product of backlog size and waiting time.
-/// Test: `when_too_much_waits_for_all_whoever_held_most_for_longest_goes`.
-pub const CLIENT_BACKLOGS_BYTES_MAX: u64 = 128 << 20;
+/// Test: `the_slowest_reader_is_evicted_beyond_the_total_limit`.
+pub const TOTAL_BACKLOG_BYTES_MAX: u64 = 128 << 20;
 
 /// The maximum number of bytes that a shard buffers for partly received frames of clients. Beyond it, the client with
 /// the greatest product of buffered bytes and frame age is disconnected.
@@ -129,15 +129,15 @@ pub const FRAME_TIME_MAX: Duration = Duration::from_mins(5);
 pub const COPIED_RECORDS_BYTES_MAX: usize = 4 << 10;
 
 /// The maximum capacity of a send buffer that is kept for reuse by the connection's next send.
-pub const KEPT_SEND_BUFFER_BYTES_MAX: usize = 256 << 10;
+pub const SPARE_BUFFER_BYTES_MAX: usize = 256 << 10;
 
 /// The maximum total capacity of the send buffers that a shard keeps for reuse.
-pub const KEPT_SEND_BUFFERS_BYTES_MAX: usize = 64 << 20;
+pub const TOTAL_SPARE_BYTES_MAX: usize = 64 << 20;
 
 /// The capacity of a core's mailbox, the queue for messages from other threads. While a mailbox is full, other shards
 /// keep their messages for it. The engine's `FORWARDED_BYTES_MAX` and `FORWARDED_ANSWER_BYTES_MAX` limit how much they
 /// keep.
-/// Test: `a_full_mailbox_gives_the_letter_back`.
+/// Test: `send_returns_the_message_if_the_mailbox_is_full`.
 pub const MAILBOX_MESSAGES_MAX: usize = 4_096;
 
 /// The maximum number of accept operations that a core has in flight. It is also the maximum number of connections
@@ -163,7 +163,7 @@ pub const HANDED_SOCKETS_MAX: usize = PEERS_RESERVED / 2;
 
 /// The maximum number of sockets that a core buffers while its shard is still recovering. Further sockets are closed,
 /// and their clients reconnect.
-/// Test: `so_many_sockets_wait_for_a_shard_that_recovers_and_no_more`.
+/// Test: `the_sockets_queued_for_a_starting_shard_are_limited`.
 pub const EARLY_SOCKETS_MAX: usize = 256;
 
 /// How long a node waits before its first attempt to connect to a node with a smaller id. Of two nodes, the one with
@@ -183,11 +183,11 @@ pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 pub const LOCATIONS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The initial backoff before reconnecting to a peer. Jitter shortens each wait by up to half.
-pub const REDIAL_MIN: Duration = Duration::from_millis(20);
+pub const REDIAL_BACKOFF_MIN: Duration = Duration::from_millis(20);
 
 /// The maximum number of already received bytes that may accompany a socket when it is handed to another core. These
 /// are the bytes that followed the hello. If more have arrived, the connection is closed.
-/// Test: `so_many_bytes_behind_a_hello_go_along_and_more_end_the_connection`.
+/// Test: `early_bytes_move_with_the_socket_and_too_many_close_it`.
 pub const HANDOVER_BYTES_MAX: usize = 64 << 10;
 
 /// The maximum number of distinct connection errors that are logged for a peer during one outage.
@@ -197,14 +197,14 @@ pub const LOGGED_REASONS_MAX: usize = 8;
 ///
 /// It also serves as an extra delay. Of two nodes, the one with the smaller id normally reconnects. The other node
 /// waits this long on top of its backoff, and tries to reach only the remote node's first shard.
-pub const REDIAL_MAX: Duration = Duration::from_secs(1);
+pub const REDIAL_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// How long a node that belongs to no cluster must listen before it may create a new cluster: five seconds. The time is
 /// counted in ticks, so that it does not advance while the process is suspended.
 ///
 /// An existing cluster may already know this node's address. The wait gives a member of that cluster enough time to
 /// connect: its current attempt ends within [`HANDSHAKE_TIMEOUT`], and its next attempt begins within twice
-/// [`REDIAL_MAX`].
+/// [`REDIAL_BACKOFF_MAX`].
 /// Test: `a_wiped_founder_never_founds_beside_the_nodes_that_joined_it`.
 pub(crate) const FOUNDING_LISTEN_TICKS: u64 = 500;
 
@@ -217,7 +217,7 @@ pub(crate) const REFUSAL_GRACE: Duration = Duration::from_secs(2);
 pub const COLD_SLICE_TIME: Duration = Duration::from_micros(200);
 
 /// How long a shard may take to get ready to stop, unless it requests more time. After that, it is stopped anyway.
-pub const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+pub const SHARD_STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a stopping core waits for its connections to send their remaining bytes.
 pub const LINGER: Duration = Duration::from_secs(1);
@@ -225,10 +225,11 @@ pub const LINGER: Duration = Duration::from_secs(1);
 /// How long a stopping node waits for its shards, unless a shard requests more time. A shard that takes longer is
 /// considered hung, and the process exits without it.
 /// Test: `sigterm_ends_a_node_whose_first_shard_hangs_and_nothing_is_lost`.
-pub(crate) const END_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const NODE_STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 // A shard's own timeouts must expire before the node considers the shard hung.
-const _: () = assert!(STOP_TIMEOUT.as_secs() + LINGER.as_secs() < END_TIMEOUT.as_secs());
+const _: () =
+    assert!(SHARD_STOP_TIMEOUT.as_secs() + LINGER.as_secs() < NODE_STOP_TIMEOUT.as_secs());
 
 /// The interval of the preemption timer of glommio, the async executor. The interval is so long that the timer never
 /// fires. The event loop itself limits the run time of background tasks.

@@ -111,9 +111,9 @@ impl LoopCounters {
         self.stop_delay_ns.load(Ordering::Relaxed)
     }
 
-    /// Raises the extra time for the shutdown to `by_ns`, unless it is higher already.
-    pub(crate) fn delay_stop(&self, by_ns: u64) {
-        self.stop_delay_ns.fetch_max(by_ns, Ordering::Relaxed);
+    /// Raises the extra time for the shutdown to `delay_ns`, unless it is higher already.
+    pub(crate) fn raise_stop_delay(&self, delay_ns: u64) {
+        self.stop_delay_ns.fetch_max(delay_ns, Ordering::Relaxed);
     }
 
     pub(crate) fn set_asked_to_stop(&self) {

@@ -89,12 +89,12 @@ impl<T> Mailbox<T> {
     pub(crate) fn take(&self) -> Option<T> {
         if self.shared.has_overflow.load(Ordering::Relaxed) {
             let mut overflow = self.shared.overflow();
-            let answer = overflow.pop_front();
+            let overflow_message = overflow.pop_front();
             self.shared
                 .has_overflow
                 .store(!overflow.is_empty(), Ordering::Relaxed);
-            if answer.is_some() {
-                return answer;
+            if overflow_message.is_some() {
+                return overflow_message;
             }
         }
         self.shared.messages.pop()
@@ -207,33 +207,33 @@ mod tests {
     use super::*;
     use rustix::event::{PollFd, PollFlags, poll};
 
-    fn rings(mailbox: &Mailbox<u32>) -> bool {
+    fn is_wake_fd_readable(mailbox: &Mailbox<u32>) -> bool {
         let wake_fd = mailbox.wake_fd().unwrap();
         let now = rustix::time::Timespec::default();
         poll(&mut [PollFd::new(&wake_fd, PollFlags::IN)], Some(&now)).unwrap() == 1
     }
 
     #[test]
-    fn a_sender_rings_only_for_a_core_that_sleeps() {
+    fn a_sender_writes_the_eventfd_only_if_the_core_sleeps() {
         let mailbox = Mailbox::new(4).unwrap();
         mailbox.sender().send(1).unwrap();
-        assert!(!rings(&mailbox));
+        assert!(!is_wake_fd_readable(&mailbox));
         assert!(!mailbox.prepare_sleep(), "a letter is there");
         assert_eq!(mailbox.take(), Some(1));
         assert!(mailbox.prepare_sleep());
         mailbox.sender().send(2).unwrap();
-        assert!(rings(&mailbox));
+        assert!(is_wake_fd_readable(&mailbox));
         mailbox.clear_wake_fd();
-        assert!(!rings(&mailbox));
+        assert!(!is_wake_fd_readable(&mailbox));
     }
 
     #[test]
-    fn a_core_is_asked_to_stop_once_asleep_or_not_and_without_room() {
+    fn a_stop_request_wakes_the_core_and_works_with_a_full_queue() {
         let mailbox = Mailbox::new(1).unwrap();
         assert!(!mailbox.take_stop_request());
         assert!(mailbox.prepare_sleep());
         mailbox.sender().request_stop();
-        assert!(rings(&mailbox));
+        assert!(is_wake_fd_readable(&mailbox));
         mailbox.sender().send(1).unwrap();
         mailbox.sender().request_stop();
         assert_eq!(mailbox.take(), Some(1));
@@ -244,14 +244,14 @@ mod tests {
     }
 
     #[test]
-    fn a_full_mailbox_gives_the_letter_back() {
+    fn send_returns_the_message_if_the_mailbox_is_full() {
         let mailbox = Mailbox::new(1).unwrap();
         mailbox.sender().send(1).unwrap();
         assert_eq!(mailbox.sender().send(2), Err(2));
     }
 
     #[test]
-    fn what_was_asked_for_is_taken_however_full_the_mailbox_is() {
+    fn force_send_delivers_even_if_the_mailbox_is_full() {
         let mailbox = Mailbox::new(1).unwrap();
         mailbox.sender().send(1).unwrap();
         mailbox.sender().force_send(3);

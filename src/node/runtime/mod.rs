@@ -47,7 +47,7 @@ pub use host::signal::Signals;
 pub use host::{disk_probe, huge_pages, resource_limits};
 pub use kernel::buffers::ReceiveBufferSizes;
 pub(crate) use kernel::listener::bind;
-pub use kernel::listener::{is_taken, listen};
+pub use kernel::listener::{is_address_in_use, listen};
 pub use loop_counters::LoopCounters;
 pub use security::Security;
 pub use sockets::outbox::RingOutbox;

@@ -43,7 +43,7 @@ pub fn current() -> ServiceState {
     let shared = shared();
     let mut state = shared.state.clone();
     let serving = shared.children.iter().filter(|(_, it)| it.outage.is_none());
-    state.serving_children = serving.map(|(verb, _)| verb.clone()).collect();
+    state.serving_children = serving.map(|(subcommand, _)| subcommand.clone()).collect();
     let expiries = shared.children.values().filter_map(|it| it.expiry_seconds);
     state.child_expiry_seconds = expiries.min();
     state
@@ -62,20 +62,20 @@ pub(crate) fn note_member_contact(cluster: ClusterId) {
     });
 }
 
-/// Replaces the report about the child process that runs the subcommand `verb`.
-pub fn report_child(verb: &str, report: ChildReport) {
-    shared().children.insert(verb.to_owned(), report);
+/// Replaces the report about the child process that runs the subcommand `subcommand`.
+pub fn report_child(subcommand: &str, report: ChildReport) {
+    shared().children.insert(subcommand.to_owned(), report);
 }
 
 /// Returns the problems of all child processes, each with the name of its child.
 pub(crate) fn child_problems() -> Vec<(Code, String)> {
     let mut problems: Vec<(Code, String)> = Vec::new();
-    for (verb, report) in &shared().children {
+    for (subcommand, report) in &shared().children {
         if let Some(outage) = &report.outage {
-            problems.push((Code::DoorDown, format!("`margay {verb}` {outage}")));
+            problems.push((Code::DoorDown, format!("`margay {subcommand}` {outage}")));
         }
         for (code, text) in &report.certificate_problems {
-            problems.push((*code, format!("in `margay {verb}`: {text}")));
+            problems.push((*code, format!("in `margay {subcommand}`: {text}")));
         }
     }
     problems

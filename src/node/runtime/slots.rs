@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_used_again_and_its_old_name_finds_nothing() {
+    fn a_slot_is_reused_and_its_old_key_finds_nothing() {
         let mut slots = Slots::new();
         let first = slots.insert("first");
         assert_eq!(slots.remove(first), Some("first"));
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_survives_the_way_through_a_number() {
+    fn a_key_round_trips_through_its_number() {
         let mut slots = Slots::new();
         slots.insert(0);
         let key = slots.insert(1);

@@ -9,28 +9,28 @@ use std::io;
 #[derive(Clone, Debug)]
 pub struct UringRefusal {
     /// The system call that failed.
-    pub(crate) call: &'static str,
+    pub(crate) syscall: &'static str,
     /// The error that the system call returned.
     pub(crate) error: Errno,
     /// The value of the sysctl `kernel.io_uring_disabled`, if the kernel has that setting.
-    pub(crate) disabled: Option<u8>,
+    pub(crate) disabled_sysctl: Option<u8>,
     /// Whether a seccomp filter is in force for this process.
-    pub(crate) is_filtered: bool,
+    pub(crate) has_seccomp_filter: bool,
 }
 
 impl UringRefusal {
     /// Records a failed system call, and reads the settings of the host that could have caused the failure.
-    pub(crate) fn new(call: &'static str, error: &io::Error) -> Self {
-        let disabled = fs::read_to_string("/proc/sys/kernel/io_uring_disabled").ok();
+    pub(crate) fn new(syscall: &'static str, error: &io::Error) -> Self {
+        let disabled_sysctl = fs::read_to_string("/proc/sys/kernel/io_uring_disabled").ok();
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let seccomp = status
             .lines()
             .find_map(|line| line.strip_prefix("Seccomp:"));
         Self {
-            call,
+            syscall,
             error: Errno::from_io_error(error).unwrap_or(Errno::IO),
-            disabled: disabled.and_then(|text| text.trim().parse().ok()),
-            is_filtered: seccomp.is_some_and(|mode| mode.trim() != "0"),
+            disabled_sysctl: disabled_sysctl.and_then(|text| text.trim().parse().ok()),
+            has_seccomp_filter: seccomp.is_some_and(|mode| mode.trim() != "0"),
         }
     }
 
@@ -38,19 +38,21 @@ impl UringRefusal {
     pub(crate) fn summary(&self) -> String {
         let cause = match self.error {
             Errno::NOMEM => "too little memory may be locked, see ulimit -l",
-            Errno::PERM if self.disabled > Some(0) => "the sysctl kernel.io_uring_disabled is set",
-            Errno::PERM | Errno::NOSYS if self.is_filtered => "a seccomp filter is in force",
+            Errno::PERM if self.disabled_sysctl > Some(0) => {
+                "the sysctl kernel.io_uring_disabled is set"
+            }
+            Errno::PERM | Errno::NOSYS if self.has_seccomp_filter => "a seccomp filter is in force",
             Errno::NOSYS | Errno::INVAL => "the kernel lacks io_uring as of Linux 6.1",
             _ => "io_uring is refused",
         };
-        format!("{cause}; {}: {}", self.call, self.error)
+        format!("{cause}; {}: {}", self.syscall, self.error)
     }
 }
 
 impl fmt::Display for UringRefusal {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}: {}", self.call, self.error)?;
-        match self.disabled {
+        write!(formatter, "{}: {}", self.syscall, self.error)?;
+        match self.disabled_sysctl {
             Some(0) => write!(
                 formatter,
                 "\n  sysctl   kernel.io_uring_disabled=0 (allowed)"
@@ -61,7 +63,7 @@ impl fmt::Display for UringRefusal {
             )?,
             None => {}
         }
-        if self.is_filtered {
+        if self.has_seccomp_filter {
             write!(
                 formatter,
                 "\n  seccomp  a filter is in force: allow io_uring_setup, io_uring_enter and \

@@ -160,7 +160,7 @@ fn services_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     let named = failure.facts().find(|(key, _)| *key == "setting");
     let key = named
         .map(|it| it.1)
-        .or(config.services.doors().next().map(|it| it.0))?;
+        .or(config.services.proxies().next().map(|it| it.0))?;
     let (value, source) = layers.get(key)?;
     Some(Problem {
         code: failure.code(),

@@ -13,7 +13,7 @@ use margay_node::config::{DirectIo, Fact};
 use margay_node::runtime::DirectoryLock;
 use margay_node::runtime::disk_probe::{self, DiskFacts};
 use margay_node::runtime::host::copy_on_write;
-use margay_node::runtime::host::disk_limits::Measurement;
+use margay_node::runtime::host::disk_limits::DiskBenchmark;
 use serde::Serialize;
 use std::path::Path;
 use tempfile::TempDir;
@@ -75,7 +75,7 @@ impl CheckDisk {
             .measure
             .then(|| Throughput::measure(&config.data, disk))
             .transpose()?;
-        let report = Report::new(&host, profile(&mut layers), Fact::is_of_disk);
+        let report = Report::new(&host, profile(&mut layers), Fact::concerns_disk);
         let exit = report.exit();
         let probe = host.probe_results().ok().map(ProbeReport::new);
         console.result(
@@ -161,9 +161,9 @@ impl Throughput {
                 .with("process", process)
                 .remedy("stop the node first, or leave out --measure"));
         }
-        let prepared = Measurement::prepare(temporary_folder(directory)?.path(), disk);
+        let prepared = DiskBenchmark::prepare(temporary_folder(directory)?.path(), disk);
         let limits = prepared
-            .and_then(Measurement::run)
+            .and_then(DiskBenchmark::run)
             .map_err(|error| io_failure(directory, &error))?;
         Ok(Self {
             iops: limits.iops,

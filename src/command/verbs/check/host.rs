@@ -49,8 +49,10 @@ impl CheckHost {
                 "{data} does not exist: checking the disk of {folder}"
             ));
         }
-        host.ring = Some(try_io_uring(host.shard_count).map_err(|error| error.to_string()));
-        let is_wanted = |fact: Fact| !fact.is_probed() && (has_data || fact != Fact::LogsFit);
+        host.io_uring_test =
+            Some(try_io_uring(host.shard_count).map_err(|error| error.to_string()));
+        let is_wanted =
+            |fact: Fact| !fact.needs_test_writes() && (has_data || fact != Fact::LogsFit);
         let report = Report::new(&host, profile(&mut layers), is_wanted);
         let exit = report.exit();
         let fix_script = self.fix_script.then(|| script(&report));

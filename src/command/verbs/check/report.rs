@@ -160,7 +160,7 @@ impl Row {
             check: expectation.fact.name(),
             required: expectation.condition.to_string(),
             current: reading.as_ref().ok().map(|values| values.join(", ")),
-            severity: match host.required.contains(&expectation.fact) {
+            severity: match host.required_facts.contains(&expectation.fact) {
                 true => Severity::Critical.name(),
                 false => expectation.severity.name(),
             },

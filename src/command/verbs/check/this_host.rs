@@ -14,7 +14,7 @@ use std::path::{self, Path, PathBuf};
 /// Describes this host. The node's shards (worker threads) are assigned to cores as they would be at startup. `data` is
 /// the data directory, if the user has named one.
 ///
-/// Neither io_uring nor the disk is probed here, so `ring` and `disk_probe` are `None` in the result.
+/// Neither io_uring nor the disk is probed here, so `io_uring_test` and `disk_probe` are `None` in the result.
 pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<InspectedHost, Failure> {
     let node = data
         .filter(|data| has_manifest(data))
@@ -40,11 +40,11 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Inspecte
         shard_count: shards.len(),
         port: config.listen.port(),
         directory: directory.transpose()?,
-        ring: None,
+        io_uring_test: None,
         disk_probe: None,
         log_space: data.map(|_| shortage.map_or(Ok(()), |it| Err(it.reason))),
         reserved_descriptors: config.http_descriptors(),
-        required: required.into_iter().flatten().collect(),
+        required_facts: required.into_iter().flatten().collect(),
     })
 }
 

@@ -142,7 +142,7 @@ fn row(setting: &Setting) -> Row {
         least: setting.range.map(config::Range::min),
         greatest: setting.range.map(config::Range::max),
         restart_needed: is_restart_needed(setting),
-        consequence: setting.consequence,
+        consequence: setting.description,
     }
 }
 

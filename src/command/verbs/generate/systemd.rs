@@ -198,7 +198,11 @@ impl Service {
             profile,
         ];
         let files = self.config.security.iter().flat_map(SecurityConfig::paths);
-        let options = self.config.services.doors().flat_map(|(_, it)| &it.options);
+        let options = self
+            .config
+            .services
+            .proxies()
+            .flat_map(|(_, it)| &it.options);
         let of_doors = options.map(|it| it.rsplit('=').next().filter(|it| it.starts_with('/')));
         with_targets(
             paths
@@ -269,7 +273,7 @@ impl Service {
         let doors = self
             .config
             .services
-            .doors()
+            .proxies()
             .flat_map(|(_, it)| it.listen.clone());
         let mut addresses = http.into_iter().chain([self.config.listen]).chain(doors);
         addresses.any(|it| (1..UNPRIVILEGED_PORT_MIN).contains(&it.port()))

@@ -12,7 +12,7 @@ use crate::verbs::gateway::Gateway;
 use clap::{Args, Parser};
 use margay_doors::Budget;
 use margay_engine::codes::{Code, Failure};
-use margay_node::config::{DoorConfig, HttpTls, SecurityConfig, SecurityMode};
+use margay_node::config::{HttpTls, ProxyConfig, SecurityConfig, SecurityMode};
 use margay_tls::{Credentials, Files, Usage};
 use std::fmt::Display;
 
@@ -59,7 +59,7 @@ impl ChildCommand {
     /// # Errors
     /// Fails if the child process would refuse its options. The files that the options name are not read yet.
     pub(super) fn new(
-        (setting, door): (&str, &DoorConfig),
+        (setting, door): (&str, &ProxyConfig),
         security: Option<&SecurityConfig>,
         share_bytes: u64,
     ) -> Result<Self, Failure> {
@@ -193,7 +193,7 @@ impl ChildCommand {
 
     /// Checks the options that are specific to a door or to a gateway. For a door, also stores its keyspace and its URL
     /// in `self.etcd`. A URL with an empty host stands for the host of the node.
-    fn check_options(&mut self, door: &DoorConfig) -> Result<(), Failure> {
+    fn check_options(&mut self, door: &ProxyConfig) -> Result<(), Failure> {
         if self.verb() == "gateway" {
             if door.listen.len() > 1 {
                 let failure = Failure::new(Code::ValueRefused).with("setting", "gateway.listen");

@@ -22,7 +22,7 @@ use margay_client::operator::{Deadline, resolve, set_local_route};
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::{Config, FoundingConfig};
 use margay_node::runtime::host::systemd;
-use margay_node::runtime::{is_taken, service_state};
+use margay_node::runtime::{is_address_in_use, service_state};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::thread;
@@ -162,7 +162,7 @@ impl Founding {
             let means_this_host = |it: &SocketAddr| {
                 (it.ip() == OWN_NAME_ADDRESS || (is_host_name && it.ip().is_loopback()))
                     && it.port() == self.listen.port()
-                    && !is_taken(*it)
+                    && !is_address_in_use(*it)
             };
             name.parse::<SocketAddr>().is_err()
                 && resolve(name, Deadline::after(LOOKUP_TIMEOUT))

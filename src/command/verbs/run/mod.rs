@@ -95,7 +95,7 @@ impl Run {
         let mut config = settings::resolve(console, &layers)?;
         let _lines = logging::start(globals);
         let value = |it: &Setting| Some(format!("{} = {}\n", it.key, layers.get(it.key)?.0));
-        diagnosis::note_settings(SETTINGS.into_iter().filter_map(value).collect());
+        diagnosis::record_settings(SETTINGS.into_iter().filter_map(value).collect());
         let services = Services::plan(&config)?;
         config.memory_limit_bytes = services.node_memory_bytes();
         services.format_if_new()?;

@@ -4,7 +4,7 @@
 //! * The *door* is a child process that serves etcd's API. The keyspace that holds its data is called the *store*.
 //! * The *gateway* is a child process that serves a JSON API.
 //!
-//! In the configuration, `doors()` returns both kinds of children.
+//! In the configuration, `proxies()` returns both kinds of children.
 
 use super::child::Child;
 use super::child_command::ChildCommand;
@@ -66,10 +66,10 @@ impl Services {
             .chain(memory::limit_bytes());
         let limit_bytes = limits.min().unwrap_or(u64::MAX);
         let share_bytes =
-            limit_bytes / MEMORY_DIVISOR / config.services.doors().count().max(1) as u64;
+            limit_bytes / MEMORY_DIVISOR / config.services.proxies().count().max(1) as u64;
         let commands = config
             .services
-            .doors()
+            .proxies()
             .map(|it| ChildCommand::new(it, config.security.as_ref(), share_bytes));
         let commands: Vec<ChildCommand> = commands.collect::<Result<_, _>>()?;
         let left_bytes = commands

@@ -27,7 +27,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::JoinHandle;
 
 /// The maximum number of jobs in the queue of one thread. Further jobs fail and can be retried later.
-/// Test: `so_many_jobs_wait_and_one_more_fails_until_there_is_room`.
+/// Test: `a_full_queue_refuses_jobs_until_one_is_taken`.
 const JOBS_MAX: usize = 1024;
 
 /// The maximum number of resolver threads that accept jobs. It is meant to exceed the number of nodes in a cluster. If
@@ -229,7 +229,7 @@ struct LookupCache(BTreeMap<String, CachedLookup>);
 
 /// The result of a lookup, and the time at which the lookup finished.
 struct CachedLookup {
-    at_ns: u64,
+    finished_ns: u64,
     found: Result<SocketAddr, (io::ErrorKind, String)>,
 }
 
@@ -248,14 +248,15 @@ impl LookupCache {
         requested_ns: u64,
     ) -> io::Result<SocketAddr> {
         // Results that are too old for this request are also too old for the requests queued after it.
-        self.0.retain(|_, cached| cached.at_ns >= requested_ns);
+        self.0
+            .retain(|_, cached| cached.finished_ns >= requested_ns);
         if let Some(cached) = self.0.get(address) {
             let found = cached.found.clone();
             return found.map_err(|(kind, text)| io::Error::new(kind, text));
         }
         let found = look_up(address);
         let cached = CachedLookup {
-            at_ns: BootClock.now_ns(),
+            finished_ns: BootClock.now_ns(),
             found: match &found {
                 Ok(address) => Ok(*address),
                 Err(error) => Err((error.kind(), error.to_string())),
@@ -270,7 +271,7 @@ impl LookupCache {
 /// because `localhost` resolves to `::1` first on many hosts, but a server may listen only on `0.0.0.0`.
 fn resolve(address: &str) -> io::Result<SocketAddr> {
     #[cfg(test)]
-    if address == tests::SILENT {
+    if address == tests::SLOW_ADDRESS {
         std::thread::sleep(std::time::Duration::from_secs(3));
     }
     let found = super::look_up::look_up(address)?;
@@ -278,8 +279,8 @@ fn resolve(address: &str) -> io::Result<SocketAddr> {
         .iter()
         .find(|address| address.is_ipv4())
         .or(found.first());
-    let nothing = || io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    preferred.copied().ok_or_else(nothing)
+    let no_address = || io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    preferred.copied().ok_or_else(no_address)
 }
 
 fn list(path: &Path) -> io::Result<Vec<String>> {
@@ -321,7 +322,7 @@ mod tests {
     use crate::runtime::slots::Slots;
 
     #[test]
-    fn a_directory_is_listed_in_order_and_without_itself() {
+    fn a_listing_is_sorted_and_omits_dot_entries() {
         let directory = tempfile::tempdir().unwrap();
         for name in ["b", "a"] {
             std::fs::write(directory.path().join(name), "").unwrap();
@@ -332,10 +333,10 @@ mod tests {
 
     /// No thread reads the queue of lookups, which simulates a DNS server that does not answer.
     #[test]
-    fn a_name_that_takes_its_time_holds_up_no_file() {
+    fn a_slow_lookup_delays_no_file_job() {
         let (files, thread) = thread("helper", run).unwrap();
-        let (lookups, _never_done) = sync_channel(JOBS_MAX);
-        let helper = BlockingThreads::<Arrived> { files, lookups };
+        let (lookups, _unread_lookups) = sync_channel(JOBS_MAX);
+        let helper = BlockingThreads::<TestMessage> { files, lookups };
         let key = Slots::new().insert(());
         let files = Mailbox::new(1).unwrap();
         let name = Job::Resolve("127.0.0.1:1".to_owned());
@@ -344,7 +345,7 @@ mod tests {
         helper.send(list, key, files.sender()).unwrap();
         let answer = loop {
             match files.take() {
-                Some(Arrived(answer)) => break answer,
+                Some(TestMessage(answer)) => break answer,
                 None => std::thread::yield_now(),
             }
         };
@@ -355,8 +356,8 @@ mod tests {
 
     /// The full mailbox of a hung shard must not delay the answers to other shards.
     #[test]
-    fn a_mailbox_that_nobody_empties_holds_up_no_other_core() {
-        let (helper, thread) = BlockingThreads::<Arrived>::start().unwrap();
+    fn a_full_mailbox_delays_no_other_shard() {
+        let (helper, thread) = BlockingThreads::<TestMessage>::start().unwrap();
         let (full, other) = (Mailbox::new(1).unwrap(), Mailbox::new(1).unwrap());
         let key = Slots::new().insert(());
         let job = || Job::FreeBytes(PathBuf::from("."));
@@ -373,9 +374,9 @@ mod tests {
     }
 
     #[test]
-    fn so_many_jobs_wait_and_one_more_fails_until_there_is_room() {
+    fn a_full_queue_refuses_jobs_until_one_is_taken() {
         let (files, waiting) = sync_channel(JOBS_MAX);
-        let helper = BlockingThreads::<Arrived> {
+        let helper = BlockingThreads::<TestMessage> {
             lookups: files.clone(),
             files,
         };
@@ -394,15 +395,15 @@ mod tests {
     }
 
     /// An address whose lookup takes three seconds in tests.
-    pub(crate) const SILENT: &str = "silent:1";
+    pub(crate) const SLOW_ADDRESS: &str = "silent:1";
 
     #[test]
-    fn a_name_that_takes_its_time_holds_up_no_other_peer() {
-        let (helper, thread) = BlockingThreads::<Arrived>::start().unwrap();
+    fn a_slow_lookup_delays_no_other_lookup() {
+        let (helper, thread) = BlockingThreads::<TestMessage>::start().unwrap();
         let (slow, other) = (Mailbox::new(1).unwrap(), Mailbox::new(1).unwrap());
         let key = Slots::new().insert(());
         let job = |address: &str| Job::Resolve(address.to_owned());
-        helper.send(job(SILENT), key, slow.sender()).unwrap();
+        helper.send(job(SLOW_ADDRESS), key, slow.sender()).unwrap();
         helper
             .send(job("localhost:1"), key, other.sender())
             .unwrap();
@@ -415,10 +416,10 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_several_ask_for_is_looked_up_once() {
+    fn concurrent_requests_share_one_lookup() {
         let mut names = LookupCache::default();
         let mut count = 0;
-        let mut ask = |requested_ns| {
+        let mut lookups_after = |requested_ns| {
             let look_up = |_: &str| {
                 count += 1;
                 Err(io::Error::new(io::ErrorKind::NotFound, "nobody knows"))
@@ -430,21 +431,28 @@ mod tests {
             count
         };
         let requested_ns = BootClock.now_ns();
-        assert_eq!((ask(requested_ns), ask(requested_ns)), (1, 1));
-        assert_eq!(ask(u64::MAX), 2, "who asks later wants to know anew");
+        assert_eq!(
+            (lookups_after(requested_ns), lookups_after(requested_ns)),
+            (1, 1)
+        );
+        assert_eq!(
+            lookups_after(u64::MAX),
+            2,
+            "who asks later wants to know anew"
+        );
     }
 
     /// The type of mailbox messages in these tests.
-    struct Arrived(JobAnswer);
+    struct TestMessage(JobAnswer);
 
-    impl From<(Key, JobAnswer)> for Arrived {
+    impl From<(Key, JobAnswer)> for TestMessage {
         fn from((_, answer): (Key, JobAnswer)) -> Self {
             Self(answer)
         }
     }
 
     #[test]
-    fn a_numeric_address_needs_no_name_service() {
+    fn a_numeric_address_needs_no_dns() {
         let found = resolve("127.0.0.1:7400").unwrap();
         assert_eq!(found, SocketAddr::from(([127, 0, 0, 1], 7400)));
         assert!(resolve("no port").is_err());

@@ -44,12 +44,12 @@ pub struct RingDisk {
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
     /// The schedule on which the node's shards take turns at background I/O (see `book_pause`). `None` if the node has
     /// only one shard.
-    background_budgets: Option<Arc<BackgroundIoTimelines>>,
+    background_pacing: Option<Arc<BackgroundIoTimelines>>,
     /// The configured IOPS and bandwidth limits of the disk, if any.
     budget: Option<Arc<DiskBudget>>,
     /// Whether the log has queued its first durable write. Before that, reads and writes ignore `budget`, so that
     /// recovery runs at full speed. At that stage there are no client commands that recovery could delay.
-    has_written: Rc<Cell<bool>>,
+    has_log_written: Rc<Cell<bool>>,
     access: FileAccess,
 }
 
@@ -57,28 +57,28 @@ impl RingDisk {
     /// Creates a disk whose cold operations are submitted through `io`.
     pub(crate) fn new(
         io: Rc<ColdIo>,
-        background_budgets: Option<Arc<BackgroundIoTimelines>>,
+        background_pacing: Option<Arc<BackgroundIoTimelines>>,
         budget: Option<Arc<DiskBudget>>,
         access: FileAccess,
     ) -> Self {
         Self {
             io,
             writes: Rc::default(),
-            background_budgets,
+            background_pacing,
             budget,
-            has_written: Rc::default(),
+            has_log_written: Rc::default(),
             access,
         }
     }
 
     /// Takes the oldest queued durable write, for submission to the ring.
-    pub(crate) fn take_write(&self) -> Option<QueuedWrite> {
+    pub(crate) fn take_queued_write(&self) -> Option<QueuedWrite> {
         self.writes.borrow_mut().pop_front()
     }
 
     /// Waits until `budget` allows a cold read or write of `bytes`.
     async fn wait_for_budget(&self, bytes: usize) {
-        if let Some(budget) = self.budget.as_ref().filter(|_| self.has_written.get()) {
+        if let Some(budget) = self.budget.as_ref().filter(|_| self.has_log_written.get()) {
             // The pause fails with `ECANCELED` when the shard stops. That error can be ignored, because the read or
             // write that follows fails in the same way.
             let pause = async |it: Duration| drop(self.pause(it).await);
@@ -120,7 +120,7 @@ impl Disk for RingDisk {
             offset_bytes,
             bytes,
         };
-        self.has_written.set(true);
+        self.has_log_written.set(true);
         self.writes.borrow_mut().push_back((token, operation));
     }
 
@@ -299,7 +299,7 @@ impl Disk for RingDisk {
         }
         let book =
             |it: &BackgroundIoTimelines| it.book(io_kind, nanoseconds(pause), BootClock.now_ns());
-        Duration::from_nanos(self.background_budgets.as_deref().map_or(0, book))
+        Duration::from_nanos(self.background_pacing.as_deref().map_or(0, book))
     }
 
     fn spawn(&self, task: ColdTask) {

@@ -14,7 +14,7 @@
 //!
 //! Invariants:
 //! * The ring owns an operation and its memory until the operation completes. If the future is dropped earlier, the
-//!   operation is cancelled, and its slot in `ColdIo::waiting` stays allocated until the completion arrives.
+//!   operation is cancelled, and its slot in `ColdIo::slots` stays allocated until the completion arrives.
 //! * After `stop`, each new operation or job fails immediately with `ECANCELED`.
 
 use super::blocking_threads::{Job, JobAnswer};
@@ -46,7 +46,7 @@ pub(crate) struct OperationResult {
 /// The state of an operation or job that a future has started.
 enum WaitState {
     /// The ring has not completed the operation yet.
-    Kernel(Option<Waker>),
+    InRing(Option<Waker>),
     /// A helper thread has not answered the job yet.
     Job(Option<Waker>),
     /// The operation has completed, and the future has not taken the result yet.
@@ -56,13 +56,13 @@ enum WaitState {
     /// The job was cancelled by `stop`. Its answer will be discarded.
     Stopped,
     /// The future was dropped before its operation or job completed.
-    Orphan,
+    Abandoned,
 }
 
 impl WaitState {
     fn is_in_flight(&self) -> bool {
         match self {
-            Self::Kernel(_) | Self::Job(_) | Self::Orphan => true,
+            Self::InRing(_) | Self::Job(_) | Self::Abandoned => true,
             Self::Finished(_) | Self::Answered(_) | Self::Stopped => false,
         }
     }
@@ -79,16 +79,16 @@ pub(crate) enum Request {
 /// The state that the cold tasks of a core share with its event loop.
 pub(crate) struct ColdIo {
     /// One slot for each operation or job, from its start until its result is taken or discarded.
-    waiting: RefCell<Slots<WaitState>>,
+    slots: RefCell<Slots<WaitState>>,
     requests: RefCell<VecDeque<Request>>,
     jobs: RefCell<VecDeque<(Key, Job)>>,
     /// The wakers of the tasks whose results have arrived, oldest first.
-    ready: RefCell<VecDeque<Waker>>,
+    ready_wakers: RefCell<VecDeque<Waker>>,
     /// New tasks that have not been passed to the executor yet.
     spawned: RefCell<VecDeque<ColdTask>>,
-    polls: Cell<u64>,
+    poll_count: Cell<u64>,
     /// The number of spawned tasks that have not ended.
-    live: Cell<usize>,
+    live_tasks: Cell<usize>,
     stopping: Cell<bool>,
     /// Whether a task was woken since the last call of `take_woken`.
     woken: Arc<AtomicBool>,
@@ -97,13 +97,13 @@ pub(crate) struct ColdIo {
 impl ColdIo {
     pub(crate) fn new() -> Rc<Self> {
         Rc::new(Self {
-            waiting: RefCell::new(Slots::new()),
+            slots: RefCell::new(Slots::new()),
             requests: RefCell::default(),
             jobs: RefCell::default(),
-            ready: RefCell::default(),
+            ready_wakers: RefCell::default(),
             spawned: RefCell::default(),
-            polls: Cell::new(0),
-            live: Cell::new(0),
+            poll_count: Cell::new(0),
+            live_tasks: Cell::new(0),
             stopping: Cell::new(false),
             woken: Arc::default(),
         })
@@ -114,7 +114,7 @@ impl ColdIo {
         if self.stopping.get() {
             return OperationFuture::Refused(Some(operation));
         }
-        let key = self.waiting.borrow_mut().insert(WaitState::Kernel(None));
+        let key = self.slots.borrow_mut().insert(WaitState::InRing(None));
         self.requests
             .borrow_mut()
             .push_back(Request::Start(key, operation));
@@ -128,9 +128,9 @@ impl ColdIo {
     /// stopping.
     pub(crate) async fn run_job(self: &Rc<Self>, job: Job) -> io::Result<JobAnswer> {
         if self.stopping.get() {
-            return Err(cancelled());
+            return Err(cancelled_error());
         }
-        let key = self.waiting.borrow_mut().insert(WaitState::Job(None));
+        let key = self.slots.borrow_mut().insert(WaitState::Job(None));
         self.jobs.borrow_mut().push_back((key, job));
         let slot = SlotGuard {
             io: Rc::clone(self),
@@ -138,11 +138,11 @@ impl ColdIo {
         };
         match std::future::poll_fn(|context| slot.poll(context)).await {
             WaitState::Answered(answer) => Ok(answer),
-            WaitState::Stopped => Err(cancelled()),
-            WaitState::Kernel(_)
+            WaitState::Stopped => Err(cancelled_error()),
+            WaitState::InRing(_)
             | WaitState::Job(_)
             | WaitState::Finished(_)
-            | WaitState::Orphan => {
+            | WaitState::Abandoned => {
                 unreachable!("the helper answers what the helper was asked")
             }
         }
@@ -150,7 +150,7 @@ impl ColdIo {
 
     /// Queues a new task. The event loop starts it between two turns.
     pub(crate) fn spawn(self: &Rc<Self>, task: ColdTask) {
-        self.live.set(self.live.get() + 1);
+        self.live_tasks.set(self.live_tasks.get() + 1);
         self.spawned.borrow_mut().push_back(Box::pin(CountedTask {
             io: Rc::clone(self),
             task,
@@ -181,7 +181,7 @@ impl ColdIo {
     /// Stores the result of the operation with this key, and queues the waker of its task.
     pub(crate) fn complete(&self, key: Key, completion: Completion) {
         let operation = completion.operation.expect("cold operations complete once");
-        self.settle(
+        self.complete_slot(
             key,
             WaitState::Finished(OperationResult {
                 result: completion.result,
@@ -195,18 +195,18 @@ impl ColdIo {
     pub(crate) fn answer(&self, key: Key, answer: JobAnswer) {
         // If `stop` has already cancelled the job, its answer is discarded.
         if self
-            .waiting
+            .slots
             .borrow()
             .find(key)
             .is_some_and(WaitState::is_in_flight)
         {
-            self.settle(key, WaitState::Answered(answer));
+            self.complete_slot(key, WaitState::Answered(answer));
         }
     }
 
     /// Wakes the task whose result has been ready longest. Returns `false` if no waker is queued.
     pub(crate) fn wake_one(&self) -> bool {
-        let waker = self.ready.borrow_mut().pop_front();
+        let waker = self.ready_wakers.borrow_mut().pop_front();
         let woke = waker.is_some();
         if let Some(waker) = waker {
             waker.wake();
@@ -215,8 +215,8 @@ impl ColdIo {
     }
 
     /// Returns whether a task is ready to run: it has a result, was just spawned, or was woken.
-    pub(crate) fn has_ready(&self) -> bool {
-        !self.ready.borrow().is_empty()
+    pub(crate) fn has_ready_task(&self) -> bool {
+        !self.ready_wakers.borrow().is_empty()
             || !self.spawned.borrow().is_empty()
             || self.woken.load(Ordering::Relaxed)
     }
@@ -228,13 +228,13 @@ impl ColdIo {
 
     /// Returns how many times the tasks have been polled in total. The event loop compares two readings to find out
     /// whether any task ran in between.
-    pub(crate) fn polls(&self) -> u64 {
-        self.polls.get()
+    pub(crate) fn poll_count(&self) -> u64 {
+        self.poll_count.get()
     }
 
     /// Returns the number of spawned tasks that have not ended.
     pub(crate) fn live_count(&self) -> usize {
-        self.live.get()
+        self.live_tasks.get()
     }
 
     /// Refuses all further operations and jobs. Pending jobs, and operations that have not reached the ring yet, fail
@@ -244,10 +244,10 @@ impl ColdIo {
         let unsent: Vec<Request> = self.requests.borrow_mut().drain(..).collect();
         for request in unsent {
             match request {
-                Request::Start(key, operation) => self.settle(
+                Request::Start(key, operation) => self.complete_slot(
                     key,
                     WaitState::Finished(OperationResult {
-                        result: Err(cancelled()),
+                        result: Err(cancelled_error()),
                         output: OperationOutput::Nothing,
                         operation,
                     }),
@@ -257,29 +257,29 @@ impl ColdIo {
             }
         }
         for key in self.pending_job_keys() {
-            self.settle(key, WaitState::Stopped);
+            self.complete_slot(key, WaitState::Stopped);
         }
     }
 
     fn pending_job_keys(&self) -> Vec<Key> {
-        let waiting = self.waiting.borrow();
-        let pending = waiting
+        let slots = self.slots.borrow();
+        let pending = slots
             .iter()
             .filter(|(_, state)| matches!(state, WaitState::Job(_)));
         pending.map(|(key, _)| key).collect()
     }
 
     /// Stores the outcome in the slot of `key` and queues the task's waker. Frees the slot if the future was dropped.
-    fn settle(&self, key: Key, outcome: WaitState) {
-        let mut waiting = self.waiting.borrow_mut();
-        let slot = waiting
+    fn complete_slot(&self, key: Key, outcome: WaitState) {
+        let mut slots = self.slots.borrow_mut();
+        let slot = slots
             .find_mut(key)
             .expect("a place is kept until its completion");
         let waker = match std::mem::replace(slot, outcome) {
-            WaitState::Kernel(waker) | WaitState::Job(waker) => waker,
-            WaitState::Orphan => {
-                let outcome = waiting.remove(key);
-                drop(waiting);
+            WaitState::InRing(waker) | WaitState::Job(waker) => waker,
+            WaitState::Abandoned => {
+                let outcome = slots.remove(key);
+                drop(slots);
                 // Dropping the outcome closes a file that the operation opened, and returns its buffers to their pools.
                 drop(outcome);
                 return;
@@ -288,17 +288,17 @@ impl ColdIo {
                 unreachable!("place {key} completed twice")
             }
         };
-        drop(waiting);
-        self.ready.borrow_mut().extend(waker);
+        drop(slots);
+        self.ready_wakers.borrow_mut().extend(waker);
     }
 }
 
 /// Returns the error for an operation or job that is abandoned because the core is stopping.
-pub(crate) fn cancelled() -> io::Error {
+pub(crate) fn cancelled_error() -> io::Error {
     io::Error::from_raw_os_error(libc::ECANCELED)
 }
 
-/// A future's handle to its slot in `ColdIo::waiting`. Dropping it cancels an operation that is still in flight.
+/// A future's handle to its slot in `ColdIo::slots`. Dropping it cancels an operation that is still in flight.
 pub(crate) struct SlotGuard {
     io: Rc<ColdIo>,
     key: Key,
@@ -306,30 +306,30 @@ pub(crate) struct SlotGuard {
 
 impl SlotGuard {
     fn poll(&self, context: &mut Context<'_>) -> Poll<WaitState> {
-        let mut waiting = self.io.waiting.borrow_mut();
-        let state = waiting
+        let mut slots = self.io.slots.borrow_mut();
+        let state = slots
             .find_mut(self.key)
             .expect("a future that ended is not polled");
         match state {
-            WaitState::Kernel(waker) | WaitState::Job(waker) => {
+            WaitState::InRing(waker) | WaitState::Job(waker) => {
                 *waker = Some(context.waker().clone());
                 Poll::Pending
             }
             WaitState::Finished(_) | WaitState::Answered(_) | WaitState::Stopped => {
-                Poll::Ready(waiting.remove(self.key).expect("found above"))
+                Poll::Ready(slots.remove(self.key).expect("found above"))
             }
-            WaitState::Orphan => unreachable!("an orphan's future is gone"),
+            WaitState::Abandoned => unreachable!("an orphan's future is gone"),
         }
     }
 }
 
 impl Drop for SlotGuard {
     fn drop(&mut self) {
-        let mut waiting = self.io.waiting.borrow_mut();
-        let outcome = match waiting.find_mut(self.key) {
+        let mut slots = self.io.slots.borrow_mut();
+        let outcome = match slots.find_mut(self.key) {
             None => None,
-            Some(state @ WaitState::Kernel(_)) => {
-                *state = WaitState::Orphan;
+            Some(state @ WaitState::InRing(_)) => {
+                *state = WaitState::Abandoned;
                 self.io
                     .requests
                     .borrow_mut()
@@ -337,17 +337,17 @@ impl Drop for SlotGuard {
                 None
             }
             Some(state @ WaitState::Job(_)) => {
-                *state = WaitState::Orphan;
+                *state = WaitState::Abandoned;
                 None
             }
             Some(
                 WaitState::Finished(_)
                 | WaitState::Answered(_)
                 | WaitState::Stopped
-                | WaitState::Orphan,
-            ) => waiting.remove(self.key),
+                | WaitState::Abandoned,
+            ) => slots.remove(self.key),
         };
-        drop(waiting);
+        drop(slots);
         drop(outcome);
     }
 }
@@ -369,15 +369,15 @@ impl Future for OperationFuture {
                 Poll::Pending => Poll::Pending,
                 Poll::Ready(WaitState::Finished(finished)) => Poll::Ready(finished),
                 Poll::Ready(
-                    WaitState::Kernel(_)
+                    WaitState::InRing(_)
                     | WaitState::Job(_)
                     | WaitState::Answered(_)
                     | WaitState::Stopped
-                    | WaitState::Orphan,
+                    | WaitState::Abandoned,
                 ) => unreachable!("the ring answers what the ring was asked"),
             },
             Self::Refused(operation) => Poll::Ready(OperationResult {
-                result: Err(cancelled()),
+                result: Err(cancelled_error()),
                 output: OperationOutput::Nothing,
                 operation: operation.take().expect("a future that ended is not polled"),
             }),
@@ -395,7 +395,7 @@ impl Future for CountedTask {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        self.io.polls.set(self.io.polls.get() + 1);
+        self.io.poll_count.set(self.io.poll_count.get() + 1);
         let waker = Waker::from(Arc::new(NotifyingWaker {
             waker: context.waker().clone(),
             woken: Arc::clone(&self.io.woken),
@@ -424,7 +424,7 @@ impl Wake for NotifyingWaker {
 
 impl Drop for CountedTask {
     fn drop(&mut self) {
-        self.io.live.set(self.io.live.get() - 1);
+        self.io.live_tasks.set(self.io.live_tasks.get() - 1);
     }
 }
 

@@ -38,7 +38,7 @@ fn a_future_ends_with_its_completion_and_its_place_is_free() {
     io.complete(key, completed(operation));
     assert!(io.wake_one(), "its waker was queued");
     assert!(poll(future).is_ready());
-    assert_eq!(io.waiting.borrow().len(), 0);
+    assert_eq!(io.slots.borrow().len(), 0);
 }
 
 /// The operation's memory must live until the kernel is done, whatever becomes of the future.
@@ -51,9 +51,9 @@ fn a_dropped_future_leaves_an_orphan_that_its_completion_frees() {
     let (key, operation) = started(&io);
     drop(future);
     assert!(matches!(io.take_request(), Some(Request::Cancel(cancelled)) if cancelled == key));
-    assert_eq!(io.waiting.borrow().len(), 1);
+    assert_eq!(io.slots.borrow().len(), 1);
     io.complete(key, completed(operation));
-    assert_eq!(io.waiting.borrow().len(), 0);
+    assert_eq!(io.slots.borrow().len(), 0);
 }
 
 #[test]
@@ -85,9 +85,9 @@ fn tasks_are_counted_until_they_end() {
     let io = ColdIo::new();
     io.spawn(Box::pin(std::future::ready(())));
     assert_eq!(io.live_count(), 1);
-    assert!(io.has_ready());
+    assert!(io.has_ready_task());
     let mut task = io.take_spawned().unwrap();
     assert!(poll(task.as_mut()).is_ready());
     drop(task);
-    assert_eq!((io.live_count(), io.polls()), (0, 1));
+    assert_eq!((io.live_count(), io.poll_count()), (0, 1));
 }

@@ -30,13 +30,13 @@ impl<C: Core + 'static> CoreLoop<C> {
     fn poll_accept_backlog(&mut self) -> bool {
         // Report no backlog until the first shard has recovered its log. Before that, the other shards cannot admit a
         // connection: they know neither the cluster's nodes nor the access rights of clients.
-        let is_waiting = listener::has_pending_connection(&self.parts.listener)
+        let has_backlog = listener::has_pending_connection(&self.parts.listener)
             && self
                 .parts
                 .shards
                 .counters_of(ShardId::FIRST)
                 .has_recovered();
-        std::mem::replace(&mut self.saw_accept_backlog, is_waiting) && is_waiting
+        std::mem::replace(&mut self.saw_accept_backlog, has_backlog) && has_backlog
     }
 
     /// Starts one accept operation.

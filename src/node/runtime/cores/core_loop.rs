@@ -55,7 +55,7 @@ pub(crate) enum Stage {
     Running,
     /// The shard has stopped, or has failed to stop in time. The connections may send their remaining bytes until
     /// `until_ns`.
-    Leaving { until_ns: u64 },
+    Lingering { until_ns: u64 },
     /// The loop waits for the kernel to complete all operations.
     Draining,
 }
@@ -108,13 +108,13 @@ pub(crate) struct CoreLoop<C> {
     pub(crate) early_messages: Vec<(ShardId, SiblingMessage)>,
     pub(crate) next_tick_ns: u64,
     /// The time by which the shard must be ready to stop. `None` until a running shard is asked to stop.
-    pub(crate) stop_by_ns: Option<u64>,
+    pub(crate) stop_deadline_ns: Option<u64>,
     /// The number of accept operations in flight.
     pub(crate) pending_accepts: usize,
     /// Whether a connection was queued on the listening socket when this core last polled it.
     pub(crate) saw_accept_backlog: bool,
     /// How long the loop busy-polls after `last_work_ns` before it blocks.
-    poll_ns: u64,
+    busy_poll_ns: u64,
     /// The start time of the last turn that did work, by handling a message or a completion. The periodic tick does not
     /// count as work.
     pub(super) last_work_ns: u64,
@@ -133,10 +133,10 @@ impl<C: Core + 'static> CoreLoop<C> {
             early_sockets: Vec::new(),
             early_messages: Vec::new(),
             next_tick_ns: 0,
-            stop_by_ns: None,
+            stop_deadline_ns: None,
             pending_accepts: 0,
             saw_accept_backlog: false,
-            poll_ns: nanoseconds(poll),
+            busy_poll_ns: nanoseconds(poll),
             last_work_ns: 0,
         }
     }
@@ -154,32 +154,32 @@ impl<C: Core + 'static> CoreLoop<C> {
             })?;
         // Whether cold tasks may still be ready to run. It starts as `true`, so that the first cold slice runs the
         // tasks that were spawned before the loop began.
-        let mut again = true;
+        let mut more_cold_work = true;
         loop {
             self.turn();
             let mut ran = false;
-            if again || self.parts.io.has_ready() {
-                self.enter(Wait::Poll)?;
-                (again, ran) = self.run_cold_slice(&tasks).await;
+            if more_cold_work || self.parts.io.has_ready_task() {
+                self.enter_ring(Wait::Poll)?;
+                (more_cold_work, ran) = self.run_cold_slice(&tasks).await;
                 self.submit_pending_io();
             }
             // While the core drains, ignore the shard's remaining work. Log entries that the shard has not applied yet
             // are applied after a restart.
-            let core = self.core.as_ref().filter(|_| self.should_rearm());
-            let has_more =
-                self.parts.network.has_starved_receives() || core.is_some_and(Core::has_more);
-            let is_quiet = !again && !ran && !has_more && !self.parts.io.has_ready();
-            if is_quiet && self.is_drained() {
+            let core = self.core.as_ref().filter(|_| self.is_before_draining());
+            let has_more = self.parts.network.has_starved_receives()
+                || core.is_some_and(Core::has_pending_work);
+            let is_idle = !more_cold_work && !ran && !has_more && !self.parts.io.has_ready_task();
+            if is_idle && self.is_drained() {
                 break;
             }
-            if is_quiet && self.poll_ns > 0 && self.busy_poll()? {
+            if is_idle && self.busy_poll_ns > 0 && self.busy_poll()? {
                 continue;
             }
-            if is_quiet && self.parts.mailbox.prepare_sleep() {
-                self.enter(Wait::Block)?;
+            if is_idle && self.parts.mailbox.prepare_sleep() {
+                self.enter_ring(Wait::Block)?;
                 self.parts.mailbox.mark_awake();
             } else {
-                self.enter(Wait::Poll)?;
+                self.enter_ring(Wait::Poll)?;
             }
         }
         match self.failure {
@@ -188,11 +188,11 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
     }
 
-    /// Polls for completions and messages without sleeping, until `poll_ns` has passed since the last work. Returns
-    /// whether any have arrived.
+    /// Polls for completions and messages without sleeping, until `busy_poll_ns` has passed since the last work.
+    /// Returns whether any have arrived.
     fn busy_poll(&mut self) -> Result<bool, RuntimeError> {
-        while BootClock.now_ns() < self.last_work_ns + self.poll_ns {
-            self.enter(Wait::Poll)?;
+        while BootClock.now_ns() < self.last_work_ns + self.busy_poll_ns {
+            self.enter_ring(Wait::Poll)?;
             if self.parts.ring.peek_completion() || self.parts.mailbox.has_input() {
                 return Ok(true);
             }
@@ -203,7 +203,7 @@ impl<C: Core + 'static> CoreLoop<C> {
     }
 
     /// Submits the started operations to the kernel, and collects completions.
-    fn enter(&mut self, wait: Wait) -> Result<(), RuntimeError> {
+    fn enter_ring(&mut self, wait: Wait) -> Result<(), RuntimeError> {
         self.parts
             .ring
             .enter(wait)
@@ -291,7 +291,7 @@ impl<C: Core + 'static> CoreLoop<C> {
             blocking_threads,
             ..
         } = &mut self.parts;
-        while let Some((token, write)) = disk.take_write() {
+        while let Some((token, write)) = disk.take_queued_write() {
             ring.start(Purpose::Write(token), write);
         }
         while let Some(request) = io.take_request() {
@@ -299,7 +299,7 @@ impl<C: Core + 'static> CoreLoop<C> {
                 Request::Start(key, operation) => {
                     ring.start(Purpose::Cold(key), operation);
                 }
-                Request::Cancel(key) => ring.cancel_for(Purpose::Cold(key)),
+                Request::Cancel(key) => ring.cancel_by_purpose(Purpose::Cold(key)),
             }
         }
         while let Some((key, job)) = io.take_job() {
@@ -314,9 +314,9 @@ impl<C: Core + 'static> CoreLoop<C> {
     async fn run_cold_slice<Y: AsyncFn()>(&mut self, tasks: &TaskHooks<'_, Y>) -> (bool, bool) {
         let io = Rc::clone(&self.parts.io);
         let begin_ns = BootClock.now_ns();
-        let begin_polls = io.polls();
+        let begin_polls = io.poll_count();
         loop {
-            let polls = io.polls();
+            let polls = io.poll_count();
             io.wake_one();
             let mut woke = io.take_woken();
             while let Some(task) = io.take_spawned() {
@@ -324,9 +324,9 @@ impl<C: Core + 'static> CoreLoop<C> {
                 woke = true;
             }
             (tasks.yield_once)().await;
-            let ran = io.polls() != polls;
-            if !ran && !woke && !io.has_ready() {
-                return (false, io.polls() != begin_polls);
+            let ran = io.poll_count() != polls;
+            if !ran && !woke && !io.has_ready_task() {
+                return (false, io.poll_count() != begin_polls);
             }
             if BootClock.now_ns() - begin_ns > nanoseconds(COLD_SLICE_TIME) {
                 return (true, true);
@@ -338,7 +338,7 @@ impl<C: Core + 'static> CoreLoop<C> {
         match completion.purpose {
             Purpose::Accept => self.on_accept(completion, now_ns),
             Purpose::Receive(_) | Purpose::Send(_) | Purpose::Connect(_) => {
-                self.on_socket(completion, now_ns);
+                self.on_socket_completion(completion, now_ns);
             }
             Purpose::Write(token) => {
                 let result = completion
@@ -353,7 +353,7 @@ impl<C: Core + 'static> CoreLoop<C> {
             Purpose::Wake => {
                 self.parts.mailbox.clear_wake_fd();
                 if let Some(watch) = completion.operation
-                    && self.should_rearm()
+                    && self.is_before_draining()
                 {
                     self.parts.ring.start(Purpose::Wake, watch);
                 }
@@ -365,11 +365,11 @@ impl<C: Core + 'static> CoreLoop<C> {
 
     /// Returns whether the core is in a stage before `Draining`. In those stages, the tick timer and the watch on the
     /// mailbox are restarted when they complete.
-    fn should_rearm(&self) -> bool {
+    fn is_before_draining(&self) -> bool {
         !matches!(self.stage, Stage::Draining)
     }
 
-    fn on_socket(&mut self, completion: Completion, now_ns: u64) {
+    fn on_socket_completion(&mut self, completion: Completion, now_ns: u64) {
         let core = self
             .core
             .as_mut()
@@ -392,11 +392,11 @@ impl<C: Core + 'static> CoreLoop<C> {
     }
 
     fn on_tick(&mut self, now_ns: u64) {
-        if !self.should_rearm() {
+        if !self.is_before_draining() {
             return;
         }
         self.arm_tick(now_ns);
-        if !matches!(self.stage, Stage::Running | Stage::Leaving { .. }) {
+        if !matches!(self.stage, Stage::Running | Stage::Lingering { .. }) {
             return;
         }
         if matches!(self.stage, Stage::Running) {

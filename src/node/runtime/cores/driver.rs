@@ -45,16 +45,16 @@ impl DriverChoice {
         sizes: ReceiveBufferSizes,
         files: &FileOptions,
     ) -> Result<(Ring, Option<String>), RuntimeError> {
-        let tried = (self.configured != Driver::Epoll)
+        let uring_test = (self.configured != Driver::Epoll)
             .then(|| Ring::uring(sizes, files.directory_lock.as_deref()));
-        let uring = tried.and_then(|it| it.map_err(|refusal| self.refusal.set(refusal)).ok());
-        let epoll_because = self.wait()?;
-        let uring = uring.filter(|_| epoll_because.is_none());
+        let uring = uring_test.and_then(|it| it.map_err(|refusal| self.refusal.set(refusal)).ok());
+        let epoll_reason = self.wait()?;
+        let uring = uring.filter(|_| epoll_reason.is_none());
         let ring = uring.map_or_else(|| Ring::epoll(sizes), Ok);
         let ring = ring.and_then(|it| it.with_files(files));
         let what = "start the I/O driver";
         let ring = ring.map_err(|source| RuntimeError::Kernel { what, source })?;
-        Ok((ring, epoll_because))
+        Ok((ring, epoll_reason))
     }
 
     /// Blocks until all shards have tested io_uring. Returns the reason for using epoll, or `None` if io_uring is used.

@@ -25,8 +25,8 @@ use crate::runtime::kernel::buffers::ReceiveBufferSizes;
 use crate::runtime::kernel::files::FileOptions;
 use crate::runtime::kernel::listener;
 use crate::runtime::limits::{
-    CLIENT_BACKLOG_BYTES_MAX, CLIENT_BACKLOGS_BYTES_MAX, FRAME_PAUSE_MAX, HANDSHAKE_TIMEOUT,
-    MAILBOX_MESSAGES_MAX, PARTIAL_FRAMES_BYTES_MAX,
+    CLIENT_BACKLOG_BYTES_MAX, FRAME_PAUSE_MAX, HANDSHAKE_TIMEOUT, MAILBOX_MESSAGES_MAX,
+    PARTIAL_FRAMES_BYTES_MAX, TOTAL_BACKLOG_BYTES_MAX,
 };
 use crate::runtime::loop_counters::LoopCounters;
 use crate::runtime::mailbox::{Mailbox, MailboxSender};
@@ -71,14 +71,14 @@ pub struct ExecutorConfig {
     pub clients_max: usize,
     /// The limit on unsent bytes for one client. The shard delays large responses that would exceed it, except to a
     /// client that has no unsent bytes. A lower limit applies while the total for all clients exceeds half of
-    /// `client_backlogs_bytes_max`.
+    /// `total_backlog_bytes_max`.
     pub client_backlog_bytes_max: u64,
     /// The maximum number of unsent bytes for all clients of a shard together.
-    pub client_backlogs_bytes_max: u64,
+    pub total_backlog_bytes_max: u64,
     /// The maximum number of bytes that a shard buffers for partly received frames of clients.
     pub partial_frames_bytes_max: usize,
     /// The longest pause that a client may make in the middle of sending a frame.
-    pub frame_pause: Duration,
+    pub frame_pause_max: Duration,
     /// The time within which a new connection must complete its hello (its first message).
     pub handshake_timeout: Duration,
     /// The descriptor that holds the lock on the data directory. It is kept open until the I/O of all shards has
@@ -103,9 +103,9 @@ impl ExecutorConfig {
             receive_buffers: ReceiveBufferSizes::DEFAULT,
             clients_max: crate::runtime::limits::CLIENTS_MAX,
             client_backlog_bytes_max: CLIENT_BACKLOG_BYTES_MAX,
-            client_backlogs_bytes_max: CLIENT_BACKLOGS_BYTES_MAX,
+            total_backlog_bytes_max: TOTAL_BACKLOG_BYTES_MAX,
             partial_frames_bytes_max: PARTIAL_FRAMES_BYTES_MAX,
-            frame_pause: FRAME_PAUSE_MAX,
+            frame_pause_max: FRAME_PAUSE_MAX,
             handshake_timeout: HANDSHAKE_TIMEOUT,
             directory_lock: None,
             security: None,
@@ -129,7 +129,7 @@ pub struct CoreEnvironment {
     /// The host's clock.
     pub clock: BootClock,
     /// The reason why the node uses epoll, or `None` if it uses io_uring.
-    pub epoll_because: Option<String>,
+    pub epoll_reason: Option<String>,
     /// The counters of the shard's event loop.
     pub counters: Arc<LoopCounters>,
 }
@@ -160,13 +160,13 @@ struct ShardLaunch<C> {
     address: SocketAddr,
     listener: OwnedFd,
     /// The schedule that limits the combined background I/O of all shards. `None` if there is only one shard.
-    budgets: Option<Arc<BackgroundIoTimelines>>,
+    pacing: Option<Arc<BackgroundIoTimelines>>,
     mailbox: Mailbox<MailboxMessage<C>>,
     blocking_threads: BlockingThreads<MailboxMessage<C>>,
 }
 
 impl<C: Core + 'static> Executor<C> {
-    /// Binds the port and starts one thread for each shard. `make_core` is called on each of these threads to create
+    /// Binds the port and starts one thread for each shard. `make_shard` is called on each of these threads to create
     /// the shard. If `signals` is given, a stop signal ends `wait`.
     ///
     /// Returns as soon as the threads are running and have chosen their I/O driver. The shards may still be recovering
@@ -177,7 +177,7 @@ impl<C: Core + 'static> Executor<C> {
     pub fn start<F, M>(
         config: ExecutorConfig,
         signals: Option<&Signals>,
-        make_core: F,
+        make_shard: F,
     ) -> Result<Self, RuntimeError>
     where
         F: Fn(CoreEnvironment) -> M + Clone + Send + 'static,
@@ -208,7 +208,7 @@ impl<C: Core + 'static> Executor<C> {
             shutdown,
         };
         let mut launches = Vec::new();
-        let budgets = (config.shards.len() > 1).then(Arc::default);
+        let pacing = (config.shards.len() > 1).then(Arc::default);
         for number in 0..u16::try_from(config.shards.len()).expect("shards are cores") {
             let start = ShardLaunch {
                 config: config.clone(),
@@ -217,7 +217,7 @@ impl<C: Core + 'static> Executor<C> {
                 listener: listener
                     .try_clone()
                     .map_err(kernel_error("share the port"))?,
-                budgets: budgets.clone(),
+                pacing: pacing.clone(),
                 mailbox: Mailbox::new(MAILBOX_MESSAGES_MAX)
                     .map_err(kernel_error("make a mailbox"))?,
                 blocking_threads: blocking_threads.clone(),
@@ -233,7 +233,7 @@ impl<C: Core + 'static> Executor<C> {
                 .shutdown
                 .shard_guard(start.shard, executor.shards());
             let thread =
-                start.spawn(guard, choice.clone(), executor.shards(), make_core.clone())?;
+                start.spawn(guard, choice.clone(), executor.shards(), make_shard.clone())?;
             executor.threads.push(thread);
         }
         if let Some(reason) = choice.wait()?.filter(|_| config.driver == Driver::Auto) {
@@ -266,7 +266,7 @@ impl<C: Core + 'static> Executor<C> {
         let deadline = self.shutdown.wait_for_stop();
         self.shards().stop();
         let deadline = deadline.map_err(kernel_error("wait for signals"))?;
-        let mut ended = Ok(Exit { failure: None });
+        let mut outcome = Ok(Exit { failure: None });
         for (number, thread) in (0..).zip(self.threads) {
             if !deadline.wait_until(&self.counters, || self.shutdown.has_ended(number)) {
                 tracing::error!(code = %Code::StopTooLong, "shard {number} hangs: the node ends without it");
@@ -275,16 +275,16 @@ impl<C: Core + 'static> Executor<C> {
             let result = thread
                 .join()
                 .unwrap_or_else(|panic| Err(panic_error(number, &*panic)));
-            match (result, &ended) {
-                (Ok(failure), Ok(Exit { failure: None })) => ended = Ok(Exit { failure }),
-                (Err(error), Ok(_)) => ended = Err(error),
+            match (result, &outcome) {
+                (Ok(failure), Ok(Exit { failure: None })) => outcome = Ok(Exit { failure }),
+                (Err(error), Ok(_)) => outcome = Err(error),
                 (Ok(_), Ok(_)) | (_, Err(_)) => {}
             }
         }
         // The deadline applies to the helper thread too, because that thread may never exit. A hung shard keeps the
         // thread's job queue open, and a hung disk blocks its system calls.
         if !deadline.wait_until(&self.counters, || self.helper_thread.is_finished()) {
-            return ended;
+            return outcome;
         }
         self.helper_thread
             .join()
@@ -292,7 +292,7 @@ impl<C: Core + 'static> Executor<C> {
                 what: "end the helper thread",
                 source: std::io::Error::other("it panicked"),
             })?;
-        ended
+        outcome
     }
 }
 
@@ -303,7 +303,7 @@ impl<C: Core + 'static> ShardLaunch<C> {
         guard: ShardGuard<C>,
         choice: DriverChoice,
         shards: Shards<C>,
-        make_core: F,
+        make_shard: F,
     ) -> Result<JoinHandle<Result<Option<Code>, RuntimeError>>, RuntimeError>
     where
         F: FnOnce(CoreEnvironment) -> M + Send + 'static,
@@ -314,9 +314,9 @@ impl<C: Core + 'static> ShardLaunch<C> {
             .name(format!("shard-{shard}"))
             .spawn(move || {
                 let _guard = (guard, self.config.directory_lock.clone());
-                self.run(choice, shards, make_core)
+                self.run(choice, shards, make_shard)
             })
-            .map_err(|error| RuntimeError::Executor {
+            .map_err(|error| RuntimeError::ShardThread {
                 shard,
                 reason: error.to_string(),
             })
@@ -339,7 +339,7 @@ impl<C: Core + 'static> ShardLaunch<C> {
             clients_max: self.config.clients_max,
             handshake_timeout_ns: nanoseconds(self.config.handshake_timeout),
             partial_bytes_max: self.config.partial_frames_bytes_max,
-            frame_pause_ns: nanoseconds(self.config.frame_pause),
+            frame_pause_ns: nanoseconds(self.config.frame_pause_max),
         };
         let mut network = Network::new(self.shard, outgoing, limits, BootClock.now_ns());
         let sender = self.mailbox.sender();
@@ -356,7 +356,7 @@ impl<C: Core + 'static> ShardLaunch<C> {
         self,
         choice: DriverChoice,
         shards: Shards<C>,
-        make_core: F,
+        make_shard: F,
     ) -> Result<Option<Code>, RuntimeError>
     where
         F: FnOnce(CoreEnvironment) -> M,
@@ -366,31 +366,31 @@ impl<C: Core + 'static> ShardLaunch<C> {
         if let Some(placement) = self.config.shards.get(usize::from(shard)) {
             placement
                 .pin_this_thread()
-                .map_err(|error| RuntimeError::Executor {
+                .map_err(|error| RuntimeError::ShardThread {
                     shard,
                     reason: format!("{placement:?}: {error}"),
                 })?;
         }
-        let (ring, epoll_because) =
+        let (ring, epoll_reason) =
             choice.ring(self.config.receive_buffers, &self.file_options())?;
         let counters = shards.counters_of(self.shard);
         let io = ColdIo::new();
         let _tasks = SpawnedTasksGuard(Rc::clone(&io));
-        let (budgets, budget) = (self.budgets.clone(), self.config.disk_budget.clone());
-        let disk = RingDisk::new(Rc::clone(&io), budgets, budget, self.config.access);
+        let (pacing, budget) = (self.pacing.clone(), self.config.disk_budget.clone());
+        let disk = RingDisk::new(Rc::clone(&io), pacing, budget, self.config.access);
         let outgoing = SendQueues::new(BacklogLimits {
             client_bytes_max: self.config.client_backlog_bytes_max,
-            clients_bytes_max: self.config.client_backlogs_bytes_max,
+            clients_bytes_max: self.config.total_backlog_bytes_max,
         });
         let startup: StartupResult<C> = Rc::new(RefCell::new(None));
-        let core = make_core(CoreEnvironment {
+        let core = make_shard(CoreEnvironment {
             shard: self.shard,
             shard_count: u16::try_from(self.config.shards.len()).expect("shards are cores"),
             address: self.address,
             disk: disk.clone(),
             outbox: RingOutbox::new(Rc::clone(&outgoing)),
             clock: BootClock,
-            epoll_because,
+            epoll_reason,
             counters: Arc::clone(&counters),
         });
         let startup_slot = Rc::clone(&startup);

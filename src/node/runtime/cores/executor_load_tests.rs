@@ -123,7 +123,7 @@ fn a_connection_for_a_core_whose_mailbox_is_full_waits_for_it() {
 
 #[test]
 fn a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for() {
-    use crate::runtime::limits::{EVICTED_CONNECTIONS_MAX, HANDED_SOCKETS_MAX};
+    use crate::runtime::limits::{EVICTED_DESCRIPTORS, HANDED_SOCKETS_MAX};
     const CLIENTS_MAX: usize = 8;
     let server = Server::start(
         1,
@@ -143,7 +143,7 @@ fn a_core_that_hangs_is_handed_no_more_sockets_than_it_has_descriptors_for() {
         client
     };
     // Its share, and those that may wait at the first core.
-    let held = CLIENTS_MAX + PEERS_RESERVED + EVICTED_CONNECTIONS_MAX + HANDED_SOCKETS_MAX;
+    let held = CLIENTS_MAX + PEERS_RESERVED + EVICTED_DESCRIPTORS + HANDED_SOCKETS_MAX;
     for _ in 0..held {
         // A client that has left still takes a descriptor here.
         let _client = knock();
@@ -319,7 +319,7 @@ fn a_frame_that_stands_still_ends_its_connection_and_a_slow_one_does_not() {
     let config = ExecutorConfig {
         // It is also the time between two looks at an unfinished frame.
         handshake_timeout: Duration::from_secs(1),
-        frame_pause: Duration::from_secs(1),
+        frame_pause_max: Duration::from_secs(1),
         ..config()
     };
     let server = Server::start(1, config);

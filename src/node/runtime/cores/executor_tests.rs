@@ -149,7 +149,7 @@ impl Core for Echo {
         }
     }
 
-    fn has_more(&self) -> bool {
+    fn has_pending_work(&self) -> bool {
         self.has_more
     }
 
@@ -433,7 +433,7 @@ fn a_core_whose_ring_cannot_be_made_leaves_nobody_waiting() {
 #[test]
 fn a_client_that_does_not_read_is_closed_and_others_are_served() {
     let config = ExecutorConfig {
-        client_backlogs_bytes_max: 2 << 20,
+        total_backlog_bytes_max: 2 << 20,
         ..config()
     };
     let server = Server::start(1, config);
@@ -643,7 +643,7 @@ fn a_core_that_panics_is_an_error_and_hangs_nobody() {
 #[test]
 fn a_core_that_cannot_be_made_ends_the_start() {
     let make = async |_seams: CoreEnvironment| -> Result<Echo, RuntimeError> {
-        Err(RuntimeError::Core {
+        Err(RuntimeError::Component {
             message: "the log does not recover".to_owned(),
             code: codes::Code::IdentityDamaged,
         })

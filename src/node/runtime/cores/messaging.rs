@@ -36,14 +36,14 @@ impl<C: Core + 'static> CoreLoop<C> {
             shard,
             ..
         } = &self.parts;
-        let own = *shard;
+        let own_shard = *shard;
         let mut outgoing = network.outgoing.borrow_mut();
         if matches!(self.stage, Stage::Draining) {
             // The whole node stops when this shard ends, so the unsent messages no longer matter.
             return;
         }
         outgoing.deliver_to_siblings(|to, message| {
-            match shards.send(to, MailboxMessage::Sibling(own, message)) {
+            match shards.send(to, MailboxMessage::Sibling(own_shard, message)) {
                 Ok(())
                 | Err(
                     MailboxMessage::JobAnswer(..)
@@ -89,8 +89,8 @@ impl<C: Core + 'static> CoreLoop<C> {
             };
             self.last_work_ns = now_ns;
             self.on_mailbox_message(message, now_ns);
-            let read_ns = BootClock.now_ns();
-            if read_ns >= *end_ns.get_or_insert(read_ns + nanoseconds(MESSAGES_TIME_MAX)) {
+            let clock_ns = BootClock.now_ns();
+            if clock_ns >= *end_ns.get_or_insert(clock_ns + nanoseconds(MESSAGES_TIME_MAX)) {
                 break;
             }
         }
@@ -142,7 +142,7 @@ impl<C: Core + 'static> CoreLoop<C> {
                 self.early_sockets.push(handed);
             }
             (
-                Stage::Starting | Stage::Running | Stage::Leaving { .. } | Stage::Draining,
+                Stage::Starting | Stage::Running | Stage::Lingering { .. } | Stage::Draining,
                 Some(_) | None,
             ) => network.on_handover_refused(&handed, now_ns),
         }

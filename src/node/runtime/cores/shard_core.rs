@@ -95,7 +95,7 @@ impl ShardCore {
     /// Records whether the node runs without TLS because it has a certificate but no `security.mode` setting. The first
     /// shard reports this problem to `margay health`. Call this function before `with_security`, which passes the
     /// problem on to the shard.
-    pub fn lacking_security_mode(mut self, is_lacking: bool) -> Self {
+    pub fn with_missing_security_mode(mut self, is_lacking: bool) -> Self {
         self.lacks_security_mode = is_lacking && self.facts.shard == ShardId::FIRST;
         self
     }
@@ -117,14 +117,17 @@ impl ShardCore {
             security.store.keep_host_of(address);
         }
         let problems = security.problems(address);
-        let foreign = match self.shard.sample().formation {
+        let foreign_warning = match self.shard.sample().formation {
             Formation::Member { name, .. } => security.foreign_cluster_warning(&name),
             Formation::Blank => None,
         };
-        if let Some(text) = foreign.as_ref().filter(|_| !self.has_foreign_certificate) {
+        if let Some(text) = foreign_warning
+            .as_ref()
+            .filter(|_| !self.has_foreign_certificate)
+        {
             tracing::warn!(code = %Code::CertificateOfOtherCluster, "{text}");
         }
-        self.has_foreign_certificate = foreign.is_some();
+        self.has_foreign_certificate = foreign_warning.is_some();
         self.shard.on_security(security.report(), problems);
     }
 
@@ -135,7 +138,7 @@ impl ShardCore {
 
     /// Marks the shard as failed with `code`, unless it has already failed. As after a failed log write, the shard
     /// stops without a graceful shutdown, and acknowledges nothing more.
-    pub fn give_up(&mut self, code: Code) {
+    pub fn mark_failed(&mut self, code: Code) {
         self.failure.get_or_insert(code);
     }
 }
@@ -215,11 +218,11 @@ impl Core for ShardCore {
     }
 
     fn on_duplicate_node(&mut self, reason: &str) {
-        let (code, own) = (Code::NodeIsTwin, &self.facts.address);
+        let (code, own_address) = (Code::NodeIsTwin, &self.facts.address);
         if self.failure.is_none() {
-            tracing::error!(%code, "this process, at {own}, ends: {reason}");
+            tracing::error!(%code, "this process, at {own_address}, ends: {reason}");
         }
-        self.give_up(code);
+        self.mark_failed(code);
     }
 
     fn take_damaged_append(&mut self) -> bool {
@@ -227,7 +230,7 @@ impl Core for ShardCore {
     }
 
     fn on_peer_up(&mut self, peer: PeerId, hello: PeerHello) {
-        self.shard.on_peer_offer(peer, hello.newest);
+        self.shard.on_peer_offer(peer, hello.newest_rules);
         self.shard.on_peer_up(peer, hello.boot_id);
     }
 
@@ -279,7 +282,7 @@ impl Core for ShardCore {
             // preallocated log segment, and the resulting error is not a failure of the disk.
             return;
         }
-        let code = code_of(&failure);
+        let code = failure_code(&failure);
         if code == Code::NodeLeft {
             tracing::info!(%code, "{failure}");
         } else {
@@ -288,7 +291,7 @@ impl Core for ShardCore {
         self.failure.get_or_insert(code);
     }
 
-    fn has_more(&self) -> bool {
+    fn has_pending_work(&self) -> bool {
         self.failure.is_none() && self.shard.has_pending_work()
     }
 
@@ -315,7 +318,7 @@ impl Core for ShardCore {
     }
 }
 
-const fn code_of(failure: &ShardError) -> Code {
+const fn failure_code(failure: &ShardError) -> Code {
     match failure {
         ShardError::Storage(_) => Code::LogDeviceFailed,
         ShardError::Left => Code::NodeLeft,

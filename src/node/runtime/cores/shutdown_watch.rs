@@ -1,13 +1,13 @@
 //! Waits until a node should stop, and limits how long its shutdown may take.
 //!
 //! The node's work runs in *shards*, each on its own thread. The shutdown begins when a stop signal arrives, or when
-//! any shard ends. The shards then have `END_TIMEOUT` to end, plus any extra time that a shard requests. The thread
-//! that waits for them runs no shard, so a hung shard cannot keep the process alive.
+//! any shard ends. The shards then have `NODE_STOP_TIMEOUT` to end, plus any extra time that a shard requests. The
+//! thread that waits for them runs no shard, so a hung shard cannot keep the process alive.
 
 use super::shards::Shards;
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::host::signal;
-use crate::runtime::limits::END_TIMEOUT;
+use crate::runtime::limits::NODE_STOP_TIMEOUT;
 use crate::runtime::loop_counters::LoopCounters;
 use margay_engine::shard::Clock;
 use margay_types::ShardId;
@@ -81,10 +81,10 @@ impl ShutdownWatch {
             }
         }
         if let Some(signals) = watched.get(1).filter(|it| !it.revents().is_empty()) {
-            let signal = signal::take(signals)?;
+            let signal = signal::read_signal(signals)?;
             tracing::info!(signal, "asked to stop by a signal");
         }
-        let at_ns = BootClock.now_ns() + nanoseconds(END_TIMEOUT);
+        let at_ns = BootClock.now_ns() + nanoseconds(NODE_STOP_TIMEOUT);
         Ok(Deadline { at_ns })
     }
 

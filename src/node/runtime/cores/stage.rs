@@ -5,7 +5,7 @@
 //!
 //! 1. `Starting` ends when the shard has been created, which includes recovering its log.
 //! 2. `Running` ends when the shard has stopped. After a stop request, it also ends on a timeout.
-//! 3. `Leaving` ends when the connections have sent their remaining bytes, or after the time `LINGER`.
+//! 3. `Lingering` ends when the connections have sent their remaining bytes, or after the time `LINGER`.
 //! 4. `Draining` ends when the kernel has completed all operations of the core. The event loop then exits.
 //!
 //! If the startup fails, or a stop is requested during it, the core goes from `Starting` directly to `Draining`.
@@ -13,7 +13,7 @@
 use super::core_loop::{CoreLoop, LoopParts, Stage};
 use crate::runtime::clock::{BootClock, nanoseconds};
 use crate::runtime::core_trait::Core;
-use crate::runtime::limits::{LINGER, STOP_TIMEOUT};
+use crate::runtime::limits::{LINGER, SHARD_STOP_TIMEOUT};
 use crate::runtime::sockets::network::CoreContext;
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
@@ -43,12 +43,12 @@ impl<C: Core + 'static> CoreLoop<C> {
         match (&self.stage, &mut self.core) {
             (Stage::Running, Some(core)) => {
                 core.request_stop();
-                self.stop_by_ns
-                    .get_or_insert(now_ns + nanoseconds(STOP_TIMEOUT));
+                self.stop_deadline_ns
+                    .get_or_insert(now_ns + nanoseconds(SHARD_STOP_TIMEOUT));
             }
-            (Stage::Starting, _) => self.drain(),
+            (Stage::Starting, _) => self.begin_draining(),
             (Stage::Running, None) => unreachable!("a shard that runs is there"),
-            (Stage::Leaving { .. } | Stage::Draining, _) => {}
+            (Stage::Lingering { .. } | Stage::Draining, _) => {}
         }
     }
 
@@ -58,9 +58,9 @@ impl<C: Core + 'static> CoreLoop<C> {
             Stage::Starting => self.take_startup_result(now_ns),
             Stage::Running => {
                 let core = self.core.as_mut().expect("a shard that runs is there");
-                let is_late = self.stop_by_ns.is_some_and(|by_ns| {
-                    self.parts.counters.delay_stop(core.stop_delay_ns());
-                    by_ns + self.parts.counters.stop_delay_ns() <= now_ns
+                let is_late = self.stop_deadline_ns.is_some_and(|deadline_ns| {
+                    self.parts.counters.raise_stop_delay(core.stop_delay_ns());
+                    deadline_ns + self.parts.counters.stop_delay_ns() <= now_ns
                 });
                 if is_late {
                     tracing::error!(code = %Code::StopTooLong, "the shard was not ready to stop in time");
@@ -68,14 +68,14 @@ impl<C: Core + 'static> CoreLoop<C> {
                 if core.is_stopped() || is_late {
                     let mut context = CoreContext { core, now_ns };
                     self.parts.network.close_all_gracefully(&mut context);
-                    self.stage = Stage::Leaving {
+                    self.stage = Stage::Lingering {
                         until_ns: now_ns + nanoseconds(LINGER),
                     };
                 }
             }
-            Stage::Leaving { until_ns } => {
+            Stage::Lingering { until_ns } => {
                 if now_ns >= until_ns || !self.parts.network.has_unsent_bytes() {
-                    self.drain();
+                    self.begin_draining();
                 }
             }
             Stage::Draining => {}
@@ -114,14 +114,14 @@ impl<C: Core + 'static> CoreLoop<C> {
             }
             Some(Err(error)) => {
                 self.failure = Some(error);
-                self.drain();
+                self.begin_draining();
             }
         }
     }
 
     /// Enters `Draining`: closes all connections, refuses new background I/O, and cancels the operations that could
     /// wait forever. File operations in flight are left to complete.
-    fn drain(&mut self) {
+    fn begin_draining(&mut self) {
         self.stage = Stage::Draining;
         let now_ns = BootClock.now_ns();
         if let Some(core) = &mut self.core {
@@ -131,6 +131,6 @@ impl<C: Core + 'static> CoreLoop<C> {
         }
         self.submit_pending_io();
         self.parts.io.stop();
-        self.parts.ring.cancel_waiting();
+        self.parts.ring.cancel_sockets_and_timers();
     }
 }

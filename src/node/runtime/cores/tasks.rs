@@ -28,20 +28,20 @@ pub(super) fn run<C: Core + 'static>(core_loop: CoreLoop<C>) -> Result<Option<C>
             yield_once: async || glommio::executor().yield_now().await,
         }));
     }
-    let set = RefCell::new(FuturesUnordered::new());
-    let poll = || set.borrow_mut().next().now_or_never().flatten();
+    let running = RefCell::new(FuturesUnordered::new());
+    let poll_tasks = || running.borrow_mut().next().now_or_never().flatten();
     let tasks = TaskHooks {
-        spawn: &|task| set.borrow().push(task),
-        yield_once: async || while poll().is_some() {},
+        spawn: &|task| running.borrow().push(task),
+        yield_once: async || while poll_tasks().is_some() {},
     };
-    let ended = core_loop.run(tasks).now_or_never();
-    ended.expect("the loop waits only in its ring")
+    let result = core_loop.run(tasks).now_or_never();
+    result.expect("the loop waits only in its ring")
 }
 
 /// Creates a glommio executor. Returns `None` if the limit on locked memory is too low, or if the creation fails.
 fn executor(shard_count: usize) -> Option<LocalExecutor> {
-    let allowed = raise_limits().locked_memory_bytes;
-    if allowed.is_some_and(|it| it < shard_count as u64 * EXECUTOR_LOCKABLE_BYTES) {
+    let lockable_bytes = raise_limits().locked_memory_bytes;
+    if lockable_bytes.is_some_and(|it| it < shard_count as u64 * EXECUTOR_LOCKABLE_BYTES) {
         return None;
     }
     let make = || {

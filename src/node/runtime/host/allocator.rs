@@ -32,7 +32,7 @@ thread_local! {
 
 /// Counts an allocation, or a deallocation if `bytes` is negative.
 #[inline(always)]
-fn count(bytes: isize) {
+fn count_bytes(bytes: isize) {
     let sum = UNCOUNTED_BYTES.get().wrapping_add(bytes);
     UNCOUNTED_BYTES.set(sum);
     if sum.unsigned_abs() > UNCOUNTED_BYTES_MAX.cast_unsigned() {
@@ -44,28 +44,28 @@ fn count(bytes: isize) {
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        count(layout.size().cast_signed());
+        count_bytes(layout.size().cast_signed());
         // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { MiMalloc.alloc(layout) }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        count(layout.size().cast_signed());
+        count_bytes(layout.size().cast_signed());
         // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
     #[inline]
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        count(-layout.size().cast_signed());
+        count_bytes(-layout.size().cast_signed());
         // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { MiMalloc.dealloc(pointer, layout) }
     }
 
     #[inline]
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        count(size.cast_signed() - layout.size().cast_signed());
+        count_bytes(size.cast_signed() - layout.size().cast_signed());
         // SAFETY: the caller upholds the contract of `GlobalAlloc`.
         unsafe { MiMalloc.realloc(pointer, layout, size) }
     }
@@ -78,22 +78,22 @@ pub(super) fn allocated_bytes() -> u64 {
 
 /// The id of mimalloc's option `mi_option_purge_delay`. The option sets how many milliseconds memory stays free before
 /// mimalloc purges it.
-const PURGE_DELAY: allocator::mi_option_t = 15;
-/// The value for `PURGE_DELAY`. It is so long that [`run_purge_loop`] purges free memory before mimalloc would.
+const OPTION_PURGE_DELAY: allocator::mi_option_t = 15;
+/// The value for `OPTION_PURGE_DELAY`. It is so long that [`run_purge_loop`] purges free memory before mimalloc would.
 const PURGE_DELAY_MS: std::ffi::c_long = 600_000;
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 /// The id of mimalloc's option for the size of its next arena. An *arena* is a range of addresses that mimalloc
 /// reserves at once.
-const ARENA_RESERVE: allocator::mi_option_t = 23;
+const OPTION_ARENA_RESERVE: allocator::mi_option_t = 23;
 /// The size of an arena is a multiple of this value.
-const ARENA_BYTES_MIN: u64 = 32 << 20;
+const ARENA_UNIT_BYTES: u64 = 32 << 20;
 /// The largest arena that `reserve_within_limits` reserves. If the resource limits would allow a larger one, they are
 /// generous enough for mimalloc's default behaviour, and nothing is reserved.
 const ARENA_BYTES_MAX: u64 = 8 << 30;
 /// The id of mimalloc's option for how many partly used pages a thread keeps for each block size.
-const PAGE_MAX_RECLAIM: allocator::mi_option_t = 41;
-/// The value for `PAGE_MAX_RECLAIM`. It bounds the work of [`abandon_thread_pages`], which visits each free block in
-/// the thread's pages. Without the limit, that function takes up to 0.5 s per GiB.
+const OPTION_PAGE_MAX_RECLAIM: allocator::mi_option_t = 41;
+/// The value for `OPTION_PAGE_MAX_RECLAIM`. It bounds the work of [`abandon_thread_pages`], which visits each free
+/// block in the thread's pages. Without the limit, that function takes up to 0.5 s per GiB.
 const OWN_PAGES_MAX: std::ffi::c_long = 256;
 
 /// Periodically returns free memory to the kernel. Runs on a dedicated thread.
@@ -124,12 +124,12 @@ pub(crate) fn abandon_thread_pages() {
 /// Starts the thread that runs `run_purge_loop`, and returns whether that succeeded. All signals are blocked in the new
 /// thread. Otherwise a signal could be delivered to that thread, and would terminate the process.
 fn spawn_purge_thread() -> bool {
-    let Ok(before) = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK) else {
+    let Ok(old_mask) = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK) else {
         return false;
     };
     let builder = thread::Builder::new().name("memory".to_owned());
-    let is_begun = builder.spawn(run_purge_loop).is_ok();
-    before.thread_set_mask().is_ok() && is_begun
+    let is_spawned = builder.spawn(run_purge_loop).is_ok();
+    old_mask.thread_set_mask().is_ok() && is_spawned
 }
 
 /// Returns whether mimalloc is the global allocator of this program.
@@ -149,26 +149,26 @@ fn is_mimalloc_in_use() -> bool {
 /// configured to map only as much as it needs.
 fn reserve_within_limits() {
     let root = HostRoot::real();
-    let left = |(resource, title): (Resource, &str)| {
-        let taken_kib: u64 = root
-            .row("/proc/self/status", title)
+    let arena_bytes_under = |(resource, label): (Resource, &str)| {
+        let mapped_kib: u64 = root
+            .row("/proc/self/status", label)
             .ok()?
             .first()?
             .parse()
             .ok()?;
-        Some((getrlimit(resource).current? / 3 * 2).saturating_sub(taken_kib << 10))
+        Some((getrlimit(resource).current? / 3 * 2).saturating_sub(mapped_kib << 10))
     };
-    let least = [(Resource::Data, "VmData:"), (Resource::As, "VmSize:")]
+    let arena_bytes = [(Resource::Data, "VmData:"), (Resource::As, "VmSize:")]
         .into_iter()
-        .filter_map(left)
+        .filter_map(arena_bytes_under)
         .min();
-    if let Some(bytes) = least.filter(|it| *it <= ARENA_BYTES_MAX) {
+    if let Some(bytes) = arena_bytes.filter(|it| *it <= ARENA_BYTES_MAX) {
         // The three flags mean: commit the memory, use no large pages, and let any heap use the arena.
         // SAFETY: no other thread runs yet. If the size is too small or the kernel refuses it, nothing is reserved.
         unsafe {
-            allocator::mi_option_set(ARENA_RESERVE, 0);
+            allocator::mi_option_set(OPTION_ARENA_RESERVE, 0);
             allocator::mi_reserve_os_memory_ex(
-                usize::try_from(bytes - bytes % ARENA_BYTES_MIN).unwrap_or(0),
+                usize::try_from(bytes - bytes % ARENA_UNIT_BYTES).unwrap_or(0),
                 true,
                 false,
                 false,
@@ -195,17 +195,17 @@ pub fn tune() {
     }
     reserve_within_limits();
     // SAFETY: the call only sets an option, and no other thread runs yet.
-    unsafe { allocator::mi_option_set(PAGE_MAX_RECLAIM, OWN_PAGES_MAX) };
+    unsafe { allocator::mi_option_set(OPTION_PAGE_MAX_RECLAIM, OWN_PAGES_MAX) };
     if spawn_purge_thread() {
         // SAFETY: options are set only at the start of the program, while the new thread is still in its first sleep.
-        unsafe { allocator::mi_option_set(PURGE_DELAY, PURGE_DELAY_MS) };
+        unsafe { allocator::mi_option_set(OPTION_PURGE_DELAY, PURGE_DELAY_MS) };
     }
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_program_with_another_allocator_is_left_alone() {
+    fn mimalloc_is_not_detected_under_another_allocator() {
         assert!(!super::is_mimalloc_in_use());
     }
 }

@@ -34,18 +34,18 @@ pub fn watch(store: &Arc<Store>) -> Result<(), RuntimeError> {
 /// # Errors
 /// Fails in the same cases as [`watch`].
 pub fn watch_and_warn(stores: &[Arc<Store>]) -> Result<(), RuntimeError> {
-    let mut warned_ns: BTreeMap<String, u64> = BTreeMap::new();
+    let mut warned_at_ns: BTreeMap<String, u64> = BTreeMap::new();
     watch_with(stores, move |store| {
         let now_ns = BootClock.now_ns();
-        warned_ns
+        warned_at_ns
             .retain(|_, at_ns| Duration::from_nanos(now_ns - *at_ns) < EXPIRY_WARNING_INTERVAL);
         if let Some(text) = store
             .current()
             .expiry_warning()
-            .filter(|it| !warned_ns.contains_key(it))
+            .filter(|it| !warned_at_ns.contains_key(it))
         {
             tracing::warn!(code = %Code::CertificateExpires, "{text}");
-            warned_ns.insert(text, now_ns);
+            warned_at_ns.insert(text, now_ns);
         }
     })
 }
@@ -57,7 +57,7 @@ fn watch_with(
     mut after_poll: impl FnMut(&Store) + Send + 'static,
 ) -> Result<(), RuntimeError> {
     let (hangup, stores): (_, Vec<Weak<Store>>) = (
-        Signals::hangup()?,
+        Signals::sighup_only()?,
         stores.iter().map(Arc::downgrade).collect(),
     );
     let work = move || {
@@ -94,8 +94,8 @@ fn reload_if_changed(store: &Store, is_forced: bool) {
         return tracing::warn!(%code, "the old certificates stay in use: {error}");
     }
     let (code, credentials) = (Code::CertificatesRead, store.current());
-    let own = credentials.certificate();
-    let (name, expires) = (own.name(), own.expiry());
+    let certificate = credentials.certificate();
+    let (name, expires) = (certificate.name(), certificate.expiry());
     let authorities = credentials.authorities().len();
     tracing::info!(%code, name, expires, authorities, "read the certificates again");
 }

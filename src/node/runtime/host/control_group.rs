@@ -9,7 +9,7 @@ pub(super) fn memory_bytes_max(root: &HostRoot) -> Option<u64> {
     let groups = root.text("/proc/self/cgroup").ok()?;
     let limits = groups.lines().filter_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (top, files): (&str, &[&str]) = match controllers {
+        let (mount_point, files): (&str, &[&str]) = match controllers {
             // An empty list of controllers means cgroup v2. Its `memory.high` counts as a limit too: above that value,
             // the kernel slows the process down so much that it misses heartbeats.
             "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
@@ -22,14 +22,14 @@ pub(super) fn memory_bytes_max(root: &HostRoot) -> Option<u64> {
         // which is not a number.
         //
         // It is called for all ancestors including the root, because a container may have its own group mounted there.
-        let limit = |folder: &Path| {
+        let limit_of = |folder: &Path| {
             let read = |file: &&str| {
-                root.number(&format!("{top}{}/{file}", folder.display()))
+                root.number(&format!("{mount_point}{}/{file}", folder.display()))
                     .ok()
             };
             files.iter().filter_map(read).min()
         };
-        Path::new(group).ancestors().filter_map(limit).min()
+        Path::new(group).ancestors().filter_map(limit_of).min()
     });
     limits.min()
 }

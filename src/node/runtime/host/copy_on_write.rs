@@ -37,15 +37,15 @@ pub fn turn_off(folder: &Path) {
 /// their blocks.
 ///
 /// Returns `None` on success, or else the reason why writes still need free space.
-pub fn avoid(data: &Path) -> Option<String> {
-    let kind_of = |path: &Path| Mount::containing(path).map(|it| it.file_system);
-    let kinds = Vec::from_iter(
+pub fn make_overwritable(data: &Path) -> Option<String> {
+    let fs_type_of = |path: &Path| Mount::containing(path).map(|it| it.file_system);
+    let fs_types = Vec::from_iter(
         folder_per_file_system(data)
             .iter()
-            .filter_map(|it| kind_of(it)),
+            .filter_map(|it| fs_type_of(it)),
     );
     let always_copies = |kind: &&String| ["zfs", "bcachefs", "nilfs2"].contains(&kind.as_str());
-    if let Some(kind) = kinds.iter().find(always_copies) {
+    if let Some(kind) = fs_types.iter().find(always_copies) {
         return Some(format!("{kind} always does"));
     }
     turn_off(data);
@@ -54,15 +54,15 @@ pub fn avoid(data: &Path) -> Option<String> {
         .into_iter()
         .chain(NODES_FILE_NAMES)
         .map(|it| data.join(it));
-    let (mut lacking, mut lacking_bytes) = (Vec::new(), 0);
+    let (mut to_allocate, mut missing_bytes) = (Vec::new(), 0);
     for path in manifests.chain(log_files(data, usize::MAX)) {
         // A file that cannot be opened is reported later, by recovery.
         let Ok(file) = File::open(&path) else {
             continue;
         };
-        if kinds.iter().any(|kind| kind == "btrfs")
+        if fs_types.iter().any(|kind| kind == "btrfs")
             && ioctl_getflags(&file).is_ok_and(|it| !it.contains(IFlags::NOCOW))
-            && kind_of(&path).is_some_and(|kind| kind == "btrfs")
+            && fs_type_of(&path).is_some_and(|kind| kind == "btrfs")
         {
             return Some(format!("{} lacks the attribute C", path.display()));
         }
@@ -74,22 +74,23 @@ pub fn avoid(data: &Path) -> Option<String> {
             (hole_bytes, FallocateFlags::empty()),
             (count_shared_bytes(&file), FallocateFlags::UNSHARE_RANGE),
         ] {
-            lacking.extend((bytes > 0).then(|| (path.clone(), mode)));
-            lacking_bytes += bytes;
+            to_allocate.extend((bytes > 0).then(|| (path.clone(), mode)));
+            missing_bytes += bytes;
         }
     }
     let free_bytes = statvfs(data).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize));
-    let has_shared = lacking.iter().any(|(_, mode)| !mode.is_empty());
-    let needed_bytes = lacking_bytes + if has_shared { MARGIN_BYTES } else { 0 };
+    let has_shared = to_allocate.iter().any(|(_, mode)| !mode.is_empty());
+    let needed_bytes = missing_bytes + if has_shared { MARGIN_BYTES } else { 0 };
     // Allocate nothing unless there is space for all files. A partial allocation would fill the disk, while the
     // remaining files would still need free space for their writes.
-    let allocated = lacking
-        .iter()
-        .try_for_each(|(path, mode)| match free_bytes < needed_bytes {
-            true => Err(io::ErrorKind::StorageFull.into()),
-            false => allocate(path, *mode),
-        });
-    let mib = lacking_bytes.div_ceil(1 << 20);
+    let allocated =
+        to_allocate
+            .iter()
+            .try_for_each(|(path, mode)| match free_bytes < needed_bytes {
+                true => Err(io::ErrorKind::StorageFull.into()),
+                false => allocate(path, *mode),
+            });
+    let mib = missing_bytes.div_ceil(1 << 20);
     allocated
         .err()
         .map(|error| format!("{mib} MiB are holes, or shared with a copy: {error}"))

@@ -2,7 +2,7 @@
 //!
 //! A disk is identified by the path of its folder in sysfs.
 
-use super::root::{HostRoot, format_error};
+use super::root::{HostRoot, parse_error};
 use margay_engine::storage::segment::log_directory;
 use rustix::fs::{Mode, OFlags, open, stat};
 use std::os::fd::AsRawFd;
@@ -27,18 +27,18 @@ impl Mount {
         let text = root.text(path)?;
         // Prefer the mount id, because matching by path could select a mount that a later mount hides.
         let id = mount_id(root, directory);
-        let own = text
+        let line_with_id = text
             .lines()
             .find(|it| it.split(' ').next() == id.as_deref());
-        if let Some(mount) = own.and_then(Self::parse) {
+        if let Some(mount) = line_with_id.and_then(Self::parse) {
             return Ok(mount);
         }
         let mounts = text.lines().filter_map(Self::parse);
-        let above = mounts.filter(|mount| directory.starts_with(&mount.point));
+        let enclosing = mounts.filter(|mount| directory.starts_with(&mount.point));
         // Of several mounts at the same point, `max_by_key` returns the last, which hides the others.
-        above
+        enclosing
             .max_by_key(|mount| mount.point.len())
-            .ok_or_else(|| format_error(path))
+            .ok_or_else(|| parse_error(path))
     }
 
     /// Returns the mount of the real host that contains `directory`. The path may be relative or contain links.
@@ -55,12 +55,12 @@ impl Mount {
 
     /// Returns the mount's device number if file locks apply only within this mount. Such a lock may not exclude a
     /// process that reaches the same files through another mount. Returns `None` for other mounts.
-    pub(super) fn lock_scope_device(self) -> Option<String> {
+    pub(super) fn device_if_lock_is_per_mount(self) -> Option<String> {
         // NFS shows its option `nolock` as `local_lock=all`. `nobrl` is an option of SMB.
         let options = ["local_lock=all", "local_lock=flock", "nobrl"];
-        let is_confined =
+        let is_per_mount =
             self.is_served_by_process() || options.iter().any(|it| self.has_option(it));
-        is_confined.then_some(self.device)
+        is_per_mount.then_some(self.device)
     }
 
     /// Returns the reason if direct I/O would not give its usual guarantees on this mount, even if the file system
@@ -68,15 +68,15 @@ impl Mount {
     ///
     /// The messages mention *scrubs*, which read stored data again in order to detect damage on the disk.
     pub(super) fn direct_io_problem(&self) -> Option<String> {
-        let cache = "scrubs may read its cache instead of the disk";
+        let scrub_caveat = "scrubs may read its cache instead of the disk";
         if self.is_served_by_process() {
             let kind = &self.file_system;
             return Some(format!(
-                "{kind} is as durable as its server makes a sync, and {cache}"
+                "{kind} is as durable as its server makes a sync, and {scrub_caveat}"
             ));
         }
         if self.file_system == "zfs" {
-            return Some(format!("zfs buffers small writes, and {cache}"));
+            return Some(format!("zfs buffers small writes, and {scrub_caveat}"));
         }
         self.has_option("data=journal")
             .then(|| "it is mounted with data=journal".to_owned())
@@ -114,19 +114,19 @@ impl Mount {
     /// * a RAM disk;
     /// * a loop device whose backing file is on a file system such as tmpfs.
     pub(super) fn is_in_memory(&self, root: &HostRoot) -> bool {
-        let is_of_memory = |mount: &Self| {
+        let is_memory_fs = |mount: &Self| {
             ["tmpfs", "ramfs", "devtmpfs", "rootfs"].contains(&mount.file_system.as_str())
         };
-        let is_disk_of_memory = |disk: &String| {
+        let is_memory_disk = |disk: &String| {
             let file = root.text(&format!("{disk}/loop/backing_file"));
             let backing = file.and_then(|file| Self::of(root, Path::new(&file)));
             has_name_prefix(disk, &["ram", "zram"])
-                || backing.is_ok_and(|backing| is_of_memory(&backing))
+                || backing.is_ok_and(|backing| is_memory_fs(&backing))
         };
-        is_of_memory(self)
+        is_memory_fs(self)
             || self
                 .disks(root)
-                .is_ok_and(|disks| disks.iter().any(is_disk_of_memory))
+                .is_ok_and(|disks| disks.iter().any(is_memory_disk))
     }
 
     /// Returns whether the disks below this file system could be determined, and none has the name of a virtual device.
@@ -165,9 +165,9 @@ pub(super) fn member_disks(root: &HostRoot, link: &str) -> Result<Vec<String>, S
     let mut links = vec![link.to_owned()];
     while let Some(link) = links.pop() {
         let disk = root.ancestor_with(&link, "queue")?;
-        let parts = root.names(&format!("{disk}/slaves"))?;
-        links.extend(parts.iter().map(|part| format!("{disk}/slaves/{part}")));
-        if parts.is_empty() && !disks.contains(&disk) {
+        let members = root.names(&format!("{disk}/slaves"))?;
+        links.extend(members.iter().map(|part| format!("{disk}/slaves/{part}")));
+        if members.is_empty() && !disks.contains(&disk) {
             disks.push(disk);
         }
     }
@@ -199,8 +199,8 @@ pub(super) fn folder_per_file_system(data: &Path) -> Vec<PathBuf> {
 /// Returns the kernel's id of the mount that contains `path`. This id is the first field of a line in `mountinfo`.
 fn mount_id(root: &HostRoot, path: &Path) -> Option<String> {
     let opened = open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
-    let details = format!("/proc/self/fdinfo/{}", opened.as_raw_fd());
-    root.row(&details, "mnt_id:").ok()?.pop()
+    let fdinfo_path = format!("/proc/self/fdinfo/{}", opened.as_raw_fd());
+    root.row(&fdinfo_path, "mnt_id:").ok()?.pop()
 }
 
 /// Returns whether the name of a disk, given by its sysfs folder, begins with one of `prefixes`.

@@ -34,7 +34,7 @@ static SETTINGS: OnceLock<String> = OnceLock::new();
 
 /// Appends log output to the in-memory copy for `margay debug bundle`, and drops the oldest lines if the copy is full.
 /// Only the logging thread calls this function.
-pub fn note_log(bytes: &[u8]) {
+pub fn record_log(bytes: &[u8]) {
     let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
     log.extend(bytes);
     if let Some(excess) = log.len().checked_sub(LOG_BYTES_MAX) {
@@ -44,7 +44,7 @@ pub fn note_log(bytes: &[u8]) {
 }
 
 /// Records the settings with which the node has started, for `margay debug bundle`. Later calls have no effect.
-pub fn note_settings(text: String) {
+pub fn record_settings(text: String) {
     SETTINGS.get_or_init(|| text);
 }
 
@@ -53,15 +53,16 @@ pub(crate) fn files() -> Vec<(String, String)> {
     let kernel = KERNEL_FILES
         .iter()
         .filter_map(|(name, path)| Some((*name, fs::read_to_string(path).ok()?)));
-    let own = [
+    let generated = [
         ("settings", SETTINGS.get().cloned().unwrap_or_default()),
-        ("threads", threads()),
+        ("threads", thread_table()),
     ];
-    let cut = |(name, mut text): (&str, String)| {
+    let truncate = |(name, mut text): (&str, String)| {
         text.truncate(text.floor_char_boundary(FILE_BYTES_MAX));
         (name.to_owned(), text)
     };
-    let mut files: Vec<(String, String)> = own.into_iter().chain(kernel).map(cut).collect();
+    let mut files: Vec<(String, String)> =
+        generated.into_iter().chain(kernel).map(truncate).collect();
     let mut log = LOG.lock().unwrap_or_else(PoisonError::into_inner);
     files.push((
         "log".to_owned(),
@@ -72,7 +73,7 @@ pub(crate) fn files() -> Vec<(String, String)> {
 
 /// Returns a table with the current system call of each thread, and the kernel function in which the thread waits. The
 /// table helps to find out why a thread hangs.
-fn threads() -> String {
+fn thread_table() -> String {
     let mut text = "name\tsystem call\twaits in\n".to_owned();
     for thread in fs::read_dir("/proc/self/task")
         .into_iter()
@@ -94,7 +95,7 @@ mod tests {
 
     #[test]
     fn the_log_keeps_its_newest_whole_lines() {
-        (0..50_000).for_each(|number| note_log(format!("line {number}\n").as_bytes()));
+        (0..50_000).for_each(|number| record_log(format!("line {number}\n").as_bytes()));
         let (name, log) = files().pop().unwrap();
         assert!(name == "log" && log.len() <= LOG_BYTES_MAX && log.len() > LOG_BYTES_MAX - 20);
         assert!(log.starts_with("line 1") && log.ends_with("line 49999\n"));

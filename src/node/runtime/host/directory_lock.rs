@@ -51,17 +51,17 @@ impl DirectoryLock {
     /// * `LockedElsewhere` if the directory has the marker file of a process on another mount.
     /// * `Lock` if a file operation fails, such as creating the lock file.
     pub fn acquire(directory: &Path) -> Result<Self, RuntimeError> {
-        let failed = |error: Errno| RuntimeError::Lock {
+        let lock_error = |error: Errno| RuntimeError::Lock {
             directory: directory.to_owned(),
             source: io::Error::from(error),
         };
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC;
         let mode = Mode::from_raw_mode(0o640);
-        let file = openat(CWD, directory.join(FILE_NAME), flags, mode).map_err(failed)?;
+        let file = openat(CWD, directory.join(FILE_NAME), flags, mode).map_err(lock_error)?;
         let attempt = || match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(None),
             Err(Errno::WOULDBLOCK) => Ok(Some(holder(&file))),
-            Err(error) => Err(failed(error)),
+            Err(error) => Err(lock_error(error)),
         };
         if let Some(holder) = wait_for_dead_holder(attempt)? {
             return Err(RuntimeError::DirectoryLocked {
@@ -72,7 +72,7 @@ impl DirectoryLock {
         let (marker, file) = (Some(LockMarker::create(directory)?), Arc::new(file));
         HELD_COUNT.fetch_add(1, Ordering::Relaxed);
         let lock = Self { marker, file };
-        lock.write_holder_pid().map_err(failed)?;
+        lock.write_holder_pid().map_err(lock_error)?;
         Ok(lock)
     }
 
@@ -140,15 +140,15 @@ fn wait_for_dead_holder<E>(
 ) -> Result<Option<String>, E> {
     let mut remaining = LOCK_TIMEOUT;
     loop {
-        let Some(process) = holder()? else {
+        let Some(pid) = holder()? else {
             return Ok(None);
         };
-        if is_alive(&process) {
-            return Ok(Some(process));
+        if is_alive(&pid) {
+            return Ok(Some(pid));
         }
         let Some(left) = remaining.checked_sub(LOCK_POLL_INTERVAL) else {
             return Ok(Some(format!(
-                "{process}, which has ended, but its last writes are still under way"
+                "{pid}, which has ended, but its last writes are still under way"
             )));
         };
         remaining = left;
@@ -162,15 +162,15 @@ fn wait_for_dead_holder<E>(
 /// * An id that cannot be parsed counts as running.
 /// * This process's own id counts as dead if this process holds no directory lock. The id then stems from an earlier
 ///   process: in a container, the server gets the same id after each restart.
-fn is_alive(process: &str) -> bool {
-    match process.parse::<u32>() {
+fn is_alive(pid: &str) -> bool {
+    match pid.parse::<u32>() {
         Ok(number) if number == std::process::id() => {
             return HELD_COUNT.load(Ordering::Relaxed) > 0;
         }
         Ok(_) => {}
         Err(_) => return true,
     }
-    let Ok(line) = fs::read_to_string(format!("/proc/{process}/stat")) else {
+    let Ok(line) = fs::read_to_string(format!("/proc/{pid}/stat")) else {
         return false;
     };
     // The state (`Z` for zombie, `X` for dead) follows the parenthesised name of the process. That name may itself
@@ -185,17 +185,17 @@ fn is_alive(process: &str) -> bool {
 fn parse_holder(line: &str, file: &Stat) -> Option<String> {
     let mut words = line.split_whitespace().skip(1);
     let is_flock = words.next() == Some("FLOCK");
-    let (process, file_id) = (words.nth(2)?, words.next()?);
+    let (pid, file_id) = (words.nth(2)?, words.next()?);
     let mut parts = file_id.split(':');
     let mut device = || u32::from_str_radix(parts.next()?, 16).ok();
     let device = (device()?, device()?);
     let inode = parts.next()?.parse::<u64>().ok()?;
-    let own = (major(file.st_dev), minor(file.st_dev));
+    let expected = (major(file.st_dev), minor(file.st_dev));
     // Major number 0 means a file system without a block device. There, `stat` and `/proc/locks` may report different
     // device numbers, so compare only the inode.
-    let is_own_device = device == own || own.0 == 0;
-    let is_match = is_flock && inode == file.st_ino && is_own_device;
-    is_match.then(|| process.to_owned())
+    let is_same_device = device == expected || expected.0 == 0;
+    let is_match = is_flock && inode == file.st_ino && is_same_device;
+    is_match.then(|| pid.to_owned())
 }
 
 /// Returns the process id that is stored in the lock file, or `?` if there is none.
@@ -233,7 +233,7 @@ mod tests {
 
     /// The `DirectoryLock` is dropped, but an io_uring instance still refers to the file, and could still be writing.
     #[test]
-    fn a_lock_is_held_as_long_as_a_ring_that_keeps_it() {
+    fn an_io_uring_instance_keeps_the_lock_held() {
         if !has_io_uring() {
             return;
         }
@@ -262,28 +262,28 @@ mod tests {
     }
 
     #[test]
-    fn who_has_ended_does_not_live() {
+    fn a_zombie_or_reaped_process_is_not_alive() {
         assert!(is_alive("1"), "there always is one");
         let mut child = std::process::Command::new("true").spawn().unwrap();
-        let process = child.id().to_string();
-        let output = || fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+        let pid = child.id().to_string();
+        let output = || fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         while !output().contains(") Z") {
             thread::yield_now();
         }
-        assert!(!is_alive(&process), "nobody has waited for it");
+        assert!(!is_alive(&pid), "nobody has waited for it");
         child.wait().unwrap();
-        assert!(!is_alive(&process));
+        assert!(!is_alive(&pid));
     }
 
     #[test]
-    fn whoever_only_looks_sees_the_holder_and_takes_nothing() {
+    fn holder_of_names_the_holder_without_locking() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(DirectoryLock::holder_of(directory.path()).unwrap(), None);
         let held = DirectoryLock::acquire(directory.path()).unwrap();
-        let own = std::process::id().to_string();
+        let expected = std::process::id().to_string();
         assert_eq!(
             DirectoryLock::holder_of(directory.path()).unwrap(),
-            Some(own)
+            Some(expected)
         );
         drop(held);
         // A child that another test is starting may still have a copy of the file.
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_of_another_file_another_kind_or_one_that_waits_names_nobody() {
+    fn parse_holder_skips_other_files_lock_types_and_waiters() {
         let mut file = stat("/").unwrap();
         file.st_dev = makedev(254, 1);
         let file_id = |inode| {
@@ -307,16 +307,16 @@ mod tests {
                 minor(file.st_dev)
             )
         };
-        let own = file_id(file.st_ino);
-        let line = format!("1: FLOCK  ADVISORY  WRITE 4711 {own} 0 EOF");
+        let expected = file_id(file.st_ino);
+        let line = format!("1: FLOCK  ADVISORY  WRITE 4711 {expected} 0 EOF");
         assert_eq!(parse_holder(&line, &file).as_deref(), Some("4711"));
         for other in [
             format!(
                 "1: FLOCK  ADVISORY  WRITE 4711 {} 0 EOF",
                 file_id(file.st_ino + 1)
             ),
-            format!("1: POSIX  ADVISORY  WRITE 4711 {own} 0 EOF"),
-            format!("1: -> FLOCK  ADVISORY  WRITE 4711 {own} 0 EOF"),
+            format!("1: POSIX  ADVISORY  WRITE 4711 {expected} 0 EOF"),
+            format!("1: -> FLOCK  ADVISORY  WRITE 4711 {expected} 0 EOF"),
             format!(
                 "1: FLOCK  ADVISORY  WRITE 4711 fff:00:{} 0 EOF",
                 file.st_ino

@@ -92,15 +92,15 @@ impl DirectoryWatch {
 
 /// Checks the directory until a path is missing, and returns that path. Returns `None` if the watch is stopped first.
 fn watch(expected: &ExpectedFiles, receiver: &Receiver<WatchCommand>) -> Option<PathBuf> {
-    let mut is_over = false;
+    let mut is_stopping = false;
     loop {
         // This check also runs once more after the request to stop. The node may be stopping because it could not
         // create a file, and a missing directory would explain that failure.
         let missing = expected.missing();
-        if missing.is_some() || is_over {
+        if missing.is_some() || is_stopping {
             return missing;
         }
-        is_over = match receiver.recv_timeout(POLL_INTERVAL) {
+        is_stopping = match receiver.recv_timeout(POLL_INTERVAL) {
             Ok(WatchCommand::Begin) | Err(RecvTimeoutError::Timeout) => false,
             Ok(WatchCommand::End) | Err(RecvTimeoutError::Disconnected) => true,
         };
@@ -145,13 +145,17 @@ impl ExpectedFiles {
 
     /// Returns the first path that no longer exists, or that refers to another file than it should.
     fn missing(&self) -> Option<PathBuf> {
-        let is_other = |(path, known): &&(PathBuf, FileIdentity)| match stat(path) {
+        let is_replaced_or_gone = |(path, known): &&(PathBuf, FileIdentity)| match stat(path) {
             Ok(found) => identity(&found) != *known,
             Err(error) => is_gone_error(error),
         };
         let is_gone = |path: &&PathBuf| stat(path.as_path()).is_err_and(is_gone_error);
-        let other = self.unchanged.iter().find(is_other).map(|(path, _)| path);
-        other
+        let replaced = self
+            .unchanged
+            .iter()
+            .find(is_replaced_or_gone)
+            .map(|(path, _)| path);
+        replaced
             .or_else(|| self.existing.iter().find(is_gone))
             .cloned()
     }
@@ -173,7 +177,7 @@ mod tests {
     use tempfile::TempDir;
 
     /// Creates and locks a data directory with one log.
-    fn node() -> (TempDir, DirectoryLock) {
+    fn locked_directory() -> (TempDir, DirectoryLock) {
         let directory = tempfile::tempdir().unwrap();
         let lock = DirectoryLock::acquire(directory.path()).unwrap();
         fs::create_dir(directory.path().join("log-0")).unwrap();
@@ -184,12 +188,12 @@ mod tests {
         (directory, lock)
     }
 
-    /// Calls `harm` on a new data directory, and returns the relative path that is then reported as missing.
-    fn missing_after(harm: impl FnOnce(&Path)) -> Option<String> {
-        let (directory, lock) = node();
+    /// Calls `damage` on a new data directory, and returns the relative path that is then reported as missing.
+    fn missing_after(damage: impl FnOnce(&Path)) -> Option<String> {
+        let (directory, lock) = locked_directory();
         let expected = ExpectedFiles::find(directory.path(), &lock.file().unwrap(), 1);
         assert_eq!(expected.missing(), None);
-        harm(directory.path());
+        damage(directory.path());
         let missing = expected.missing()?;
         let name = missing.strip_prefix(directory.path()).unwrap();
         Some(name.display().to_string())
@@ -222,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_log_deleted_before_the_first_check_is_reported() {
-        let (directory, lock) = node();
+        let (directory, lock) = locked_directory();
         let log = directory.path().join("log-0");
         fs::remove_dir_all(&log).unwrap();
         let expected = ExpectedFiles::find(directory.path(), &lock.file().unwrap(), 1);
@@ -240,8 +244,8 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_that_was_never_begun_ends_when_it_is_told() {
-        let (directory, lock) = node();
+    fn a_watch_can_finish_before_its_checks_begin() {
+        let (directory, lock) = locked_directory();
         let file = lock.file().unwrap();
         let watch = DirectoryWatch::start(directory.path(), file, 1, |_| unreachable!()).unwrap();
         fs::remove_dir_all(directory.path()).unwrap();

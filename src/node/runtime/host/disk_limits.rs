@@ -18,7 +18,7 @@ const WRITERS: u64 = 8;
 /// The size of each writer's file.
 const FILE_BYTES: u64 = 4 << 20;
 /// The size of a large write.
-const LARGE_BYTES: usize = 256 << 10;
+const LARGE_WRITE_BYTES: usize = 256 << 10;
 /// The initial period in which writes are not counted, because a throttled disk allows a burst at first.
 const WARM_UP_NS: u64 = 1_000_000_000;
 /// The period after the warm-up in which writes are counted.
@@ -36,9 +36,9 @@ pub struct DiskLimits {
 
 /// A prepared disk benchmark, which holds its files open. The caller may therefore remove their folder before it runs
 /// the benchmark. Then no files are left behind if the user interrupts the run.
-pub struct Measurement(Vec<ProbeFile>);
+pub struct DiskBenchmark(Vec<ProbeFile>);
 
-impl Measurement {
+impl DiskBenchmark {
     /// Creates the files for the benchmark in `folder`. `disk` determines whether they use direct I/O.
     ///
     /// # Errors
@@ -55,7 +55,7 @@ impl Measurement {
     /// Fails if a write fails, for example on a disk with less than 32 MiB free.
     pub fn run(self) -> io::Result<DiskLimits> {
         // The large writes come first, so that the small writes overwrite existing blocks, as the log does.
-        let bytes = self.writes_per_second(LARGE_BYTES)? * LARGE_BYTES as u64;
+        let bytes = self.writes_per_second(LARGE_WRITE_BYTES)? * LARGE_WRITE_BYTES as u64;
         Ok(DiskLimits {
             bytes_per_second: (bytes >> 20).max(1) << 20,
             iops: self.writes_per_second(WRITE_UNIT_BYTES)?.max(10),
@@ -64,10 +64,11 @@ impl Measurement {
 
     /// Runs all writers with writes of `bytes` bytes, and returns their combined rate.
     fn writes_per_second(&self, bytes: usize) -> io::Result<u64> {
-        let begin_ns = BootClock.now_ns() + WARM_UP_NS;
+        let count_from_ns = BootClock.now_ns() + WARM_UP_NS;
         thread::scope(|scope| {
             let start = |file| {
-                thread::Builder::new().spawn_scoped(scope, move || write(file, bytes, begin_ns))
+                thread::Builder::new()
+                    .spawn_scoped(scope, move || write_and_count(file, bytes, count_from_ns))
             };
             let writers = self.0.iter().map(start).collect::<io::Result<Vec<_>>>()?;
             let counts = writers
@@ -79,8 +80,8 @@ impl Measurement {
 }
 
 /// Writes blocks of `bytes` bytes in a loop. Returns how many writes completed in the `COUNTED_SECONDS` after
-/// `begin_ns`.
-fn write(file: &ProbeFile, bytes: usize, begin_ns: u64) -> io::Result<u64> {
+/// `count_from_ns`.
+fn write_and_count(file: &ProbeFile, bytes: usize, count_from_ns: u64) -> io::Result<u64> {
     // Write random data, because some disks skip zeros or compress.
     let mut noise = vec![0; bytes];
     rustix::rand::getrandom(&mut noise[..], rustix::rand::GetRandomFlags::empty())?;
@@ -89,9 +90,9 @@ fn write(file: &ProbeFile, bytes: usize, begin_ns: u64) -> io::Result<u64> {
         file.write(&block, offset, ReadWriteFlags::DSYNC)?;
         offset = (offset + bytes as u64) % FILE_BYTES;
         let now_ns = BootClock.now_ns();
-        if now_ns >= begin_ns + COUNTED_SECONDS * 1_000_000_000 {
+        if now_ns >= count_from_ns + COUNTED_SECONDS * 1_000_000_000 {
             return Ok(count);
         }
-        count += u64::from(now_ns >= begin_ns);
+        count += u64::from(now_ns >= count_from_ns);
     }
 }

@@ -107,7 +107,7 @@ pub struct DiskFacts {
     /// The property of the file system that endangers durability, if there is one.
     pub hazard: Option<Hazard>,
     /// The reason why files go through the page cache, or `None` if they use direct I/O.
-    pub buffered_because: Option<String>,
+    pub buffered_reason: Option<String>,
     /// The median duration of a plain write, in nanoseconds. It is meaningless if the disk was too full for the probe.
     pub write_ns: u64,
     /// The median duration of a synchronous write, in nanoseconds. It is zero if the disk was too full for the probe.
@@ -119,7 +119,7 @@ pub struct DiskFacts {
 /// Calls `probe_one` for one folder on each file system that holds the data directory or one of its logs. Returns the
 /// facts of the least durable file system.
 ///
-/// The field `buffered_because` is an exception: it is set if any of the file systems needs buffered I/O, because all
+/// The field `buffered_reason` is an exception: it is set if any of the file systems needs buffered I/O, because all
 /// logs open their files in the same way.
 ///
 /// # Errors
@@ -133,10 +133,10 @@ pub fn probe_each<E>(
         let facts = probe_one(&directory)?;
         all.push(DiskFacts { directory, ..facts });
     }
-    let buffered_because = all.iter().find_map(|it| it.buffered_because.clone());
+    let buffered_reason = all.iter().find_map(|it| it.buffered_reason.clone());
     let worst = all.into_iter().max_by_key(DiskFacts::risk);
     Ok(DiskFacts {
-        buffered_because,
+        buffered_reason,
         ..worst.expect("the data directory is always probed")
     })
 }
@@ -171,15 +171,18 @@ pub fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, RuntimeErr
         }
         Err(_) => time_writes(directory, FileAccess::Buffered).map_err(failed)?,
     };
-    let number = rustix::fs::stat(directory).map_err(failed)?.st_dev;
-    let device = BlockDevice::read(&root, &format!("{}:{}", major(number), minor(number)));
-    let is_real = mount.as_ref().is_some_and(|it| it.is_on_real_disks(&root));
+    let device_number = rustix::fs::stat(directory).map_err(failed)?.st_dev;
+    let device = BlockDevice::read(
+        &root,
+        &format!("{}:{}", major(device_number), minor(device_number)),
+    );
+    let is_physical = mount.as_ref().is_some_and(|it| it.is_on_real_disks(&root));
     let mut facts = DiskFacts {
         directory: directory.to_owned(),
         write_unit_bytes: WRITE_UNIT_BYTES as u64,
-        buffered_because: direct.err(),
+        buffered_reason: direct.err(),
         caches: device.caches,
-        is_virtual: (!is_real && !device.name.is_empty()) || has_hypervisor() == Some(true),
+        is_virtual: (!is_physical && !device.name.is_empty()) || has_hypervisor() == Some(true),
         hazard: mount.and_then(|it| Hazard::of(&root, &it)),
         device: device.name,
         write_ns,
@@ -228,7 +231,7 @@ impl DiskFacts {
     /// Returns whether the log opens its files for direct or for buffered I/O.
     #[must_use]
     pub fn access(&self) -> FileAccess {
-        match self.buffered_because {
+        match self.buffered_reason {
             None => FileAccess::Direct,
             Some(_) => FileAccess::Buffered,
         }
@@ -268,7 +271,7 @@ impl DiskFacts {
         // In an array, the flush of one disk slows down the whole write. The timing then proves nothing about the other
         // disks, to which the kernel may send no flush.
         let is_single_disk = self.caches.len() == 1;
-        let of_disk = |cache: &WriteCache| match cache {
+        let durability_of = |cache: &WriteCache| match cache {
             _ if self.hazard.is_some() => Durability::Unproven,
             WriteCache::Bypassed => Durability::Proven,
             WriteCache::Flushed if flush_is_seen => Durability::Proven,
@@ -281,7 +284,7 @@ impl DiskFacts {
             | WriteCache::Through
             | WriteCache::Unknown => Durability::Unproven,
         };
-        let worst = self.caches.iter().map(of_disk).max();
+        let worst = self.caches.iter().map(durability_of).max();
         worst.unwrap_or(Durability::Unproven)
     }
 }
@@ -399,7 +402,7 @@ mod tests {
             caches: caches.to_vec(),
             is_virtual: true,
             hazard: None,
-            buffered_because: None,
+            buffered_reason: None,
             write_ns,
             synchronous_write_ns: synchronous,
             durability: Durability::Unproven,
@@ -407,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flush_that_takes_time_is_proof_and_one_that_does_not_is_none() {
+    fn a_single_disk_is_classified_by_cache_mode_and_timing() {
         assert_eq!(
             facts(&[Flushed], 40, 100).classify_durability(),
             Durability::Proven
@@ -429,17 +432,17 @@ mod tests {
             facts(&[Bypassed], 40, 41).classify_durability(),
             Durability::Proven
         );
-        let virtual_one = facts(&[Through], 40, 41);
-        assert_eq!(virtual_one.classify_durability(), Durability::Unproven);
-        let real_one = DiskFacts {
+        let virtual_disk = facts(&[Through], 40, 41);
+        assert_eq!(virtual_disk.classify_durability(), Durability::Unproven);
+        let physical_disk = DiskFacts {
             is_virtual: false,
-            ..virtual_one
+            ..virtual_disk
         };
-        assert_eq!(real_one.classify_durability(), Durability::Reported);
+        assert_eq!(physical_disk.classify_durability(), Durability::Reported);
     }
 
     #[test]
-    fn neither_the_device_nor_the_timing_proves_anything_against_the_file_system() {
+    fn a_hazard_makes_durability_unproven() {
         for hazard in [Hazard::InMemory, Hazard::NoFlushes] {
             let mut facts = facts(&[Bypassed], 40, 100);
             facts.hazard = Some(hazard);
@@ -472,7 +475,7 @@ mod tests {
     #[test]
     fn the_times_of_a_buffered_file_prove_no_flush() {
         let mut facts = facts(&[Flushed], 1, 100);
-        facts.buffered_because = Some(String::new());
+        facts.buffered_reason = Some(String::new());
         assert_eq!(facts.classify_durability(), Durability::Unproven);
     }
 

@@ -26,7 +26,7 @@ mod tests {
     use rustix::thread::transparent_huge_pages_are_disabled;
 
     #[test]
-    fn memory_comes_in_pages_of_the_usual_size() {
+    fn disable_turns_transparent_huge_pages_off() {
         disable();
         assert_eq!(transparent_huge_pages_are_disabled(), Ok(true));
     }

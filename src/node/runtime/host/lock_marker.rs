@@ -26,7 +26,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The name of the marker whose holder's lock covers all mounts.
-const LOCAL: &str = "lock.local";
+const LOCAL_MARKER: &str = "lock.local";
 
 /// The number of leading digits of the machine id and the boot id that a marker's name contains.
 const ID_DIGITS: usize = 16;
@@ -39,24 +39,24 @@ impl LockMarker {
     /// Creates the marker in a directory whose lock this process holds, and deletes markers from earlier boots. Fails
     /// with `LockedElsewhere` if the directory has any other marker.
     pub(super) fn create(directory: &Path) -> Result<Self, RuntimeError> {
-        let failed = |source: io::Error| RuntimeError::Lock {
+        let lock_error = |source: io::Error| RuntimeError::Lock {
             directory: directory.to_owned(),
             source,
         };
         let own = own_name(directory);
         let marker = Self(directory.join(&own));
         // If no file can be created, try a hard link to the lock file `lock`. A link needs no free inode.
-        let link = |_| fs::hard_link(directory.join(LOCAL).with_extension(""), &marker.0);
+        let link = |_| fs::hard_link(directory.join(LOCAL_MARKER).with_extension(""), &marker.0);
         match File::create(&marker.0).map(drop).or_else(link) {
-            Err(error) if own != LOCAL => return Err(failed(error)),
+            Err(error) if own != LOCAL_MARKER => return Err(lock_error(error)),
             // The local marker is optional, because a full local disk must not prevent a start.
             Ok(()) | Err(_) => {}
         }
-        for entry in fs::read_dir(directory).map_err(failed)? {
-            let entry = entry.map_err(failed)?;
+        for entry in fs::read_dir(directory).map_err(lock_error)? {
+            let entry = entry.map_err(lock_error)?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if is_of_earlier_boot(&name, &own) {
-                fs::remove_file(entry.path()).map_err(failed)?;
+                fs::remove_file(entry.path()).map_err(lock_error)?;
             } else if name != own && is_lock_marker(&name) {
                 return Err(RuntimeError::LockedElsewhere {
                     marker: entry.path(),
@@ -77,7 +77,7 @@ impl Drop for LockMarker {
 /// Returns whether `name` is the name of a lock marker: a file with which a process shows that it uses a data
 /// directory.
 pub fn is_lock_marker(name: &str) -> bool {
-    name == LOCAL || machine_and_boot(name).is_some()
+    name == LOCAL_MARKER || machine_and_boot(name).is_some()
 }
 
 /// Returns the file name of this process's marker. A machine id or boot id that cannot be read is left empty.
@@ -85,8 +85,9 @@ pub fn is_lock_marker(name: &str) -> bool {
 /// The device number identifies the mount. The kernel reuses the number for another mount only when no process has a
 /// file of the first mount open.
 fn own_name(directory: &Path) -> String {
-    let Some(device) = Mount::containing(directory).and_then(Mount::lock_scope_device) else {
-        return LOCAL.to_owned();
+    let Some(device) = Mount::containing(directory).and_then(Mount::device_if_lock_is_per_mount)
+    else {
+        return LOCAL_MARKER.to_owned();
     };
     let [machine, boot] = ["/etc/machine-id", "/proc/sys/kernel/random/boot_id"].map(|path| {
         let id = HostRoot::real()
@@ -129,7 +130,7 @@ mod tests {
         };
         let own = name("a", "2");
         assert!(is_of_earlier_boot(&name("a", "1"), &own));
-        for other in [&own, &name("b", "1"), &name("a", ""), LOCAL, "lock"] {
+        for other in [&own, &name("b", "1"), &name("a", ""), LOCAL_MARKER, "lock"] {
             assert!(!is_of_earlier_boot(other, &own), "{other}");
         }
         assert!(!is_of_earlier_boot(&name("", "1"), &name("", "2")));
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_on_the_same_mount_needs_no_operator_and_one_on_another_does() {
+    fn a_leftover_marker_blocks_only_if_from_another_mount() {
         let directory = tempfile::tempdir().unwrap();
         let (path, other) = (directory.path(), directory.path().join("lock...0-50"));
         File::create(path.join(own_name(path))).unwrap();

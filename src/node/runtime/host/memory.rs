@@ -10,7 +10,7 @@
 //!   that holes that appear later are not included.
 //!
 //! Future allocations may not fit into the holes. So holes count as free memory only up to a small share of the limit
-//! (see `GAPS_DIVISOR`), and count as used beyond that.
+//! (see `HOLES_DIVISOR`), and count as used beyond that.
 
 pub(super) mod usable;
 
@@ -22,13 +22,13 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use std::{fs, io, thread};
 
-/// Holes count as free memory up to `1 / GAPS_DIVISOR` of the limit.
-const GAPS_DIVISOR: u64 = 25;
+/// Holes count as free memory up to `1 / HOLES_DIVISOR` of the limit.
+const HOLES_DIVISOR: u64 = 25;
 /// An estimate, per thread, of the memory that is mapped but untouched, such as most of a stack. `RLIMIT_DATA` and
 /// `RLIMIT_AS` count such memory too, so it is subtracted from them.
-const MAPPED_BYTES_PER_THREAD: u64 = 2 << 20;
+const UNTOUCHED_BYTES_PER_THREAD: u64 = 2 << 20;
 /// An estimate of the mapped but untouched memory that does not depend on the number of threads.
-const MAPPED_BYTES: u64 = 16 << 20;
+const UNTOUCHED_BYTES: u64 = 16 << 20;
 /// The allocator rounds sizes up, so it maps some memory that is never touched. To allow for that,
 /// `1 / ROUNDING_DIVISOR` of `RLIMIT_DATA` and of `RLIMIT_AS` is treated as unusable.
 const ROUNDING_DIVISOR: u64 = 4;
@@ -46,7 +46,7 @@ const SAMPLES_PER_LIMIT_READ: u64 = 8;
 /// The memory limit of the process. It is zero until `watch` is called.
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
 /// The estimated usage minus the allocator's count, as of the last sample. `usage` adds it to the current count.
-static UNCOUNTED_BYTES: AtomicI64 = AtomicI64::new(0);
+static CORRECTION_BYTES: AtomicI64 = AtomicI64::new(0);
 
 /// The total size of the holes, as estimated in the last sample.
 static HOLE_BYTES: AtomicU64 = AtomicU64::new(0);
@@ -68,7 +68,7 @@ pub(crate) fn change_reserve(before_bytes: u64, bytes: u64) -> u64 {
 #[must_use]
 pub fn usage() -> Option<MemoryUse> {
     let used_bytes =
-        allocator::allocated_bytes().saturating_add_signed(UNCOUNTED_BYTES.load(Relaxed));
+        allocator::allocated_bytes().saturating_add_signed(CORRECTION_BYTES.load(Relaxed));
     let usage = MemoryUse::new(used_bytes, LIMIT_BYTES.load(Relaxed));
     Some(usage.with_holes(HOLE_BYTES.load(Relaxed))).filter(|it| it.limit_bytes > 0)
 }
@@ -82,10 +82,10 @@ pub fn usage() -> Option<MemoryUse> {
 pub fn limit_bytes() -> Option<u64> {
     let root = HostRoot::real();
     let number = |path: &str, label: &str| root.row(path, label).ok()?.first()?.parse::<u64>().ok();
-    let own = |label: &str| number("/proc/self/status", label).unwrap_or(0);
-    let untouched = MAPPED_BYTES + own("Threads:") * MAPPED_BYTES_PER_THREAD;
-    let not_data = own("VmSize:").saturating_sub(own("VmData:")) << 10;
-    let left = |resource: Resource, taken: u64| {
+    let status_field = |label: &str| number("/proc/self/status", label).unwrap_or(0);
+    let untouched = UNTOUCHED_BYTES + status_field("Threads:") * UNTOUCHED_BYTES_PER_THREAD;
+    let not_data = status_field("VmSize:").saturating_sub(status_field("VmData:")) << 10;
+    let usable_part = |resource: Resource, taken: u64| {
         getrlimit(resource)
             .current
             .map(|it| it.saturating_sub(taken))
@@ -93,8 +93,8 @@ pub fn limit_bytes() -> Option<u64> {
     };
     let limits = [
         usable::bytes(&root).ok(),
-        left(Resource::Data, untouched),
-        left(Resource::As, untouched + not_data),
+        usable_part(Resource::Data, untouched),
+        usable_part(Resource::As, untouched + not_data),
     ];
     limits.into_iter().flatten().min()
 }
@@ -108,7 +108,7 @@ pub fn watch(
     setting_bytes: Option<u64>,
     prepare_thread: impl FnOnce() + Send + 'static,
 ) -> io::Result<()> {
-    let read_limit = move || {
+    let refresh_limit = move || {
         LIMIT_BYTES.store(
             limit_bytes()
                 .into_iter()
@@ -119,14 +119,14 @@ pub fn watch(
         )
     };
     let mut gauge = Gauge::default();
-    read_limit();
+    refresh_limit();
     gauge.sample();
     let measure = move || {
         prepare_thread();
         for count in 1_u64.. {
             thread::sleep(gauge.sample());
             if count.is_multiple_of(SAMPLES_PER_LIMIT_READ) {
-                read_limit();
+                refresh_limit();
             }
         }
     };
@@ -149,13 +149,13 @@ impl Gauge {
     /// Measures the memory and publishes the results. Returns the time until the next sample.
     fn sample(&mut self) -> Duration {
         let (allocated, limit) = (allocator::allocated_bytes(), LIMIT_BYTES.load(Relaxed));
-        let (resident, of_files) = resident_and_file_bytes().unwrap_or((allocated, 0));
+        let (resident, file_backed) = resident_and_file_bytes().unwrap_or((allocated, 0));
         let used = self.used_bytes(allocated, resident, limit);
         HOLE_BYTES.store(
-            hole_bytes(allocated, resident.saturating_sub(of_files)),
+            hole_bytes(allocated, resident.saturating_sub(file_backed)),
             Relaxed,
         );
-        UNCOUNTED_BYTES.store(used.cast_signed() - allocated.cast_signed(), Relaxed);
+        CORRECTION_BYTES.store(used.cast_signed() - allocated.cast_signed(), Relaxed);
         let headroom = (limit - limit / 10).saturating_sub(used);
         Duration::from_millis(
             (headroom / GROWTH_BYTES_PER_MS_MAX).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX),
@@ -163,14 +163,14 @@ impl Gauge {
     }
 
     /// Updates the peak, and returns the estimated usage. The estimate is at most `resident`, and falls short of it by
-    /// at most `limit / GAPS_DIVISOR`.
+    /// at most `limit / HOLES_DIVISOR`.
     fn used_bytes(&mut self, allocated: u64, resident: u64, limit: u64) -> u64 {
         if allocated >= self.peak_bytes {
             (self.peak_bytes, self.overhead_bytes) =
                 (allocated, resident.saturating_sub(allocated));
         }
         (allocated + self.overhead_bytes)
-            .clamp(resident.saturating_sub(limit / GAPS_DIVISOR), resident)
+            .clamp(resident.saturating_sub(limit / HOLES_DIVISOR), resident)
     }
 }
 
@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_freed_does_not_count_unless_the_kernel_is_about_to_act() {
+    fn holes_count_as_free_up_to_a_share_of_the_limit() {
         let mut gauge = Gauge::default();
         assert_eq!(gauge.used_bytes(800, 905, 1_000), 905);
         assert_eq!(gauge.used_bytes(780, 905, 1_000), 885);
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn holes_are_what_rounding_does_not_explain() {
+    fn the_estimate_of_holes_excludes_rounding() {
         assert_eq!([800, 80, 0].map(|it| hole_bytes(it, 900)), [0, 810, 0]);
     }
 

@@ -61,8 +61,8 @@ impl HostCores {
         if shards.contains(&ShardPlacement::Anywhere) {
             return Some("they are not pinned");
         }
-        let is_short = self.quota < self.allowed.len() && self.quota <= shards.len();
-        is_short.then_some("they would use up the quota of the control group")
+        let is_quota_tight = self.quota < self.allowed.len() && self.quota <= shards.len();
+        is_quota_tight.then_some("they would use up the quota of the control group")
     }
 
     /// Reads the cores and the quota of this process from the kernel.

@@ -3,7 +3,7 @@
 
 use crate::runtime::error::RuntimeError;
 use crate::runtime::limits::{
-    CLIENTS_MAX, EVICTED_CONNECTIONS_MAX, PEERS_RESERVED, PROCESS_DESCRIPTORS, SEGMENTS_RESERVED,
+    CLIENTS_MAX, EVICTED_DESCRIPTORS, PEERS_RESERVED, PROCESS_DESCRIPTORS, SEGMENT_DESCRIPTORS_MIN,
     SHARD_DESCRIPTORS,
 };
 use margay_engine::limits::{SEGMENTS_MAX, WRITE_UNIT_BYTES};
@@ -68,22 +68,22 @@ pub fn descriptor_shares_reserving(
     reserved: usize,
 ) -> Result<DescriptorShares, RuntimeError> {
     let shards = shard_count.max(1) as u64;
-    let fixed = (SHARD_DESCRIPTORS + PEERS_RESERVED + EVICTED_CONNECTIONS_MAX) as u64;
-    let least = fixed + SEGMENTS_RESERVED as u64 + CLIENTS_MIN;
-    let needed = (PROCESS_DESCRIPTORS + reserved) as u64 + shards * least;
-    let Some(more) = limits.descriptors.checked_sub(needed) else {
+    let fixed = (SHARD_DESCRIPTORS + PEERS_RESERVED + EVICTED_DESCRIPTORS) as u64;
+    let shard_min = fixed + SEGMENT_DESCRIPTORS_MIN as u64 + CLIENTS_MIN;
+    let needed = (PROCESS_DESCRIPTORS + reserved) as u64 + shards * shard_min;
+    let Some(spare) = limits.descriptors.checked_sub(needed) else {
         return Err(RuntimeError::TooFewDescriptors {
             available: limits.descriptors,
             needed,
         });
     };
-    let each = more / shards;
-    let segments = (SEGMENTS_RESERVED as u64 + each / 2).min(SEGMENTS_MAX as u64);
-    let clients = CLIENTS_MIN + each - (segments - SEGMENTS_RESERVED as u64);
-    let fitted = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
+    let per_shard = spare / shards;
+    let segments = (SEGMENT_DESCRIPTORS_MIN as u64 + per_shard / 2).min(SEGMENTS_MAX as u64);
+    let clients = CLIENTS_MIN + per_shard - (segments - SEGMENT_DESCRIPTORS_MIN as u64);
+    let to_usize = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
     Ok(DescriptorShares {
-        clients_max: fitted(clients).min(CLIENTS_MAX),
-        segments_max: fitted(segments),
+        clients_max: to_usize(clients).min(CLIENTS_MAX),
+        segments_max: to_usize(segments),
     })
 }
 
@@ -100,10 +100,10 @@ mod tests {
     #[test]
     fn a_refusal_names_errno_sysctl_and_seccomp() {
         let refusal = UringRefusal {
-            call: "io_uring_setup",
+            syscall: "io_uring_setup",
             error: rustix::io::Errno::PERM,
-            disabled: Some(2),
-            is_filtered: true,
+            disabled_sysctl: Some(2),
+            has_seccomp_filter: true,
         };
         let error = RuntimeError::NoIoUring { refusal };
         assert_eq!(error.code().exit().number(), 23);
@@ -127,14 +127,17 @@ mod tests {
             assert!(descriptor_shares(limits(needed - 1), shards).is_err());
             for descriptors in [needed, needed + 1, needed + 777, 20_000] {
                 let shares = descriptor_shares(limits(descriptors), shards).unwrap();
-                let each = shares.clients_max + shares.segments_max + 64 + 256 + 32;
-                assert!(32 + each * shards <= usize::try_from(descriptors).unwrap());
+                let per_shard = shares.clients_max + shares.segments_max + 64 + 256 + 32;
+                assert!(32 + per_shard * shards <= usize::try_from(descriptors).unwrap());
                 assert!(shares.clients_max >= 16 && shares.segments_max >= 128);
             }
         }
         let usual = descriptor_shares(limits(1024), 1).unwrap();
         assert_eq!((usual.clients_max, usual.segments_max), (264, 376));
-        let beside = descriptor_shares_reserving(limits(1024), 1, 200).unwrap();
-        assert_eq!(beside.clients_max + beside.segments_max, 264 + 376 - 200);
+        let with_reserve = descriptor_shares_reserving(limits(1024), 1, 200).unwrap();
+        assert_eq!(
+            with_reserve.clients_max + with_reserve.segments_max,
+            264 + 376 - 200
+        );
     }
 }

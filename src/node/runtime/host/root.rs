@@ -45,7 +45,7 @@ impl HostRoot {
 
     /// Reads a file that contains a single number.
     pub(super) fn number(&self, path: &str) -> Result<u64, String> {
-        self.text(path)?.parse().map_err(|_| format_error(path))
+        self.text(path)?.parse().map_err(|_| parse_error(path))
     }
 
     /// Reads a file with numbers and ranges such as `0-3,8`, and returns each number. An empty file gives an empty
@@ -53,7 +53,7 @@ impl HostRoot {
     pub(super) fn list(&self, path: &str) -> Result<Vec<usize>, String> {
         match self.text(path)?.as_str() {
             "" => Ok(Vec::new()),
-            list => parse_core_list(list).ok_or_else(|| format_error(path)),
+            list => parse_core_list(list).ok_or_else(|| parse_error(path)),
         }
     }
 
@@ -83,9 +83,9 @@ impl HostRoot {
     /// slot. So this function can find the disk or the slot.
     pub(super) fn ancestor_with(&self, link: &str, name: &str) -> Result<String, String> {
         let resolved = |path| fs::canonicalize(self.join(path)).map_err(|it| read_error(path, &it));
-        let (top, target) = (resolved("/")?, resolved(link)?);
+        let (root_path, target) = (resolved("/")?, resolved(link)?);
         let found = target.ancestors().find(|folder| folder.join(name).exists());
-        let found = found.and_then(|folder| folder.strip_prefix(&top).ok());
+        let found = found.and_then(|folder| folder.strip_prefix(&root_path).ok());
         let found = found.ok_or_else(|| format!("{link} has no {name}"))?;
         Ok(format!("/{}", found.display()))
     }
@@ -104,6 +104,6 @@ fn read_error(path: &str, error: &io::Error) -> String {
 }
 
 /// Returns the error message for a file that was read but could not be parsed.
-pub(super) fn format_error(path: &str) -> String {
+pub(super) fn parse_error(path: &str) -> String {
     format!("{path} has an unexpected form")
 }

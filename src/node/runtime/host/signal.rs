@@ -32,7 +32,7 @@ impl Signals {
     /// # Errors
     /// Returns `Kernel` if no file descriptor is available.
     pub fn block() -> Result<Self, RuntimeError> {
-        Self::of(&[Signal::SIGTERM, Signal::SIGINT])
+        Self::block_and_open(&[Signal::SIGTERM, Signal::SIGINT])
     }
 
     /// Blocks SIGTERM and SIGINT as `block` does, and also keeps SIGHUP, SIGUSR1 and SIGUSR2 from terminating the
@@ -67,16 +67,16 @@ impl Signals {
         if is_hangup_ignored() {
             return Self::block();
         }
-        Self::of(&[Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP])
+        Self::block_and_open(&[Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP])
     }
 
     /// Returns a receiver for SIGHUP only. Call it after [`Self::block_for_node`].
-    pub(crate) fn hangup() -> Result<Self, RuntimeError> {
-        Self::of(&[Signal::SIGHUP])
+    pub(crate) fn sighup_only() -> Result<Self, RuntimeError> {
+        Self::block_and_open(&[Signal::SIGHUP])
     }
 
     /// Blocks `signals` for the calling thread, and opens a signalfd that receives them.
-    fn of(signals: &[Signal]) -> Result<Self, RuntimeError> {
+    fn block_and_open(signals: &[Signal]) -> Result<Self, RuntimeError> {
         let mut set = SigSet::empty();
         for signal in signals {
             set.add(*signal);
@@ -117,22 +117,24 @@ impl Signals {
         })
     }
 
-    /// Waits up to `time` for a signal, and returns whether one arrived. The signal is consumed, so the next call waits
-    /// for another signal.
+    /// Waits up to `timeout` for a signal, and returns whether one arrived. The signal is consumed, so the next call
+    /// waits for another signal.
     ///
     /// # Errors
     /// Returns `Kernel` if the descriptor cannot be polled or read.
-    pub fn wait_timeout(&self, time: Duration) -> Result<bool, RuntimeError> {
-        let time =
-            Timespec::try_from(time).map_err(|_| signal_error(ErrorKind::InvalidInput.into()))?;
+    pub fn wait_timeout(&self, timeout: Duration) -> Result<bool, RuntimeError> {
+        let timeout = Timespec::try_from(timeout)
+            .map_err(|_| signal_error(ErrorKind::InvalidInput.into()))?;
         let mut descriptors = [PollFd::new(&self.descriptor, PollFlags::IN)];
-        match poll(&mut descriptors, Some(&time)) {
+        match poll(&mut descriptors, Some(&timeout)) {
             // The wait is interrupted when the process is stopped and then continued.
             Ok(0) | Err(Errno::INTR) => return Ok(false),
             Ok(_) => {}
             Err(error) => return Err(signal_error(error.into())),
         }
-        take(&self.descriptor).map(|_| true).map_err(signal_error)
+        read_signal(&self.descriptor)
+            .map(|_| true)
+            .map_err(signal_error)
     }
 
     /// Returns a duplicate of the descriptor, so that other code can wait for the signals.
@@ -142,7 +144,7 @@ impl Signals {
 }
 
 /// Reads one signal from `descriptor`, and returns its number.
-pub(crate) fn take(descriptor: impl AsFd) -> io::Result<u32> {
+pub(crate) fn read_signal(descriptor: impl AsFd) -> io::Result<u32> {
     let mut signal = [0; SIGNAL_BYTES];
     read(descriptor, &mut signal)?;
     let [a, b, c, d, ..] = signal;
@@ -171,16 +173,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_signal_is_taken_once_and_without_one_the_time_passes() {
-        let signals = Signals::of(&[Signal::SIGUSR2]).expect("signals can be read");
-        let came = || {
+    fn wait_timeout_reports_a_signal_once_and_otherwise_times_out() {
+        let signals = Signals::block_and_open(&[Signal::SIGUSR2]).expect("signals can be read");
+        let has_arrived = || {
             signals
                 .wait_timeout(Duration::from_millis(1))
                 .expect("it is read")
         };
-        assert!(!came());
+        assert!(!has_arrived());
         nix::sys::signal::raise(Signal::SIGUSR2).expect("it is ours");
-        assert!(came());
-        assert!(!came());
+        assert!(has_arrived());
+        assert!(!has_arrived());
     }
 }

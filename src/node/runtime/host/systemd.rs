@@ -41,9 +41,9 @@ pub fn expects_notifications() -> bool {
 /// Returns whether standard error goes to systemd's journal. `JOURNAL_STREAM` must match the device and inode of
 /// standard error, because a terminal may have merely inherited the variable.
 pub fn has_journal() -> bool {
-    let named = std::env::var("JOURNAL_STREAM");
+    let journal_stream = std::env::var("JOURNAL_STREAM");
     let own = rustix::fs::fstat(io::stderr());
-    own.is_ok_and(|own| named == Ok(format!("{}:{}", own.st_dev, own.st_ino)))
+    own.is_ok_and(|own| journal_stream == Ok(format!("{}:{}", own.st_dev, own.st_ino)))
 }
 
 /// Returns whether this process runs as a systemd service. Any one of these signs is enough:
@@ -58,7 +58,7 @@ pub fn has_journal() -> bool {
 #[must_use]
 pub fn is_service() -> bool {
     let (own, parent) = (std::process::id(), std::os::unix::process::parent_id());
-    let started: Option<u32> = std::env::var("SYSTEMD_EXEC_PID")
+    let exec_pid: Option<u32> = std::env::var("SYSTEMD_EXEC_PID")
         .ok()
         .and_then(|it| it.parse().ok());
     let is_child_of_systemd = || {
@@ -67,7 +67,7 @@ pub fn is_service() -> bool {
     };
     expects_notifications()
         || has_journal()
-        || started.is_some_and(|it| it == own || it == parent)
+        || exec_pid.is_some_and(|it| it == own || it == parent)
         || (std::env::var_os("INVOCATION_ID").is_some() && is_child_of_systemd())
 }
 
@@ -115,7 +115,7 @@ fn send(name: &OsStr, states: &[NotifyState<'_>]) -> io::Result<()> {
 /// thread, which reports `STOPPING` if it has not done so yet.
 pub struct Notifier {
     /// Tells the thread to exit.
-    end: Sender<()>,
+    exit_sender: Sender<()>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -126,40 +126,43 @@ impl Notifier {
         if !expects_notifications() {
             return None;
         }
-        let (end, ended) = channel();
+        let (exit_sender, exit_receiver) = channel();
         let thread = thread::Builder::new().name("notify".to_owned());
         let thread = thread
-            .spawn(move || run_notifier(&shards, &ended))
+            .spawn(move || run_notifier(&shards, &exit_receiver))
             .inspect_err(|error| {
                 tracing::error!(code = %Code::ManagerNotNotified, %error, "cannot start a thread");
             });
         let thread = Some(thread.ok()?);
-        Some(Self { end, thread })
+        Some(Self {
+            exit_sender,
+            thread,
+        })
     }
 }
 
 impl Drop for Notifier {
     fn drop(&mut self) {
         // The thread may have ended already.
-        let _ = self.end.send(());
+        let _ = self.exit_sender.send(());
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
 
 /// Polls the shards and sends the notifications that are due, until a shard is asked to stop or the `Notifier` is
 /// dropped. Then sends `STOPPING`.
-fn run_notifier(shards: &[Arc<LoopCounters>], ended: &Receiver<()>) {
-    let period = sd_notify::watchdog_enabled().map(|time| time / PINGS_PER_TIMEOUT);
-    let mut progress = Progress::new(shards, period);
-    let pause = period.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL);
+fn run_notifier(shards: &[Arc<LoopCounters>], exit_receiver: &Receiver<()>) {
+    let ping_interval = sd_notify::watchdog_enabled().map(|time| time / PINGS_PER_TIMEOUT);
+    let mut progress = Progress::new(shards, ping_interval);
+    let pause = ping_interval.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL);
     while !shards.iter().any(|shard| shard.is_asked_to_stop()) {
         let states = progress.poll(BootClock.now_ns());
-        let has_readiness = states.iter().any(|it| matches!(it, NotifyState::Ready));
-        if !states.is_empty() && !notify(&states) && has_readiness {
+        let includes_ready = states.iter().any(|it| matches!(it, NotifyState::Ready));
+        if !states.is_empty() && !notify(&states) && includes_ready {
             // Sending `READY` failed. Make the next poll produce it again, or the manager would wait for it forever.
-            progress.is_ready = false;
+            progress.has_sent_ready = false;
         }
-        if ended.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
+        if exit_receiver.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
             break;
         }
     }
@@ -170,9 +173,9 @@ fn run_notifier(shards: &[Arc<LoopCounters>], ended: &Receiver<()>) {
 struct Progress<'a> {
     shards: &'a [Arc<LoopCounters>],
     /// The time between two watchdog pings, or `None` if there is no watchdog.
-    period: Option<Duration>,
+    ping_interval: Option<Duration>,
     /// Whether `READY` has been sent.
-    is_ready: bool,
+    has_sent_ready: bool,
     /// The status line that was last reported.
     status: String,
     /// The time of the last ping in nanoseconds, and each shard's `turns()` (its number of event loop iterations) at
@@ -181,11 +184,11 @@ struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
-    fn new(shards: &'a [Arc<LoopCounters>], period: Option<Duration>) -> Self {
+    fn new(shards: &'a [Arc<LoopCounters>], ping_interval: Option<Duration>) -> Self {
         Self {
             shards,
-            period,
-            is_ready: false,
+            ping_interval,
+            has_sent_ready: false,
             status: String::new(),
             last_ping: (0, Vec::new()),
         }
@@ -194,29 +197,29 @@ impl<'a> Progress<'a> {
     /// Returns the notifications that are due: readiness, a watchdog ping, or a changed status line.
     fn poll(&mut self, now_ns: u64) -> Vec<NotifyState<'_>> {
         let mut states = Vec::new();
-        let all = self.shards.len();
+        let shard_count = self.shards.len();
         let recovered = self.shards.iter().filter(|it| it.has_recovered()).count();
         let turns: Vec<u64> = self.shards.iter().map(|it| it.turns()).collect();
-        let is_due = self
-            .period
+        let is_ping_due = self
+            .ping_interval
             .is_some_and(|it| now_ns >= self.last_ping.0 + nanoseconds(it));
         let stalled_shard = turns
             .iter()
             .zip(&self.last_ping.1)
             .position(|(now, then)| now == then);
-        let stalled_shard = stalled_shard.filter(|_| is_due);
+        let stalled_shard = stalled_shard.filter(|_| is_ping_due);
         let status = match stalled_shard {
-            _ if recovered < all => {
-                format!("recovering: {recovered} of {all} shards have read their logs")
+            _ if recovered < shard_count => {
+                format!("recovering: {recovered} of {shard_count} shards have read their logs")
             }
             Some(shard) => format!("shard {shard} hangs: the watchdog is not fed"),
             None => "running".to_owned(),
         };
-        if recovered == all && !self.is_ready {
-            self.is_ready = true;
+        if recovered == shard_count && !self.has_sent_ready {
+            self.has_sent_ready = true;
             self.last_ping = (now_ns, turns);
             states.push(NotifyState::Ready);
-        } else if self.is_ready && is_due && stalled_shard.is_none() {
+        } else if self.has_sent_ready && is_ping_due && stalled_shard.is_none() {
             self.last_ping = (now_ns, turns);
             states.push(NotifyState::Watchdog);
         }
@@ -236,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manager_at_an_abstract_address_is_reached_and_not_waited_for() {
+    fn send_reaches_an_abstract_socket_and_times_out_when_it_is_full() {
         let name = format!("@margay-test-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(&name[1..]).unwrap();
         let manager = UnixDatagram::bind_addr(&address).unwrap();
@@ -248,11 +251,11 @@ mod tests {
     }
 
     #[test]
-    fn the_node_is_ready_when_all_shards_are_and_fed_while_all_turn() {
+    fn ready_needs_all_shards_recovered_and_pings_need_all_advancing() {
         let shards: [Arc<LoopCounters>; 2] = Default::default();
         let mut progress = Progress::new(&shards, Some(Duration::from_nanos(10)));
-        let mut poll = |now_ns, turning: &[usize]| {
-            for shard in turning {
+        let mut poll = |now_ns, advancing_shards: &[usize]| {
+            for shard in advancing_shards {
                 shards[*shard].count_turn();
             }
             let states = progress.poll(now_ns);

@@ -3,12 +3,12 @@
 //! Sockets have no receive buffers of their own, so thousands of idle connections need no buffer memory. The shard
 //! reads received bytes in place, and returns the buffer immediately. There are two implementations:
 //!
-//! * `ReceiveBuffers` is for io_uring. It is registered as a *provided buffer ring*. Each entry of that ring describes
+//! * `UringBuffers` is for io_uring. It is registered as a *provided buffer ring*. Each entry of that ring describes
 //!   one buffer, and advancing the ring's tail *offers* the buffer to the kernel. When bytes arrive, the kernel fills
 //!   an offered buffer.
-//! * `PlainBuffers` is for epoll. The shard fills these buffers itself.
+//! * `EpollBuffers` is for epoll. The shard fills these buffers itself.
 //!
-//! Invariants of `ReceiveBuffers`:
+//! Invariants of `UringBuffers`:
 //! * Each buffer is either offered to the kernel, which may write to it, or lent to the shard as a [`ReceivedBuffer`].
 //! * The memory stays allocated as long as the kernel may write to it. To ensure that, the shard's I/O driver (`Ring`)
 //!   leaks the buffers if it is dropped while requests are in flight.
@@ -46,7 +46,7 @@ impl ReceiveBufferSizes {
     };
 
     /// Panics if the count or the size is invalid.
-    fn check(self) {
+    fn assert_valid(self) {
         assert!(
             self.count.is_power_of_two() && self.count <= 1 << 15,
             "{} receive buffers: the kernel takes powers of two up to 32,768",
@@ -66,7 +66,7 @@ pub(crate) struct ReceivedBuffer {
 }
 
 /// The receive buffers of an io_uring, and the ring of entries through which they are offered to the kernel.
-pub(crate) struct ReceiveBuffers {
+pub(crate) struct UringBuffers {
     /// The ring of entries. Each entry has the address, length and id of a buffer.
     entries: Box<[Page]>,
     /// The buffers, one after another in the order of their ids.
@@ -76,10 +76,10 @@ pub(crate) struct ReceiveBuffers {
     tail: u16,
 }
 
-impl ReceiveBuffers {
+impl UringBuffers {
     /// Allocates the buffers, and offers all of them to the kernel.
     pub(crate) fn new(sizes: ReceiveBufferSizes) -> Self {
-        sizes.check();
+        sizes.assert_valid();
         let count = usize::from(sizes.count);
         let mut buffers = Self {
             entries: Page::allocate(count * size_of::<BufRingEntry>()),
@@ -159,16 +159,16 @@ impl ReceiveBuffers {
 }
 
 /// The receive buffers of a shard that uses epoll. The shard fills them itself, by calling `recv`.
-pub(super) struct PlainBuffers {
+pub(super) struct EpollBuffers {
     buffers: Vec<Vec<u8>>,
     /// The ids of the free buffers. This is a stack, because the most recently used buffer may still be in the CPU
     /// cache.
     free: Vec<u16>,
 }
 
-impl PlainBuffers {
+impl EpollBuffers {
     pub(super) fn new(sizes: ReceiveBufferSizes) -> Self {
-        sizes.check();
+        sizes.assert_valid();
         Self {
             buffers: vec![vec![0; sizes.buffer_bytes as usize]; usize::from(sizes.count)],
             free: (0..sizes.count).collect(),
@@ -210,7 +210,7 @@ mod tests {
     #[test]
     fn entries_are_aligned_for_kernels_with_pages_of_64_kib() {
         let all = [1, 2, 256, 4096].map(|count| {
-            ReceiveBuffers::new(ReceiveBufferSizes {
+            UringBuffers::new(ReceiveBufferSizes {
                 count,
                 buffer_bytes: 8,
             })

@@ -19,7 +19,7 @@
 //! * A socket is registered with epoll only while an operation waits for it. The operation holds a reference to the
 //!   socket, so a registered socket cannot be closed or handed to another shard.
 
-use super::buffers::{PlainBuffers, ReceiveBufferSizes};
+use super::buffers::{EpollBuffers, ReceiveBufferSizes};
 use super::operation::{Operation, OperationOutput, Outcome, SendPart, Wait};
 use super::request::StartedOperation;
 use crate::runtime::clock::{BootClock, nanoseconds};
@@ -50,9 +50,9 @@ pub(super) struct Epoll {
     waiters: BTreeMap<u64, Vec<(Key, EventFlags)>>,
     /// Operations to attempt in the current call of `enter`.
     ready: VecDeque<Key>,
-    pauses: Pauses,
+    timers: Timers,
     outcomes: VecDeque<Outcome>,
-    pub(super) buffers: PlainBuffers,
+    pub(super) buffers: EpollBuffers,
 }
 
 impl Epoll {
@@ -65,11 +65,11 @@ impl Epoll {
             submitted: VecDeque::new(),
             waiters: BTreeMap::new(),
             ready: VecDeque::new(),
-            pauses: Pauses::new()?,
+            timers: Timers::new()?,
             outcomes: VecDeque::new(),
-            buffers: PlainBuffers::new(sizes),
+            buffers: EpollBuffers::new(sizes),
         };
-        this.wake_on(&this.pauses.timer)?;
+        this.wake_on(&this.timers.timer_fd)?;
         Ok(this)
     }
 
@@ -105,7 +105,7 @@ impl Epoll {
         }
         // Report expired timers after the sockets. If the process was suspended, it then handles the waiting messages
         // of other nodes before it checks its timeouts.
-        while let Some(key) = self.pauses.take_ended() {
+        while let Some(key) = self.timers.take_expired() {
             self.outcomes
                 .push_back(Outcome::last(key, Err(Errno::TIME)));
         }
@@ -124,30 +124,33 @@ impl Epoll {
     fn begin(&mut self, started: &Slots<StartedOperation>, key: Key) {
         let operation = operation_of(started, key);
         if let Operation::Pause { duration } = operation {
-            return self.pauses.insert(key, *duration);
+            return self.timers.insert(key, *duration);
         }
-        if let Operation::Cancel { operation: other } = *operation {
-            let found = started.find(other);
-            if found.is_some_and(|it| self.remove_waiter(other, &it.operation)) {
+        if let Operation::Cancel {
+            operation: cancelled_key,
+        } = *operation
+        {
+            let found = started.find(cancelled_key);
+            if found.is_some_and(|it| self.remove_waiter(cancelled_key, &it.operation)) {
                 self.outcomes
-                    .push_back(Outcome::last(other, Err(Errno::CANCELED)));
+                    .push_back(Outcome::last(cancelled_key, Err(Errno::CANCELED)));
             }
             return self.outcomes.push_back(Outcome::last(key, Ok(0)));
         }
-        let waits = match prepare(operation) {
-            Ok(FirstTry::Now) if self.attempt(key, operation) => return,
-            Ok(FirstTry::Now | FirstTry::WhenReady) => self.add_waiter(key, operation),
+        let registered = match prepare(operation) {
+            Ok(FirstAttempt::Now) if self.attempt(key, operation) => return,
+            Ok(FirstAttempt::Now | FirstAttempt::WhenReady) => self.add_waiter(key, operation),
             Err(error) => Err(error),
         };
-        if let Err(error) = waits {
+        if let Err(error) = registered {
             self.outcomes.push_back(Outcome::last(key, Err(error)));
         }
     }
 
     /// Calls `epoll_wait`, and adds the operations whose descriptors are ready to `ready`.
     fn poll(&mut self, wait: Wait) -> io::Result<()> {
-        let sleeps = wait == Wait::Block && self.outcomes.is_empty() && self.pauses.arm()?;
-        let mut timeout = (!sleeps).then(Timespec::default);
+        let may_sleep = wait == Wait::Block && self.outcomes.is_empty() && self.timers.arm()?;
+        let mut timeout = (!may_sleep).then(Timespec::default);
         loop {
             match epoll::wait(
                 &self.epoll,
@@ -161,8 +164,8 @@ impl Epoll {
         }
         for Event { flags, data, .. } in self.events.drain(..) {
             let waiters = self.waiters.get(&data.u64()).into_iter().flatten();
-            let ends = EventFlags::ERR | EventFlags::HUP;
-            let woken = waiters.filter(|(_, wanted)| flags.intersects(*wanted | ends));
+            let error_or_hangup = EventFlags::ERR | EventFlags::HUP;
+            let woken = waiters.filter(|(_, wanted)| flags.intersects(*wanted | error_or_hangup));
             self.ready.extend(woken.map(|(key, _)| *key));
         }
         Ok(())
@@ -175,26 +178,26 @@ impl Epoll {
         reason = "the others wait for no descriptor"
     )]
     fn attempt(&mut self, key: Key, operation: &Operation) -> bool {
-        let done = |count| Outcome::last(key, Ok(count));
-        let tried = match operation {
+        let final_outcome = |count| Outcome::last(key, Ok(count));
+        let result = match operation {
             Operation::Receive { socket } => self.receive(key, socket),
             Operation::Send {
                 socket,
                 parts,
                 sent_bytes,
-            } => send(socket, parts, *sent_bytes).map(done),
+            } => send(socket, parts, *sent_bytes).map(final_outcome),
             Operation::Accept { listener } => net::accept_with(listener, SocketFlags::CLOEXEC)
-                .map(|socket| done(0).with(OperationOutput::Descriptor(socket))),
-            Operation::Connect { socket, .. } => {
-                sockopt::socket_error(socket).flatten().map(|()| done(0))
-            }
+                .map(|socket| final_outcome(0).with_output(OperationOutput::Descriptor(socket))),
+            Operation::Connect { socket, .. } => sockopt::socket_error(socket)
+                .flatten()
+                .map(|()| final_outcome(0)),
             Operation::Watch { .. } => Ok(Outcome {
                 is_last: false,
-                ..done(0)
+                ..final_outcome(0)
             }),
             _ => unreachable!("{operation:?} waits for no descriptor"),
         };
-        let outcome = match tried {
+        let outcome = match result {
             Ok(outcome) => outcome,
             Err(Errno::AGAIN | Errno::INTR) => return false,
             Err(error) => Outcome::last(key, Err(error)),
@@ -223,7 +226,7 @@ impl Epoll {
         let output = OperationOutput::Received(self.buffers.lend(count));
         Ok(Outcome {
             is_last: false,
-            ..outcome.with(output)
+            ..outcome.with_output(output)
         })
     }
 
@@ -243,7 +246,7 @@ impl Epoll {
     /// Removes an operation from the waiters of its descriptor, or from the timers. Returns whether it was waiting.
     fn remove_waiter(&mut self, key: Key, operation: &Operation) -> bool {
         let Some((descriptor, _)) = awaited_event(operation) else {
-            return self.pauses.remove(key);
+            return self.timers.remove(key);
         };
         let Some(waiters) = self.waiters.get_mut(&fd_number(descriptor)) else {
             return false;
@@ -263,7 +266,7 @@ impl Epoll {
 }
 
 /// Whether a new operation is attempted immediately, or only when epoll reports its descriptor as ready.
-enum FirstTry {
+enum FirstAttempt {
     Now,
     WhenReady,
 }
@@ -276,18 +279,18 @@ enum FirstTry {
     clippy::wildcard_enum_match_arm,
     reason = "the others need no preparation"
 )]
-fn prepare(operation: &Operation) -> Result<FirstTry, Errno> {
+fn prepare(operation: &Operation) -> Result<FirstAttempt, Errno> {
     match operation {
-        Operation::Send { .. } => Ok(FirstTry::Now),
-        Operation::Accept { listener } => ioctl_fionbio(listener, true).map(|()| FirstTry::Now),
+        Operation::Send { .. } => Ok(FirstAttempt::Now),
+        Operation::Accept { listener } => ioctl_fionbio(listener, true).map(|()| FirstAttempt::Now),
         Operation::Connect { socket, address } => {
             ioctl_fionbio(socket, true)?;
             match net::connect(socket, address) {
-                Ok(()) | Err(Errno::INPROGRESS) => Ok(FirstTry::WhenReady),
+                Ok(()) | Err(Errno::INPROGRESS) => Ok(FirstAttempt::WhenReady),
                 Err(error) => Err(error),
             }
         }
-        _ => Ok(FirstTry::WhenReady),
+        _ => Ok(FirstAttempt::WhenReady),
     }
 }
 
@@ -356,58 +359,58 @@ fn send(socket: &OwnedFd, parts: &[SendPart], sent_bytes: usize) -> Result<usize
 
 /// The pending timers (`Operation::Pause`), ordered by deadline. One timerfd wakes epoll at the earliest deadline. The
 /// timeout of `epoll_wait` is not used, because before Linux 5.11 it has only millisecond resolution.
-struct Pauses {
+struct Timers {
     /// The deadline and the key of each operation.
-    ends_ns: BTreeSet<(u64, Key)>,
-    timer: OwnedFd,
+    deadlines: BTreeSet<(u64, Key)>,
+    timer_fd: OwnedFd,
     /// The deadline for which the timer was last set.
-    armed_ns: u64,
+    armed_deadline_ns: u64,
 }
 
-impl Pauses {
+impl Timers {
     fn new() -> io::Result<Self> {
         Ok(Self {
-            ends_ns: BTreeSet::new(),
-            timer: time::timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC)?,
-            armed_ns: 0,
+            deadlines: BTreeSet::new(),
+            timer_fd: time::timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC)?,
+            armed_deadline_ns: 0,
         })
     }
 
     fn insert(&mut self, key: Key, duration: Duration) {
-        let end_ns = BootClock.now_ns().saturating_add(nanoseconds(duration));
-        self.ends_ns.insert((end_ns, key));
+        let deadline_ns = BootClock.now_ns().saturating_add(nanoseconds(duration));
+        self.deadlines.insert((deadline_ns, key));
     }
 
     /// Removes the timer of operation `key`, and returns whether there was one.
     fn remove(&mut self, key: Key) -> bool {
-        self.ends_ns
+        self.deadlines
             .extract_if(.., |(_, it)| *it == key)
             .next()
             .is_some()
     }
 
     /// Removes and returns the earliest timer, if it has expired.
-    fn take_ended(&mut self) -> Option<Key> {
-        self.ends_ns
+    fn take_expired(&mut self) -> Option<Key> {
+        self.deadlines
             .first()
-            .filter(|(end_ns, _)| *end_ns <= BootClock.now_ns())?;
-        self.ends_ns.pop_first().map(|(_, key)| key)
+            .filter(|(deadline_ns, _)| *deadline_ns <= BootClock.now_ns())?;
+        self.deadlines.pop_first().map(|(_, key)| key)
     }
 
     /// Sets the timerfd for the earliest deadline, if there is one. Returns whether the caller may sleep, which is
     /// `false` if that deadline has already passed.
     fn arm(&mut self) -> io::Result<bool> {
-        let Some(&(end_ns, _)) = self.ends_ns.first() else {
+        let Some(&(deadline_ns, _)) = self.deadlines.first() else {
             return Ok(true);
         };
-        let left = Duration::from_nanos(end_ns.saturating_sub(BootClock.now_ns()));
-        if !left.is_zero() && end_ns != self.armed_ns {
-            let span = Itimerspec {
+        let left = Duration::from_nanos(deadline_ns.saturating_sub(BootClock.now_ns()));
+        if !left.is_zero() && deadline_ns != self.armed_deadline_ns {
+            let setting = Itimerspec {
                 it_interval: Timespec::default(),
                 it_value: left.try_into().expect("nanoseconds of 64 bits fit"),
             };
-            time::timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &span)?;
-            self.armed_ns = end_ns;
+            time::timerfd_settime(&self.timer_fd, TimerfdTimerFlags::empty(), &setting)?;
+            self.armed_deadline_ns = deadline_ns;
         }
         Ok(!left.is_zero())
     }

@@ -78,13 +78,13 @@ impl FileThreads {
             threads: Vec::new(),
             access: options.access,
         };
-        let writers = match options.access {
+        let writer_count = match options.access {
             FileAccess::Direct => options.writes_max,
             // Use a single writer. If two threads synced the same descriptor, either could receive the error that
             // belongs to the other's write.
             FileAccess::Buffered => 1,
         };
-        for _ in 0..writers {
+        for _ in 0..writer_count {
             this.spawn("log-writer", options.unpin, |it| &it.durable)?;
         }
         for _ in 0..COLD_FILE_THREADS {
@@ -125,7 +125,7 @@ impl FileThreads {
             true => &self.shared.durable,
             false => &self.shared.cold,
         };
-        let call = call_of(key, operation, self.access);
+        let call = build_call(key, operation, self.access);
         // SAFETY: the closure borrows only a descriptor and heap memory. The caller keeps both alive until it has taken
         // the outcome.
         queue.push(Some(unsafe {
@@ -163,7 +163,7 @@ impl Drop for FileThreads {
 struct Queue {
     calls: Mutex<VecDeque<Option<Call<'static>>>>,
     /// Signalled when a call is queued.
-    filled: Condvar,
+    not_empty: Condvar,
 }
 
 impl Queue {
@@ -171,12 +171,12 @@ impl Queue {
 
     fn push(&self, call: Option<Call<'static>>) {
         self.calls.lock().expect(Self::UNPOISONED).push_back(call);
-        self.filled.notify_one();
+        self.not_empty.notify_one();
     }
 
     fn take(&self) -> Option<Call<'static>> {
         let calls = self.calls.lock().expect(Self::UNPOISONED);
-        let calls = self.filled.wait_while(calls, |it| it.is_empty());
+        let calls = self.not_empty.wait_while(calls, |it| it.is_empty());
         calls.expect(Self::UNPOISONED).pop_front()?
     }
 }
@@ -189,15 +189,15 @@ impl Queue {
     clippy::wildcard_enum_match_arm,
     reason = "the others are not about files"
 )]
-fn call_of<'a>(key: Key, operation: &'a mut Operation, access: FileAccess) -> Call<'a> {
-    let borrowed = |file: &'a OwnedFd| File(file.as_fd(), access);
-    // Three ways to build the outcome: `moved` takes a byte count, `done` takes `()`, and `made` takes an
-    // `OperationOutput`.
-    let moved = move |result| Outcome::last(key, result);
-    let done = move |result: Result<(), Errno>| moved(result.map(|()| 0));
-    let made = move |result| match result {
-        Ok(output) => moved(Ok(0)).with(output),
-        Err(error) => moved(Err(error)),
+fn build_call<'a>(key: Key, operation: &'a mut Operation, access: FileAccess) -> Call<'a> {
+    let borrow_file = |file: &'a OwnedFd| File(file.as_fd(), access);
+    // Three ways to build the outcome: `from_count` takes a byte count, `from_unit` takes `()`, and `from_output` takes
+    // an `OperationOutput`.
+    let from_count = move |result| Outcome::last(key, result);
+    let from_unit = move |result: Result<(), Errno>| from_count(result.map(|()| 0));
+    let from_output = move |result| match result {
+        Ok(output) => from_count(Ok(0)).with_output(output),
+        Err(error) => from_count(Err(error)),
     };
     match *operation {
         Operation::WriteDurable {
@@ -205,60 +205,60 @@ fn call_of<'a>(key: Key, operation: &'a mut Operation, access: FileAccess) -> Ca
             offset_bytes,
             ref bytes,
         } => {
-            let (file, bytes): (_, &[u8]) = (borrowed(file), bytes);
-            Box::new(move || moved(file.write_durable(offset_bytes, bytes)))
+            let (file, bytes): (_, &[u8]) = (borrow_file(file), bytes);
+            Box::new(move || from_count(file.write_durable(offset_bytes, bytes)))
         }
         Operation::Write {
             ref file,
             offset_bytes,
             ref bytes,
         } => {
-            let (file, bytes): (_, &[u8]) = (borrowed(file), bytes);
-            Box::new(move || moved(file.write(offset_bytes, bytes)))
+            let (file, bytes): (_, &[u8]) = (borrow_file(file), bytes);
+            Box::new(move || from_count(file.write(offset_bytes, bytes)))
         }
         Operation::Read {
             ref file,
             offset_bytes,
             ref mut block,
         } => {
-            let (file, bytes) = (borrowed(file), block.bytes_mut());
-            Box::new(move || moved(file.read(offset_bytes, bytes)))
+            let (file, bytes) = (borrow_file(file), block.bytes_mut());
+            Box::new(move || from_count(file.read(offset_bytes, bytes)))
         }
         Operation::Sync { ref file } => {
-            let file = borrowed(file);
-            Box::new(move || done(file.sync()))
+            let file = borrow_file(file);
+            Box::new(move || from_unit(file.sync()))
         }
         Operation::Size { ref file } => {
-            let file = borrowed(file);
-            Box::new(move || made(file.size_bytes().map(OperationOutput::SizeBytes)))
+            let file = borrow_file(file);
+            Box::new(move || from_output(file.size_bytes().map(OperationOutput::SizeBytes)))
         }
         Operation::Allocate {
             ref file,
             size_bytes,
         } => {
-            let file = borrowed(file);
-            Box::new(move || done(file.allocate(FallocateFlags::empty(), 0, size_bytes)))
+            let file = borrow_file(file);
+            Box::new(move || from_unit(file.allocate(FallocateFlags::empty(), 0, size_bytes)))
         }
         Operation::PunchHole {
             ref file,
             offset_bytes,
             size_bytes,
         } => {
-            let file = borrowed(file);
+            let file = borrow_file(file);
             let mode = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-            Box::new(move || done(file.allocate(mode, offset_bytes, size_bytes)))
+            Box::new(move || from_unit(file.allocate(mode, offset_bytes, size_bytes)))
         }
         Operation::Open { ref path, flags } => {
             let path = path.clone();
-            Box::new(move || made(open(&path, flags).map(OperationOutput::Descriptor)))
+            Box::new(move || from_output(open(&path, flags).map(OperationOutput::Descriptor)))
         }
         Operation::MakeDirectory { ref path } => {
             let path = path.clone();
-            Box::new(move || done(fs::mkdir(path, Mode::from_raw_mode(DIRECTORY_MODE))))
+            Box::new(move || from_unit(fs::mkdir(path, Mode::from_raw_mode(DIRECTORY_MODE))))
         }
         Operation::Remove { ref path } => {
             let path = path.clone();
-            Box::new(move || done(fs::unlink(path)))
+            Box::new(move || from_unit(fs::unlink(path)))
         }
         _ => unreachable!("{operation:?} is not about a file"),
     }

@@ -51,19 +51,21 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 /// Returns whether another socket listens on `address`. The check binds a socket but does not listen, so it does not
 /// obstruct a server that starts at the same time.
 #[must_use]
-pub fn is_taken(address: SocketAddr) -> bool {
+pub fn is_address_in_use(address: SocketAddr) -> bool {
     bind_socket(address).is_err_and(|it| it.kind() == io::ErrorKind::AddrInUse)
 }
 
 /// Creates a socket and binds it to `address`, without listening. For `[::]`, falls back to IPv4 if no IPv6 socket can
 /// be created.
 fn bind_socket(address: SocketAddr) -> io::Result<OwnedFd> {
-    let takes_both = address.ip() == Ipv6Addr::UNSPECIFIED;
+    let is_dual_stack = address.ip() == Ipv6Addr::UNSPECIFIED;
     let socket = match new_socket(address) {
-        Err(_) if takes_both => return bind_socket((Ipv4Addr::UNSPECIFIED, address.port()).into()),
+        Err(_) if is_dual_stack => {
+            return bind_socket((Ipv4Addr::UNSPECIFIED, address.port()).into());
+        }
         socket => socket?,
     };
-    if takes_both {
+    if is_dual_stack {
         sockopt::set_ipv6_v6only(&socket, false)?;
     }
     sockopt::set_socket_reuseaddr(&socket, true)?;
@@ -94,7 +96,7 @@ pub(crate) fn remote_address(socket: &OwnedFd) -> Option<SocketAddr> {
 }
 
 /// Creates a socket for an outgoing connection to `address`. The socket is not connected yet.
-pub(crate) fn dialing_socket(address: SocketAddr) -> io::Result<OwnedFd> {
+pub(crate) fn outgoing_socket(address: SocketAddr) -> io::Result<OwnedFd> {
     let socket = new_socket(address)?;
     set_connection_options(&socket)?;
     Ok(socket)
@@ -116,7 +118,7 @@ pub(crate) fn set_connection_options(socket: &OwnedFd) -> io::Result<()> {
 ///
 /// The kernel usually reports a timeout. But if a router or firewall rejected packets before the timeout, the kernel
 /// reports that rejection instead, so several other error kinds count too.
-pub(crate) fn is_vanished(error: &io::Error) -> bool {
+pub(crate) fn means_host_vanished(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::TimedOut
@@ -179,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_of_ipv4_is_named_plainly_on_a_port_of_both_families() {
+    fn an_ipv4_client_of_a_dual_stack_port_has_an_ipv4_remote_address() {
         let listener = listen((Ipv6Addr::UNSPECIFIED, 0).into()).unwrap();
         let port = listener.local_addr().unwrap().port();
         let client = std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
@@ -188,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_address_cannot_be_bound() {
+    fn a_non_local_address_cannot_be_bound() {
         let error = bind(SocketAddr::from(([192, 0, 2, 1], 0))).unwrap_err();
         assert!(matches!(error, RuntimeError::Listen { .. }), "{error}");
     }

@@ -159,14 +159,14 @@ impl Operation {
     }
 
     /// Returns whether this is an operation on a file or a directory.
-    pub(super) fn is_on_file(&self) -> bool {
+    pub(super) fn is_file_operation(&self) -> bool {
         !self.can_wait_forever() && !matches!(self, Self::Cancel { .. })
     }
 
     /// Returns whether this is a file operation that can safely be repeated after a transient error. `Sync` is
     /// excluded, because a second sync may succeed although the first one lost data.
     pub(crate) fn is_retryable(&self) -> bool {
-        self.is_on_file() && !matches!(self, Self::Sync { .. })
+        self.is_file_operation() && !matches!(self, Self::Sync { .. })
     }
 }
 
@@ -213,7 +213,7 @@ impl Outcome {
         }
     }
 
-    pub(super) fn with(self, output: OperationOutput) -> Self {
+    pub(super) fn with_output(self, output: OperationOutput) -> Self {
         Self { output, ..self }
     }
 }

@@ -21,16 +21,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_calling_thread_is_changed_and_it_keeps_its_weight() {
+    fn run_as_batch_affects_only_the_caller_and_keeps_its_nice_value() {
         // SAFETY: `sched_getscheduler` takes no pointers.
         let policy = || unsafe { libc::sched_getscheduler(0) };
         let nice = || rustix::process::getpriority_process(None).unwrap();
         let before = policy();
-        let aside = std::thread::spawn(move || {
+        let batch_thread = std::thread::spawn(move || {
             run_as_batch();
             (policy(), nice())
         });
-        assert_eq!(aside.join().unwrap(), (libc::SCHED_BATCH, nice()));
+        assert_eq!(batch_thread.join().unwrap(), (libc::SCHED_BATCH, nice()));
         assert_eq!(policy(), before);
     }
 }

@@ -14,7 +14,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::ptr;
 
 /// The id of the buffer group from which the kernel takes receive buffers. There is only one group.
-pub(crate) const RECEIVE_GROUP: u16 = 0;
+pub(crate) const RECEIVE_BUFFER_GROUP: u16 = 0;
 
 /// An operation in flight, together with the additional state that io_uring needs for it.
 pub(super) struct StartedOperation {
@@ -109,7 +109,10 @@ fn empty_message() -> libc::msghdr {
 
 /// Builds the request for an operation. The request points into the operation's buffers and into `scratch`, so these
 /// must already be at their final addresses.
-pub(crate) fn entry_of(operation: &mut Operation, scratch: Option<&mut Scratch>) -> squeue::Entry {
+pub(crate) fn build_request(
+    operation: &mut Operation,
+    scratch: Option<&mut Scratch>,
+) -> squeue::Entry {
     match (operation, scratch) {
         (Operation::Send { socket, .. }, Some(Scratch::Message { header, vectors })) => {
             header.msg_iov = vectors.as_mut_ptr();
@@ -128,7 +131,7 @@ pub(crate) fn entry_of(operation: &mut Operation, scratch: Option<&mut Scratch>)
                 .build()
         }
         (Operation::Pause { .. }, Some(Scratch::Time(time))) => opcode::Timeout::new(time).build(),
-        (operation, _) => plain_entry(operation),
+        (operation, _) => request_without_scratch(operation),
     }
 }
 
@@ -143,31 +146,33 @@ fn fd(descriptor: &Descriptor) -> Fd {
 }
 
 /// Builds the request for an operation that needs no `Scratch`.
-fn plain_entry(operation: &mut Operation) -> squeue::Entry {
+fn request_without_scratch(operation: &mut Operation) -> squeue::Entry {
     match operation {
         Operation::Accept { listener } => {
             opcode::Accept::new(fd(listener), ptr::null_mut(), ptr::null_mut())
                 .flags(libc::SOCK_CLOEXEC)
                 .build()
         }
-        Operation::Receive { socket } => opcode::RecvMulti::new(fd(socket), RECEIVE_GROUP).build(),
+        Operation::Receive { socket } => {
+            opcode::RecvMulti::new(fd(socket), RECEIVE_BUFFER_GROUP).build()
+        }
         Operation::WriteDurable {
             file,
             offset_bytes,
             bytes,
-        } => write_entry(fd(file), *offset_bytes, bytes, durable_flags()),
+        } => write_request(fd(file), *offset_bytes, bytes, durable_flags()),
         Operation::Write {
             file,
             offset_bytes,
             bytes,
-        } => write_entry(fd(file), *offset_bytes, bytes, 0),
+        } => write_request(fd(file), *offset_bytes, bytes, 0),
         Operation::Read {
             file,
             offset_bytes,
             block,
         } => {
             let bytes = block.bytes_mut();
-            let size = size_of_bytes(bytes);
+            let size = len_u32(bytes);
             opcode::Read::new(fd(file), bytes.as_mut_ptr(), size)
                 .offset(*offset_bytes)
                 .build()
@@ -198,13 +203,13 @@ fn plain_entry(operation: &mut Operation) -> squeue::Entry {
         Operation::Remove { path } => {
             opcode::UnlinkAt::new(Fd(libc::AT_FDCWD), path.as_ptr()).build()
         }
-        Operation::Watch { file } => watch_entry(file),
+        Operation::Watch { file } => watch_request(file),
         Operation::Cancel { operation } => opcode::AsyncCancel::new(operation.number()).build(),
         Operation::Send {
             socket,
             parts,
             sent_bytes,
-        } => send_entry(fd(socket), parts, *sent_bytes),
+        } => send_request(fd(socket), parts, *sent_bytes),
         Operation::Connect { .. } | Operation::Size { .. } | Operation::Pause { .. } => {
             unreachable!("{operation:?} has scratch memory of its kind, see `scratch_of`")
         }
@@ -212,12 +217,12 @@ fn plain_entry(operation: &mut Operation) -> squeue::Entry {
 }
 
 /// Builds the request for a send that has exactly one part. A send with several parts uses `sendmsg`: see `scratch_of`.
-fn send_entry(socket: Fd, parts: &[SendPart], sent_bytes: usize) -> squeue::Entry {
+fn send_request(socket: Fd, parts: &[SendPart], sent_bytes: usize) -> squeue::Entry {
     let [only] = parts else {
         unreachable!("a send of {} parts has a message", parts.len())
     };
     let bytes = only.bytes().get(sent_bytes..).unwrap_or_default();
-    opcode::Send::new(socket, bytes.as_ptr(), size_of_bytes(bytes))
+    opcode::Send::new(socket, bytes.as_ptr(), len_u32(bytes))
         .flags(SEND_FLAGS)
         .build()
 }
@@ -227,7 +232,7 @@ const READABLE: u32 = 1;
 const _: () = assert!(libc::POLLIN == 1);
 
 /// Builds a multishot poll request, which completes each time that `file` becomes readable.
-pub(super) fn watch_entry(file: &OwnedFd) -> squeue::Entry {
+pub(super) fn watch_request(file: &OwnedFd) -> squeue::Entry {
     opcode::PollAdd::new(Fd(file.as_raw_fd()), READABLE)
         .multi(true)
         .build()
@@ -243,13 +248,13 @@ fn durable_flags() -> i32 {
     }
 }
 
-fn write_entry(file: Fd, offset_bytes: u64, bytes: &[u8], flags: i32) -> squeue::Entry {
-    opcode::Write::new(file, bytes.as_ptr(), size_of_bytes(bytes))
+fn write_request(file: Fd, offset_bytes: u64, bytes: &[u8], flags: i32) -> squeue::Entry {
+    opcode::Write::new(file, bytes.as_ptr(), len_u32(bytes))
         .offset(offset_bytes)
         .rw_flags(flags)
         .build()
 }
 
-fn size_of_bytes(bytes: &[u8]) -> u32 {
+fn len_u32(bytes: &[u8]) -> u32 {
     u32::try_from(bytes.len()).expect("blocks are far below 4 GiB")
 }

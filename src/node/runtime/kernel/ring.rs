@@ -77,8 +77,8 @@ impl Ring {
         directory_lock: Option<&OwnedFd>,
     ) -> Result<Self, UringRefusal> {
         let mut ring = Self::new(Backend::Uring(Uring::new(sizes, directory_lock)?), sizes);
-        let tried = ring.try_receiving();
-        tried.map_err(|error| UringRefusal::new("io_uring_enter", &error))?;
+        let tested = ring.test_receive();
+        tested.map_err(|error| UringRefusal::new("io_uring_enter", &error))?;
         Ok(ring)
     }
 
@@ -115,7 +115,7 @@ impl Ring {
 
     /// Checks that the kernel supports the ring, by receiving one byte over a socket pair. A receive is the best test,
     /// because it needs newer kernel features than any other operation.
-    fn try_receiving(&mut self) -> io::Result<()> {
+    fn test_receive(&mut self) -> io::Result<()> {
         let (ours, mut theirs) = UnixStream::pair()?;
         theirs.write_all(&[1])?;
         theirs.shutdown(Shutdown::Write)?;
@@ -156,7 +156,7 @@ impl Ring {
         // that remain there.
         unsafe {
             match (&self.files, &mut self.backend) {
-                (Some(files), _) if started.operation.is_on_file() => {
+                (Some(files), _) if started.operation.is_file_operation() => {
                     files.submit(key, &mut started.operation)
                 }
                 (_, Backend::Uring(uring)) => uring.submit(key, started),
@@ -167,7 +167,7 @@ impl Ring {
     }
 
     /// Cancels all socket operations, timers and watches, because they might not complete by themselves.
-    pub(crate) fn cancel_waiting(&mut self) {
+    pub(crate) fn cancel_sockets_and_timers(&mut self) {
         let waiting: Vec<Key> = self
             .started
             .iter()
@@ -186,7 +186,7 @@ impl Ring {
 
     /// Cancels one operation that was started with `purpose`, if there is any. This is a linear search, so it is meant
     /// for rare cases.
-    pub(crate) fn cancel_for(&mut self, purpose: Purpose) {
+    pub(crate) fn cancel_by_purpose(&mut self, purpose: Purpose) {
         let found = self
             .started
             .iter()
@@ -220,8 +220,8 @@ impl Ring {
 
     /// Takes the next available completion. Does not block.
     pub(crate) fn next_completion(&mut self) -> Option<Completion> {
-        let of_files = self.files.as_ref().and_then(FileThreads::next_outcome);
-        let outcome = of_files.or_else(|| match &mut self.backend {
+        let file_outcome = self.files.as_ref().and_then(FileThreads::next_outcome);
+        let outcome = file_outcome.or_else(|| match &mut self.backend {
             Backend::Uring(uring) => uring.next_outcome(&mut self.started),
             Backend::Epoll(epoll) => epoll.next_outcome(),
         })?;
@@ -245,7 +245,7 @@ impl Ring {
     }
 
     /// Returns the bytes that were received into `buffer`.
-    pub(crate) fn received(&self, buffer: &ReceivedBuffer) -> &[u8] {
+    pub(crate) fn received_bytes(&self, buffer: &ReceivedBuffer) -> &[u8] {
         match &self.backend {
             Backend::Uring(uring) => uring.buffers.bytes(buffer),
             Backend::Epoll(epoll) => epoll.buffers.bytes(buffer),
@@ -263,15 +263,15 @@ impl Ring {
 
 impl Drop for Ring {
     fn drop(&mut self) {
-        let left = self.started.take_all();
+        let in_flight = self.started.take_all();
         match &mut self.backend {
-            Backend::Uring(uring) if left.is_empty() => uring.unregister_lock(),
+            Backend::Uring(uring) if in_flight.is_empty() => uring.unregister_lock(),
             Backend::Uring(uring) => uring.leak_buffers(),
             Backend::Epoll(_) => {}
         }
         // Operations remain only after a panic or a failure of the ring. Leaking them keeps their sockets open, so shut
         // the sockets down. Otherwise the remote sides would have to wait until the process exits.
-        for started in left {
+        for started in in_flight {
             if let Operation::Receive { socket } = &started.operation {
                 listener::shut_down(socket);
             }

@@ -180,7 +180,7 @@ fn take_bytes(ring: &mut Ring, output: OperationOutput) -> Vec<u8> {
     let OperationOutput::Received(buffer) = output else {
         return Vec::new();
     };
-    let bytes = ring.received(&buffer).to_vec();
+    let bytes = ring.received_bytes(&buffer).to_vec();
     ring.give_back(buffer);
     bytes
 }
@@ -206,7 +206,7 @@ fn all_that_waits_is_cancelled_once(kind: Kind) {
     ] {
         let key = ring.start(Purpose::Tick, operation);
         ring.enter(Wait::Poll).unwrap();
-        ring.cancel_waiting();
+        ring.cancel_sockets_and_timers();
         ring.cancel(key);
         let ended = next(&mut ring);
         assert!(
@@ -253,7 +253,7 @@ fn a_connect_tells_how_it_went(kind: Kind) {
         (deaf.local_addr(), libc::ECONNREFUSED),
     ] {
         let address = address.unwrap();
-        let socket = Rc::new(listener::dialing_socket(address).unwrap());
+        let socket = Rc::new(listener::outgoing_socket(address).unwrap());
         assert_eq!(
             errno(&run(&mut ring, Operation::Connect { socket, address })),
             expected
@@ -295,7 +295,7 @@ fn a_cancelled_receive_leaves_its_socket_to_another_ring(kind: Kind) {
         let ring = &mut rings[at];
         let output = run(ring, receive(&socket)).output;
         assert_eq!(take_bytes(ring, output), b"hello");
-        ring.cancel_for(Purpose::Tick);
+        ring.cancel_by_purpose(Purpose::Tick);
         assert_eq!(errno(&next(ring)), libc::ECANCELED);
         assert_eq!(Rc::strong_count(&socket), 1);
     }
@@ -385,7 +385,7 @@ fn files_are_written_read_and_removed(kind: Kind) {
     for at in 0..20 {
         ring.start(purpose(at), durable(&file));
     }
-    ring.cancel_waiting();
+    ring.cancel_sockets_and_timers();
     (0..20).for_each(|_| assert_eq!(next(&mut ring).result.unwrap(), 4096));
     let read = run(
         &mut ring,

@@ -4,9 +4,11 @@
 //! thread calls `io_uring_enter` (`DEFER_TASKRUN`), so posting them does not interrupt the shard's work. The
 //! `user_data` of each request is the key of its operation.
 
-use super::buffers::{ReceiveBufferSizes, ReceiveBuffers};
+use super::buffers::{ReceiveBufferSizes, UringBuffers};
 use super::operation::{Operation, OperationOutput, Outcome, Wait};
-use super::request::{RECEIVE_GROUP, Scratch, StartedOperation, entry_of, scratch_of, watch_entry};
+use super::request::{
+    RECEIVE_BUFFER_GROUP, Scratch, StartedOperation, build_request, scratch_of, watch_request,
+};
 use crate::runtime::slots::{Key, Slots};
 use crate::runtime::uring_refusal::UringRefusal;
 use io_uring::{EnterFlags, IoUring, cqueue, squeue};
@@ -22,7 +24,7 @@ const SUBMISSION_ENTRIES: u32 = 512;
 const COMPLETION_ENTRIES: u32 = 4096;
 /// The maximum number of `io_uring_enter` calls that one call of `finish_deferred` makes. Remaining completions are
 /// collected in the next iteration of the event loop.
-const FURTHER_ENTERS_MAX: usize = 60;
+const EXTRA_ENTERS_MAX: usize = 60;
 /// The `user_data` of the request that watches `Uring::wake_fd`. No operation has a key with this number.
 const WAKE_USER_DATA: u64 = 0;
 
@@ -33,10 +35,10 @@ const RETRIES_MAX: u8 = 100;
 /// The io_uring driver of one shard.
 pub(super) struct Uring {
     /// The ring itself, with its submission queue and its completion queue.
-    kernel: IoUring,
+    io_uring: IoUring,
     /// Requests that are not in the submission queue yet, usually because it was full.
-    unsent: VecDeque<squeue::Entry>,
-    pub(super) buffers: ReceiveBuffers,
+    unqueued: VecDeque<squeue::Entry>,
+    pub(super) buffers: UringBuffers,
     /// The number of file operations in flight.
     file_operations: usize,
     /// The eventfd that worker threads signal when they have finished a file operation. `None` without such threads.
@@ -53,8 +55,8 @@ impl Uring {
         sizes: ReceiveBufferSizes,
         directory_lock: Option<&OwnedFd>,
     ) -> Result<Self, UringRefusal> {
-        let unregistered = |error| UringRefusal::new("io_uring_register", &error);
-        let kernel = IoUring::builder()
+        let register_error = |error| UringRefusal::new("io_uring_register", &error);
+        let io_uring = IoUring::builder()
             .setup_single_issuer()
             .setup_defer_taskrun()
             .setup_taskrun_flag()
@@ -62,29 +64,29 @@ impl Uring {
             .build(SUBMISSION_ENTRIES)
             .map_err(|error| UringRefusal::new("io_uring_setup", &error))?;
         if let Some(directory_lock) = directory_lock {
-            kernel
+            io_uring
                 .submitter()
                 .register_files(&[directory_lock.as_raw_fd()])
-                .map_err(unregistered)?;
+                .map_err(register_error)?;
         }
-        let buffers = ReceiveBuffers::new(sizes);
+        let buffers = UringBuffers::new(sizes);
         // SAFETY: the entries are page aligned, and do not move until this ring is dropped. If requests are still in
         // flight then, the owner first calls `leak_buffers`, which keeps the entries alive.
         unsafe {
-            kernel
+            io_uring
                 .submitter()
                 .register_buf_ring_with_flags(
                     buffers.entries_address(),
                     buffers.count(),
-                    RECEIVE_GROUP,
+                    RECEIVE_BUFFER_GROUP,
                     0,
                 )
-                .map_err(unregistered)?;
+                .map_err(register_error)?;
         }
         Ok(Self {
-            kernel,
+            io_uring,
             wake_fd: None,
-            unsent: VecDeque::new(),
+            unqueued: VecDeque::new(),
             buffers,
             file_operations: 0,
         })
@@ -99,10 +101,10 @@ impl Uring {
 
     /// Queues a multishot poll request for `wake_fd`, if there is one.
     fn watch_wake_fd(&mut self) {
-        self.unsent.extend(
+        self.unqueued.extend(
             self.wake_fd
                 .iter()
-                .map(|it| watch_entry(it).user_data(WAKE_USER_DATA)),
+                .map(|it| watch_request(it).user_data(WAKE_USER_DATA)),
         );
     }
 
@@ -113,22 +115,27 @@ impl Uring {
     /// may move or leak the operation.
     pub(super) unsafe fn submit(&mut self, key: Key, started: &mut StartedOperation) {
         started.scratch = scratch_of(&started.operation).map(Box::new);
-        self.file_operations += usize::from(started.operation.is_on_file());
+        self.file_operations += usize::from(started.operation.is_file_operation());
         self.push(key, started, squeue::Flags::empty());
     }
 
     /// Builds the request for an operation, and queues it with `flags`.
     fn push(&mut self, key: Key, started: &mut StartedOperation, flags: squeue::Flags) {
-        let entry = entry_of(&mut started.operation, started.scratch.as_deref_mut())
+        let entry = build_request(&mut started.operation, started.scratch.as_deref_mut())
             .flags(flags)
             .user_data(key.number());
-        self.unsent.push_back(entry);
+        self.unqueued.push_back(entry);
         self.fill_submissions();
     }
 
     /// Resubmits a retryable file operation that has failed with `EAGAIN` or `EINTR`. Returns whether the operation was
     /// resubmitted, in which case the caller must not report this result.
-    fn try_again(&mut self, key: Key, started: &mut StartedOperation, result: i32) -> bool {
+    fn retry_if_transient(
+        &mut self,
+        key: Key,
+        started: &mut StartedOperation,
+        result: i32,
+    ) -> bool {
         if !matches!(-result, libc::EAGAIN | libc::EINTR) {
             return false;
         }
@@ -147,10 +154,13 @@ impl Uring {
     pub(super) fn enter(&mut self, wait: Wait) -> io::Result<()> {
         loop {
             self.fill_submissions();
-            let last = self.unsent.is_empty();
-            let want = usize::from(wait == Wait::Block && last);
-            match self.enter_once(want).and_then(|()| self.finish_deferred()) {
-                Ok(()) if last => return Ok(()),
+            let is_all_queued = self.unqueued.is_empty();
+            let min_complete = usize::from(wait == Wait::Block && is_all_queued);
+            match self
+                .enter_once(min_complete)
+                .and_then(|()| self.finish_deferred())
+            {
+                Ok(()) if is_all_queued => return Ok(()),
                 Ok(()) => {}
                 // The call was interrupted, or the completion queue is full. The event loop takes the available
                 // completions, and then calls again.
@@ -160,20 +170,20 @@ impl Uring {
         }
     }
 
-    /// Calls `io_uring_enter` repeatedly, until the kernel has posted its deferred completions or `FURTHER_ENTERS_MAX`
+    /// Calls `io_uring_enter` repeatedly, until the kernel has posted its deferred completions or `EXTRA_ENTERS_MAX`
     /// is reached.
     ///
     /// Since Linux 6.13, one call posts at most 20 deferred completions. With only one call, each iteration of the
     /// event loop would see few client requests, and would send and write them in small batches.
     fn finish_deferred(&mut self) -> io::Result<()> {
-        for _ in 0..FURTHER_ENTERS_MAX {
-            if !self.kernel.submission().taskrun() {
+        for _ in 0..EXTRA_ENTERS_MAX {
+            if !self.io_uring.submission().taskrun() {
                 break;
             }
             // The `taskrun` flag can stay set although no work is left, so also stop if a call posts nothing.
-            let before = self.kernel.completion().len();
+            let before = self.io_uring.completion().len();
             self.enter_once(0)?;
-            if self.kernel.completion().len() == before {
+            if self.io_uring.completion().len() == before {
                 break;
             }
         }
@@ -182,14 +192,17 @@ impl Uring {
 
     /// Returns whether the completion queue has an entry. Does not take the entry.
     pub(super) fn peek_completion(&mut self) -> bool {
-        !self.kernel.completion().is_empty()
+        !self.io_uring.completion().is_empty()
     }
 
     /// Takes the next result from the completion queue. Skips the completions of `wake_fd`, and failures that cause a
-    /// retry. `all` holds the operations in flight.
-    pub(super) fn next_outcome(&mut self, all: &mut Slots<StartedOperation>) -> Option<Outcome> {
+    /// retry. `in_flight` holds the operations in flight.
+    pub(super) fn next_outcome(
+        &mut self,
+        in_flight: &mut Slots<StartedOperation>,
+    ) -> Option<Outcome> {
         loop {
-            let entry = self.kernel.completion().next()?;
+            let entry = self.io_uring.completion().next()?;
             let is_last = !cqueue::more(entry.flags());
             if entry.user_data() == WAKE_USER_DATA {
                 if is_last {
@@ -198,13 +211,13 @@ impl Uring {
                 continue;
             }
             let key = Key::from_number(entry.user_data());
-            let started = all
+            let started = in_flight
                 .find_mut(key)
                 .expect("the kernel completes what was started");
-            if self.try_again(key, started, entry.result()) {
+            if self.retry_if_transient(key, started, entry.result()) {
                 continue;
             }
-            self.file_operations -= usize::from(started.operation.is_on_file());
+            self.file_operations -= usize::from(started.operation.is_file_operation());
             let buffer = cqueue::buffer_select(entry.flags());
             let (result, output) = match u32::try_from(entry.result()) {
                 Ok(number) => (Ok(number), self.output_of(started, number, buffer)),
@@ -226,12 +239,12 @@ impl Uring {
     /// then the registered file would prevent unmounting the file system.
     pub(super) fn unregister_lock(&self) {
         // The call fails if no file was registered, which is harmless.
-        let _ = self.kernel.submitter().unregister_files();
+        let _ = self.io_uring.submitter().unregister_files();
     }
 
     /// Leaks the receive buffers. The kernel tears down a closed ring asynchronously, and may write to them until then.
     pub(super) fn leak_buffers(&mut self) {
-        let empty = ReceiveBuffers::new(ReceiveBufferSizes {
+        let empty = UringBuffers::new(ReceiveBufferSizes {
             count: 1,
             buffer_bytes: 1,
         });
@@ -264,16 +277,16 @@ impl Uring {
         }
     }
 
-    /// Moves requests from `unsent` to the submission queue, until that queue is full or none is left.
+    /// Moves requests from `unqueued` to the submission queue, until that queue is full or none is left.
     fn fill_submissions(&mut self) {
-        let mut queue = self.kernel.submission();
-        while let Some(entry) = self.unsent.front() {
+        let mut queue = self.io_uring.submission();
+        while let Some(entry) = self.unqueued.front() {
             // SAFETY: the memory to which the entry points is on the heap, and belongs to a submitted operation. It is
             // neither moved nor freed before the request's last completion.
             if unsafe { queue.push(entry) }.is_err() {
                 break;
             }
-            self.unsent.pop_front();
+            self.unqueued.pop_front();
         }
     }
 
@@ -282,24 +295,24 @@ impl Uring {
     /// Without that flag, the kernel accounts the time spent waiting in the ring as iowait, and an idle node looks as
     /// if its disk hung. The flag is available since Linux 6.15.
     fn enter_flags(&self) -> EnterFlags {
-        if self.file_operations == 0 && self.kernel.params().is_feature_no_iowait() {
+        if self.file_operations == 0 && self.io_uring.params().is_feature_no_iowait() {
             EnterFlags::GETEVENTS | EnterFlags::NO_IOWAIT
         } else {
             EnterFlags::GETEVENTS
         }
     }
 
-    /// Calls `io_uring_enter` once. `want` is the number of completions to wait for.
-    fn enter_once(&mut self, want: usize) -> io::Result<()> {
+    /// Calls `io_uring_enter` once. `min_complete` is the number of completions to wait for.
+    fn enter_once(&mut self, min_complete: usize) -> io::Result<()> {
         let flags = self.enter_flags().bits();
-        let submissions = self.kernel.submission().len();
+        let submissions = self.io_uring.submission().len();
         let to_submit = u32::try_from(submissions).expect("the queue has a small size");
-        let want = u32::try_from(want).expect("zero or one");
+        let min_complete = u32::try_from(min_complete).expect("zero or one");
         // SAFETY: no argument structure is passed, and the entries in the queue are valid (see `fill_submissions`).
         let entered = unsafe {
-            self.kernel
+            self.io_uring
                 .submitter()
-                .enter::<libc::sigset_t>(to_submit, want, flags, None)
+                .enter::<libc::sigset_t>(to_submit, min_complete, flags, None)
         };
         entered.map(|_| ())
     }
@@ -320,73 +333,75 @@ mod tests {
     use super::super::ring::tests::{SIZES, has_io_uring, null};
     use super::*;
 
-    fn start(ring: &mut Uring, all: &mut Slots<StartedOperation>, operation: Operation) {
-        let key = all.insert(StartedOperation::new(Purpose::Detached, operation));
+    fn start(ring: &mut Uring, in_flight: &mut Slots<StartedOperation>, operation: Operation) {
+        let key = in_flight.insert(StartedOperation::new(Purpose::Detached, operation));
         // SAFETY: each test waits for the completion of any operation that writes to its memory.
-        unsafe { ring.submit(key, all.find_mut(key).unwrap()) };
+        unsafe { ring.submit(key, in_flight.find_mut(key).unwrap()) };
     }
 
     fn ring_with(operation: Operation) -> Option<(Uring, Slots<StartedOperation>)> {
         let mut ring = has_io_uring().then(|| Uring::new(SIZES, None).unwrap())?;
-        let mut all = Slots::new();
-        start(&mut ring, &mut all, operation);
-        Some((ring, all))
+        let mut in_flight = Slots::new();
+        start(&mut ring, &mut in_flight, operation);
+        Some((ring, in_flight))
     }
 
     /// Waits for the completion, and treats it as `EAGAIN`. Returns whether the operation was resubmitted.
-    fn fail_for_now(ring: &mut Uring, all: &mut Slots<StartedOperation>) -> bool {
+    fn inject_eagain(ring: &mut Uring, in_flight: &mut Slots<StartedOperation>) -> bool {
         ring.enter(Wait::Block).unwrap();
-        let entry = ring.kernel.completion().next().expect("it has ended");
+        let entry = ring.io_uring.completion().next().expect("it has ended");
         let key = Key::from_number(entry.user_data());
-        ring.try_again(key, all.find_mut(key).unwrap(), -libc::EAGAIN)
+        ring.retry_if_transient(key, in_flight.find_mut(key).unwrap(), -libc::EAGAIN)
     }
 
     /// An operation that fails with `EAGAIN` is retried at most `RETRIES_MAX` times.
     #[test]
-    fn what_the_kernel_cannot_do_just_then_is_asked_for_again_so_often() {
-        let Some((mut ring, mut all)) = ring_with(Operation::Size { file: null() }) else {
+    fn eagain_is_retried_at_most_retries_max_times() {
+        let Some((mut ring, mut in_flight)) = ring_with(Operation::Size { file: null() }) else {
             return;
         };
         for _ in 0..RETRIES_MAX {
-            assert!(fail_for_now(&mut ring, &mut all));
+            assert!(inject_eagain(&mut ring, &mut in_flight));
         }
-        assert!(!fail_for_now(&mut ring, &mut all), "no more tries");
+        assert!(!inject_eagain(&mut ring, &mut in_flight), "no more tries");
     }
 
     #[test]
-    fn what_was_asked_for_again_completes_once() {
-        let Some((mut ring, mut all)) = ring_with(Operation::Size { file: null() }) else {
+    fn a_retried_operation_completes_once() {
+        let Some((mut ring, mut in_flight)) = ring_with(Operation::Size { file: null() }) else {
             return;
         };
-        assert!(fail_for_now(&mut ring, &mut all));
+        assert!(inject_eagain(&mut ring, &mut in_flight));
         ring.enter(Wait::Block).unwrap();
-        let outcome = ring.next_outcome(&mut all).expect("it was done again");
+        let outcome = ring
+            .next_outcome(&mut in_flight)
+            .expect("it was done again");
         assert!(matches!(outcome.output, OperationOutput::SizeBytes(0)));
         assert!(outcome.is_last);
     }
 
     #[test]
-    fn only_a_wait_for_the_disk_is_iowait() {
+    fn only_waiting_for_file_operations_counts_as_iowait() {
         let duration = std::time::Duration::from_hours(1);
-        let Some((mut ring, mut all)) = ring_with(Operation::Pause { duration }) else {
+        let Some((mut ring, mut in_flight)) = ring_with(Operation::Pause { duration }) else {
             return;
         };
-        let can_be_told = ring.kernel.params().is_feature_no_iowait();
+        let supports_no_iowait = ring.io_uring.params().is_feature_no_iowait();
         let is_iowait = |ring: &Uring| !ring.enter_flags().contains(EnterFlags::NO_IOWAIT);
-        assert_eq!(is_iowait(&ring), !can_be_told);
-        start(&mut ring, &mut all, Operation::Size { file: null() });
+        assert_eq!(is_iowait(&ring), !supports_no_iowait);
+        start(&mut ring, &mut in_flight, Operation::Size { file: null() });
         assert!(is_iowait(&ring));
-        while ring.next_outcome(&mut all).is_none() {
+        while ring.next_outcome(&mut in_flight).is_none() {
             ring.enter(Wait::Block).unwrap();
         }
-        assert_eq!(is_iowait(&ring), !can_be_told);
+        assert_eq!(is_iowait(&ring), !supports_no_iowait);
     }
 
     /// Only the first failed sync reports lost data. A retry could succeed, and hide the loss.
     #[test]
     fn a_sync_is_never_repeated() {
-        if let Some((mut ring, mut all)) = ring_with(Operation::Sync { file: null() }) {
-            assert!(!fail_for_now(&mut ring, &mut all));
+        if let Some((mut ring, mut in_flight)) = ring_with(Operation::Sync { file: null() }) {
+            assert!(!inject_eagain(&mut ring, &mut in_flight));
         }
     }
 }

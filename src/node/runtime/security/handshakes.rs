@@ -37,7 +37,7 @@ pub(crate) struct HandshakeStep {
     pub(crate) is_first_flight: bool,
     /// The deadline of the handshake. The step is skipped if the deadline has passed, because the connection has timed
     /// out.
-    pub(crate) until_ns: u64,
+    pub(crate) deadline_ns: u64,
     pub(crate) reply: ReplyFn,
 }
 
@@ -58,9 +58,9 @@ pub(crate) struct StepResult {
 #[derive(Default)]
 struct Queues {
     /// The steps of incoming handshakes that are in progress, and all steps of outgoing handshakes.
-    begun: VecDeque<HandshakeStep>,
+    in_progress: VecDeque<HandshakeStep>,
     /// The steps for which `is_first_flight` is set.
-    fresh: VecDeque<HandshakeStep>,
+    first_flights: VecDeque<HandshakeStep>,
 }
 
 /// The queue of TLS handshake steps that wait for the handshake thread. All shards of a node share it.
@@ -88,8 +88,8 @@ impl HandshakeQueue {
     pub(crate) fn push(&self, step: HandshakeStep) {
         let mut queues = self.queues();
         let queue = match step.is_first_flight {
-            true => &mut queues.fresh,
-            false => &mut queues.begun,
+            true => &mut queues.first_flights,
+            false => &mut queues.in_progress,
         };
         if queue.len() >= HANDSHAKE_STEPS_MAX {
             queue.pop_front();
@@ -100,12 +100,15 @@ impl HandshakeQueue {
 
     /// Takes the step with the highest priority. Returns `None` if no step arrives within `IDLE_TIMEOUT`.
     fn take(&self) -> Option<HandshakeStep> {
-        let is_idle = |it: &mut Queues| it.begun.is_empty() && it.fresh.is_empty();
+        let is_idle = |it: &mut Queues| it.in_progress.is_empty() && it.first_flights.is_empty();
         let waited = self
             .has_steps
             .wait_timeout_while(self.queues(), IDLE_TIMEOUT, is_idle);
         let (mut queues, _) = waited.ok()?;
-        queues.begun.pop_front().or_else(|| queues.fresh.pop_back())
+        queues
+            .in_progress
+            .pop_front()
+            .or_else(|| queues.first_flights.pop_back())
     }
 
     /// Processes handshake steps on the calling thread, until all other owners of the queue have dropped it.
@@ -113,7 +116,7 @@ impl HandshakeQueue {
         while let Some(handshakes) = handshakes.upgrade() {
             if let Some(step) = handshakes
                 .take()
-                .filter(|it| it.until_ns > BootClock.now_ns())
+                .filter(|it| it.deadline_ns > BootClock.now_ns())
             {
                 step.run();
             }
@@ -147,7 +150,7 @@ mod tests {
     use margay_tls::{Credentials, Files, Usage};
 
     #[test]
-    fn begun_handshakes_go_first_then_the_newest_and_the_oldest_are_dropped() {
+    fn steps_in_progress_go_first_then_the_newest_and_overflow_drops_the_oldest() {
         let (_, issued) = Authority::create("any", valid_for(IDLE_TIMEOUT)).unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, issued.certificate_pem + &issued.key_pem).unwrap();
@@ -161,12 +164,12 @@ mod tests {
                 stream: Stream::accept(Arc::clone(&credentials)).unwrap(),
                 records: Vec::new(),
                 is_first_flight: number > 0,
-                until_ns: number,
+                deadline_ns: number,
                 reply: Arc::new(drop),
             });
         }
-        assert_eq!(handshakes.queues().fresh.len(), HANDSHAKE_STEPS_MAX);
-        let order = (0..last).map(|_| handshakes.take().unwrap().until_ns);
+        assert_eq!(handshakes.queues().first_flights.len(), HANDSHAKE_STEPS_MAX);
+        let order = (0..last).map(|_| handshakes.take().unwrap().deadline_ns);
         assert!(order.eq([0].into_iter().chain((2..=last).rev())));
     }
 }

@@ -33,11 +33,11 @@ pub struct Security {
     administrators: Vec<String>,
 }
 
-/// Returns a warning if the node's certificate `own` is not valid for `address`, the address by which the cluster knows
-/// the node.
-pub fn missing_host_warning(own: &Certificate, address: &str) -> Option<String> {
-    (!own.is_for(address)).then(|| {
-        let hosts = own.hosts().join(", ");
+/// Returns a warning if the node's certificate `certificate` is not valid for `address`, the address by which the
+/// cluster knows the node.
+pub fn missing_host_warning(certificate: &Certificate, address: &str) -> Option<String> {
+    (!certificate.is_for(address)).then(|| {
+        let hosts = certificate.hosts().join(", ");
         format!("the node is reached at {address}, and its certificate is only for {hosts}")
     })
 }
@@ -88,12 +88,12 @@ impl Security {
     /// Returns a warning if this node's certificate names a cluster other than `cluster`.
     pub(crate) fn foreign_cluster_warning(&self, cluster: &str) -> Option<String> {
         let credentials = self.store.current();
-        let other = credentials
+        let named_cluster = credentials
             .certificate()
             .cluster()
             .filter(|it| *it != cluster)?;
         Some(format!(
-            "cluster {cluster} runs on certificates for the nodes of {other}: \
+            "cluster {cluster} runs on certificates for the nodes of {named_cluster}: \
              their keys administer every cluster that has such certificates"
         ))
     }
@@ -104,12 +104,13 @@ impl Security {
     pub(crate) fn problems(&self, address: Option<&str>) -> Vec<(Code, String)> {
         let credentials = self.store.current();
         let expiry = credentials.expiry_warning();
-        let host = address.and_then(|it| missing_host_warning(credentials.certificate(), it));
-        let refusal = self.store.refusal().map(|it| it.to_string());
+        let host_warning =
+            address.and_then(|it| missing_host_warning(credentials.certificate(), it));
+        let reload_error = self.store.refusal().map(|it| it.to_string());
         let problems = [
             (Code::CertificateExpires, expiry),
-            (Code::CertificateLacksHost, host),
-            (Code::CertificatesKept, refusal),
+            (Code::CertificateLacksHost, host_warning),
+            (Code::CertificatesKept, reload_error),
         ];
         let problems = problems.into_iter();
         problems

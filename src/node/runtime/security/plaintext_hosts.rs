@@ -73,15 +73,22 @@ mod tests {
 
     #[test]
     fn hosts_beyond_the_limit_are_counted_together_and_closed_ones_are_remembered() {
-        let speakers = Arc::new(PlaintextHosts::default());
-        drop(speakers.on_open("peer", "n1:7400"));
-        assert_eq!(speakers.list(), []);
+        let plaintext_hosts = Arc::new(PlaintextHosts::default());
+        drop(plaintext_hosts.on_open("peer", "n1:7400"));
+        assert_eq!(plaintext_hosts.list(), []);
         let hosts = (0..PLAINTEXT_HOSTS_MAX + 5).map(|number| number.to_string());
-        let open: Vec<_> = hosts.map(|it| speakers.on_open("client", &it)).collect();
-        let others = || speakers.list().pop().map(|it| (it.host, it.connections));
+        let open: Vec<_> = hosts
+            .map(|it| plaintext_hosts.on_open("client", &it))
+            .collect();
+        let others = || {
+            plaintext_hosts
+                .list()
+                .pop()
+                .map(|it| (it.host, it.connections))
+        };
         assert_eq!(others(), Some(("others".to_owned(), 5)));
         drop(open);
         assert_eq!(others(), Some(("others".to_owned(), 0)));
-        assert_eq!(speakers.list().len(), PLAINTEXT_HOSTS_MAX + 1);
+        assert_eq!(plaintext_hosts.list().len(), PLAINTEXT_HOSTS_MAX + 1);
     }
 }

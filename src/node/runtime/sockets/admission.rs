@@ -16,7 +16,7 @@ use super::network::{CoreContext, Network};
 use super::notice::NoticeKind;
 use crate::runtime::core_trait::Core;
 use crate::runtime::limits::{
-    EARLY_SOCKETS_MAX, EVICTED_CONNECTIONS_MAX, OPERATORS_RESERVED, PEERS_RESERVED,
+    EARLY_SOCKETS_MAX, EVICTED_DESCRIPTORS, OPERATORS_RESERVED, PEERS_RESERVED,
 };
 use crate::runtime::slots::Key;
 use margay_wire::HelloKind;
@@ -33,9 +33,11 @@ impl Network {
         if taken < slots_max {
             return true;
         }
-        let is_soon_free = taken < self.sockets_max();
-        let victim = is_soon_free.then(|| self.connection_to_evict()).flatten();
-        let (text, is_made) = match victim {
+        let has_spare_descriptor = taken < self.sockets_max();
+        let victim = has_spare_descriptor
+            .then(|| self.connection_to_evict())
+            .flatten();
+        let (text, has_evicted) = match victim {
             Some(key) => (
                 format!("closed {}, which was silent", self.remote_label(key)),
                 true,
@@ -48,13 +50,13 @@ impl Network {
         if let Some(key) = victim {
             self.close(key, context);
         }
-        is_made
+        has_evicted
     }
 
     /// Returns the number of file descriptors that this shard may use for sockets. It includes an allowance for evicted
     /// connections on which the kernel still has operations in flight.
     pub(crate) fn sockets_max(&self) -> usize {
-        self.limits.clients_max + PEERS_RESERVED + EVICTED_CONNECTIONS_MAX
+        self.limits.clients_max + PEERS_RESERVED + EVICTED_DESCRIPTORS
     }
 
     /// Returns whether one more socket may wait for this shard to finish starting. `waiting` is the number of sockets
@@ -92,9 +94,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn so_many_sockets_wait_for_a_shard_that_recovers_and_no_more() {
-        let many = Network::idle(8_192);
-        assert!(many.can_queue_early_socket(EARLY_SOCKETS_MAX - 1));
-        assert!(!many.can_queue_early_socket(EARLY_SOCKETS_MAX));
+    fn the_sockets_queued_for_a_starting_shard_are_limited() {
+        let network = Network::for_tests(8_192);
+        assert!(network.can_queue_early_socket(EARLY_SOCKETS_MAX - 1));
+        assert!(!network.can_queue_early_socket(EARLY_SOCKETS_MAX));
     }
 }

@@ -24,9 +24,9 @@ impl Network {
         let Some(connection) = self.connections.find_mut(key) else {
             return;
         };
-        let may_read = matches!(connection.phase, Phase::Client | Phase::Closing);
+        let remote_may_read = matches!(connection.phase, Phase::Client | Phase::Closing);
         let has_backlog = self.outgoing.borrow().has_backlog(key);
-        if !may_read || !has_backlog || tcp_state::has_ended(&connection.socket) {
+        if !remote_may_read || !has_backlog || tcp_state::has_ended(&connection.socket) {
             self.close(key, context);
             return;
         }
@@ -42,7 +42,7 @@ impl Network {
     /// matter.
     pub(crate) fn close_all_gracefully<C: Core>(&mut self, context: &mut CoreContext<'_, C>) {
         self.links = PeerLinks::new(1);
-        self.probes.stop();
+        self.probes.stop_refreshing();
         for key in self.keys() {
             self.notify_closed(key, context);
             if let Some(connection) = self.connections.find_mut(key) {
@@ -123,7 +123,7 @@ impl Network {
                 dialed: Some(peer), ..
             }) => {
                 self.links.on_down(peer, key, context.now_ns);
-                self.probes.on_ended(peer);
+                self.probes.on_dial_ended(peer);
             }
             Phase::AwaitingHello(_) | Phase::HandingOver(_) | Phase::Closing => {}
             Phase::Closed => connection.phase = Phase::Closed,
@@ -133,10 +133,10 @@ impl Network {
     /// Removes a connection from `connections` if it is closed and the kernel has no operation in flight on its socket.
     pub(crate) fn free_if_closed(&mut self, key: Key) {
         let connection = self.connections.find(key);
-        let is_over = |connection: &Connection| {
+        let is_removable = |connection: &Connection| {
             matches!(connection.phase, Phase::Closed) && connection.is_idle()
         };
-        if connection.is_some_and(is_over) {
+        if connection.is_some_and(is_removable) {
             self.connections.remove(key);
             self.outgoing.borrow_mut().remove(key);
         }

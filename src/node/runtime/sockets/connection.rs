@@ -108,7 +108,7 @@ pub(crate) struct Connection {
     /// The key of the receive operation that is in flight, if any.
     pub(crate) receive: Option<Key>,
     /// Whether a send or a connect operation is in flight.
-    pub(crate) is_sending: bool,
+    pub(crate) is_sending_or_connecting: bool,
     /// The deadline for sending the queued bytes to a remote side that has shut down its own sending direction (a
     /// half-close). `None` if there was no half-close.
     pub(crate) half_close_deadline_ns: Option<u64>,
@@ -139,7 +139,7 @@ impl Connection {
                 ..PartialFrame::default()
             },
             receive: None,
-            is_sending: false,
+            is_sending_or_connecting: false,
             half_close_deadline_ns: None,
             accepts_introduction: false,
             supports_checksums: false,
@@ -150,7 +150,7 @@ impl Connection {
 
     /// Returns whether the kernel has no operation in flight on the socket.
     pub(crate) fn is_idle(&self) -> bool {
-        self.receive.is_none() && !self.is_sending
+        self.receive.is_none() && !self.is_sending_or_connecting
     }
 }
 
@@ -159,12 +159,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hello_in_pieces_is_put_together_and_what_follows_is_left() {
-        let mut greeting = PartialHello::new(None);
+    fn a_split_hello_is_reassembled_and_later_bytes_are_not_consumed() {
+        let mut partial_hello = PartialHello::new(None);
         let bytes: Vec<u8> = (0..100).collect();
         let (mut first, mut second) = bytes.split_at(95);
-        assert_eq!(greeting.fill_from(&mut first), None);
-        let hello = greeting.fill_from(&mut second).unwrap();
+        assert_eq!(partial_hello.fill_from(&mut first), None);
+        let hello = partial_hello.fill_from(&mut second).unwrap();
         assert_eq!(hello[..], bytes[..HELLO_BYTES]);
         assert_eq!(second, &bytes[HELLO_BYTES..]);
     }

@@ -22,7 +22,12 @@ impl Network {
 
     /// Returns the certificate that the other side has presented, if any.
     fn certificate(&self, key: Key) -> Option<&Certificate> {
-        self.connections.find(key)?.tls.as_ref()?.remote.as_ref()
+        self.connections
+            .find(key)?
+            .tls
+            .as_ref()?
+            .remote_certificate
+            .as_ref()
     }
 
     /// Checks that the connection's credentials allow a hello of this kind. Fails in two cases:
@@ -45,8 +50,9 @@ impl Network {
     /// Returns whether the connection's certificate is invalid for the address under which the cluster knows `peer`.
     /// Returns `false` if there is no certificate, or no known address.
     pub(crate) fn has_certificate_of_other_host(&self, key: Key, peer: PeerId) -> bool {
-        let both = self.certificate(key).zip(self.links.address_of(peer));
-        both.is_some_and(|(certificate, wanted)| !certificate.is_for(&wanted.address))
+        let certificate_and_address = self.certificate(key).zip(self.links.address_of(peer));
+        certificate_and_address
+            .is_some_and(|(certificate, expected)| !certificate.is_for(&expected.address))
     }
 
     /// Returns the authenticated identity that the connection's certificate stands for, or `None` without a
@@ -58,12 +64,12 @@ impl Network {
     /// Logs why a connection's credentials are refused, together with the name in its certificate.
     pub(crate) fn log_credentials_refusal(&mut self, key: Key, code: AnyCode, now_ns: u64) {
         let name = self.certificate(key).and_then(Certificate::name);
-        let whose = name
+        let owner_note = name
             .map(|it| format!(" (it is {it}'s)"))
             .unwrap_or_default();
         self.log_tls_refusal(
             &self.remote_label(key),
-            &format_args!("{}{whose}", code.text()),
+            &format_args!("{}{owner_note}", code.text()),
             now_ns,
         );
     }

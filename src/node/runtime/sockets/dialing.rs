@@ -45,42 +45,44 @@ impl Network {
             self.links.take_due_probes(now_ns)
         };
         for DueDial {
-            wanted,
-            address: at,
+            wanted: target,
+            address: known_address,
             needs_lookup,
         } in due
         {
-            if let Some(address) = at {
-                self.try_dial(ring, wanted.peer, address, now_ns);
+            if let Some(address) = known_address {
+                self.try_dial(ring, target.peer, address, now_ns);
             }
             if needs_lookup {
-                self.look_up(io, wanted);
+                self.look_up(io, target);
             }
         }
-        for wanted in self.links.take_unresolved() {
-            self.look_up(io, wanted);
+        for target in self.links.take_unresolved() {
+            self.look_up(io, target);
         }
         loop {
             let next = self.resolved.borrow_mut().pop_front();
-            let Some((wanted, found)) = next else { break };
-            self.on_looked_up(ring, &wanted, found, now_ns);
+            let Some((target, lookup_result)) = next else {
+                break;
+            };
+            self.on_looked_up(ring, &target, lookup_result, now_ns);
         }
     }
 
     /// Resolves the peer's address, in the background if it is a host name. The result is queued in `resolved`.
-    fn look_up(&self, io: &Rc<ColdIo>, wanted: PeerAddress) {
-        if let Ok(address) = wanted.address.parse() {
-            self.resolved.borrow_mut().push_back((wanted, Ok(address)));
+    fn look_up(&self, io: &Rc<ColdIo>, target: PeerAddress) {
+        if let Ok(address) = target.address.parse() {
+            self.resolved.borrow_mut().push_back((target, Ok(address)));
             return;
         }
         let (io, resolved) = (Rc::clone(io), Rc::clone(&self.resolved));
         io.clone().spawn(Box::pin(async move {
-            let found = match io.run_job(Job::Resolve(wanted.address.clone())).await {
-                Ok(JobAnswer::Resolved(found)) => found,
+            let lookup_result = match io.run_job(Job::Resolve(target.address.clone())).await {
+                Ok(JobAnswer::Resolved(lookup_result)) => lookup_result,
                 Ok(other) => unreachable!("a name was asked for, {other:?} came"),
                 Err(error) => Err(error),
             };
-            resolved.borrow_mut().push_back((wanted, found));
+            resolved.borrow_mut().push_back((target, lookup_result));
         }));
     }
 
@@ -89,42 +91,42 @@ impl Network {
     fn on_looked_up(
         &mut self,
         ring: &mut Ring,
-        wanted: &PeerAddress,
-        found: io::Result<SocketAddr>,
+        target: &PeerAddress,
+        lookup_result: io::Result<SocketAddr>,
         now_ns: u64,
     ) {
-        let usage = self
+        let lookup_use = self
             .links
-            .on_looked_up(wanted, found.as_ref().ok().copied());
-        match (usage, found) {
+            .on_looked_up(target, lookup_result.as_ref().ok().copied());
+        match (lookup_use, lookup_result) {
             (LookupUse::Unneeded, _) | (LookupUse::ForLater, Ok(_)) => {}
-            (LookupUse::Awaited, Ok(address)) => self.try_dial(ring, wanted.peer, address, now_ns),
-            (LookupUse::ForLater, Err(error)) => self.log_unresolved(wanted, &error, now_ns),
+            (LookupUse::Awaited, Ok(address)) => self.try_dial(ring, target.peer, address, now_ns),
+            (LookupUse::ForLater, Err(error)) => self.log_unresolved(target, &error, now_ns),
             (LookupUse::Awaited, Err(error)) => {
-                self.log_unresolved(wanted, &error, now_ns);
-                self.links.on_failed(wanted.peer, now_ns);
-                self.probes.on_ended(wanted.peer);
+                self.log_unresolved(target, &error, now_ns);
+                self.links.on_failed(target.peer, now_ns);
+                self.probes.on_dial_ended(target.peer);
             }
         }
     }
 
-    fn log_unresolved(&mut self, wanted: &PeerAddress, error: &io::Error, now_ns: u64) {
-        let instead = match self.links.last_address(wanted.peer) {
-            Some(last) => format!("using its last address, {last}"),
+    fn log_unresolved(&mut self, target: &PeerAddress, error: &io::Error, now_ns: u64) {
+        let consequence = match self.links.last_address(target.peer) {
+            Some(last_address) => format!("using its last address, {last_address}"),
             None => "it cannot be reached until the name resolves".to_owned(),
         };
-        let text = format!("{}: {error}; {instead}", wanted.address);
-        self.log_once(NoticeKind::NameUnresolved, wanted.peer, text, now_ns);
+        let text = format!("{}: {error}; {consequence}", target.address);
+        self.log_once(NoticeKind::NameUnresolved, target.peer, text, now_ns);
     }
 
     /// Creates a socket and calls `dial`. If no socket can be created, records a failed attempt.
     fn try_dial(&mut self, ring: &mut Ring, peer: PeerId, address: SocketAddr, now_ns: u64) {
-        match listener::dialing_socket(address) {
+        match listener::outgoing_socket(address) {
             Ok(socket) => self.dial(ring, peer, (socket, address), now_ns),
             Err(error) => {
                 self.log_unreachable(peer, &error, now_ns);
                 self.links.on_failed(peer, now_ns);
-                self.probes.on_ended(peer);
+                self.probes.on_dial_ended(peer);
             }
         }
     }
@@ -137,10 +139,10 @@ impl Network {
         (socket, address): (OwnedFd, SocketAddr),
         now_ns: u64,
     ) {
-        let key = self.open(socket, Phase::Dialing(peer), now_ns);
+        let key = self.add_connection(socket, Phase::Dialing(peer), now_ns);
         self.links.on_dialing(peer, key, address);
         let connection = self.connections.find_mut(key).expect("opened above");
-        connection.is_sending = true;
+        connection.is_sending_or_connecting = true;
         connection.tls = self.tls_context.as_mut().and_then(|it| it.begin_dial(peer));
         let socket = Rc::clone(&connection.socket);
         ring.start(
@@ -151,7 +153,7 @@ impl Network {
 
     /// Logs why a peer is unreachable, subject to the limits of `log_once`.
     pub(crate) fn log_unreachable(&mut self, peer: PeerId, error: &io::Error, now_ns: u64) {
-        let address = self.links.address_of(peer).map(|wanted| &wanted.address);
+        let address = self.links.address_of(peer).map(|target| &target.address);
         let text = format!("{}: {error}", address.map_or("", String::as_str));
         self.log_once(NoticeKind::PeerUnreachable, peer, text, now_ns);
     }
@@ -162,7 +164,7 @@ impl Network {
     /// * The rate limit for `notice` applies.
     /// * `peer` stands for a probe.
     fn log_once(&mut self, notice: NoticeKind, peer: PeerId, text: String, now_ns: u64) {
-        if self.links.is_new_reason(peer, &text) && self.notices.log(notice, now_ns, &text) {
+        if self.links.should_log_reason(peer, &text) && self.notices.log(notice, now_ns, &text) {
             self.links.on_reason_logged(peer, text);
         }
     }
@@ -179,11 +181,11 @@ impl Network {
             self.check_credentials(key, HelloKind::Peer),
             self.links.address_of(peer),
         ) {
-            (Ok(()), Some(wanted)) => {
-                let mut hello = hello_validation::dialing_hello(&context.core.identity(), wanted);
+            (Ok(()), Some(target)) => {
+                let mut hello = hello_validation::dialing_hello(&context.core.identity(), target);
                 // This probe goes to a node that an operator has excluded from the cluster. The probe will send it the
                 // cluster's table of members, which only its first shard accepts.
-                if self.probes.should_send_table(wanted) {
+                if self.probes.should_send_table(target) {
                     hello.to_shard = ShardId::FIRST;
                 }
                 let hello = hello.encode_counted(None, context.core.node_locations().counts);
@@ -209,19 +211,19 @@ impl Network {
             .connections
             .find_mut(key)
             .expect("a socket under way is kept");
-        connection.is_sending = false;
+        connection.is_sending_or_connecting = false;
         let Phase::Dialing(peer) = connection.phase else {
             self.free_if_closed(key);
             return;
         };
-        let wanted = self.links.address_of(peer).cloned();
-        match (result, wanted) {
-            (Ok(_), Some(wanted)) => {
+        let target = self.links.address_of(peer).cloned();
+        match (result, target) {
+            (Ok(_), Some(target)) => {
                 connection.phase = Phase::AwaitingHello(PartialHello::new(Some(peer)));
                 let has_tls = connection.tls.is_some();
-                self.arm_receive(ring, key);
+                self.start_receive(ring, key);
                 match has_tls {
-                    true => self.begin_tls(key, Some(&wanted.address), context),
+                    true => self.begin_tls(key, Some(&target.address), context),
                     false => self.send_hello(key, peer, context),
                 }
             }

@@ -22,15 +22,15 @@ pub(crate) struct Handover {
     /// instead of being handed over.
     pub(crate) early_bytes: Vec<u8>,
     /// Whether the cancellation of the socket's receive operation has been requested.
-    pub(crate) is_cancelled: bool,
+    pub(crate) is_receive_cancelled: bool,
 }
 
 impl Handover {
     /// Buffers bytes that follow the hello. Keeps at most `HANDOVER_BYTES_MAX + 1` bytes. The extra byte shows that the
     /// limit was exceeded.
     pub(crate) fn buffer_early_bytes(&mut self, bytes: &[u8]) {
-        let capacity = HANDOVER_BYTES_MAX + 1 - self.early_bytes.len();
-        self.early_bytes.extend(bytes.iter().take(capacity));
+        let free_bytes = HANDOVER_BYTES_MAX + 1 - self.early_bytes.len();
+        self.early_bytes.extend(bytes.iter().take(free_bytes));
     }
 }
 

@@ -33,7 +33,7 @@ impl Network {
             hello: *hello,
             counts,
             early_bytes: Vec::new(),
-            is_cancelled: false,
+            is_receive_cancelled: false,
         };
         self.set_phase(key, Phase::HandingOver(Box::new(handover)));
     }
@@ -44,7 +44,7 @@ impl Network {
         if let Some(connection) = self.connections.find_mut(key)
             && let Phase::HandingOver(handover) = &mut connection.phase
             && let Some(receive) = connection.receive
-            && !std::mem::replace(&mut handover.is_cancelled, true)
+            && !std::mem::replace(&mut handover.is_receive_cancelled, true)
         {
             ring.cancel(receive);
         }
@@ -99,13 +99,13 @@ impl Network {
             listener::shut_down(&handed.socket);
             return;
         }
-        let greeting = Phase::AwaitingHello(PartialHello::new(None));
-        let key = self.open(handed.socket, greeting, context.now_ns);
+        let phase = Phase::AwaitingHello(PartialHello::new(None));
+        let key = self.add_connection(handed.socket, phase, context.now_ns);
         if let (Some(tls_context), Some(tls)) = (&mut self.tls_context, &handed.tls) {
-            tls_context.on_handed(key, tls);
+            tls_context.on_handed_over(key, tls);
         }
         self.connections.find_mut(key).expect("opened above").tls = handed.tls;
-        self.arm_receive(ring, key);
+        self.start_receive(ring, key);
         self.answer_hello(key, &handed.hello, handed.counts, context);
         if !handed.early_bytes.is_empty() {
             self.on_frame_bytes(key, &handed.early_bytes, context);
@@ -121,10 +121,10 @@ mod tests {
     use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, recv, socketpair};
     use std::os::fd::OwnedFd;
 
-    /// Hands over a connection on which the bytes `behind` arrived in pieces after the hello. Returns the socket that
-    /// is queued for the target shard, if any, and the socket of the other side.
-    fn hand_over(behind: &[u8]) -> (Option<HandedSocket>, OwnedFd) {
-        let mut network = Network::idle(1);
+    /// Hands over a connection on which the bytes `early_bytes` arrived in pieces after the hello. Returns the socket
+    /// that is queued for the target shard, if any, and the socket of the other side.
+    fn hand_over(early_bytes: &[u8]) -> (Option<HandedSocket>, OwnedFd) {
+        let mut network = Network::for_tests(1);
         let (ours, theirs) = socketpair(
             AddressFamily::UNIX,
             SocketType::STREAM,
@@ -132,14 +132,14 @@ mod tests {
             None,
         )
         .unwrap();
-        let key = network.open(ours, Phase::AwaitingHello(PartialHello::new(None)), 0);
+        let key = network.add_connection(ours, Phase::AwaitingHello(PartialHello::new(None)), 0);
         let hello = Hello::of_client(HelloKind::Client, ClusterId::ZERO);
         network.begin_handover(key, ShardId::new(1), &hello, Counts::default());
         let connection = network.connections.find_mut(key).unwrap();
         let Phase::HandingOver(handover) = &mut connection.phase else {
             panic!("its handover has begun");
         };
-        for piece in behind.chunks(1_000) {
+        for piece in early_bytes.chunks(1_000) {
             handover.buffer_early_bytes(piece);
         }
         assert!(handover.early_bytes.len() <= HANDOVER_BYTES_MAX + 1);
@@ -155,13 +155,13 @@ mod tests {
     }
 
     #[test]
-    fn so_many_bytes_behind_a_hello_go_along_and_more_end_the_connection() {
-        let mut behind: Vec<u8> = (0..=250).cycle().take(HANDOVER_BYTES_MAX).collect();
-        let (handed, theirs) = hand_over(&behind);
-        assert_eq!(handed.unwrap().early_bytes, behind, "all, in order");
-        behind.push(7);
+    fn early_bytes_move_with_the_socket_and_too_many_close_it() {
+        let mut early_bytes: Vec<u8> = (0..=250).cycle().take(HANDOVER_BYTES_MAX).collect();
+        let (handed, theirs) = hand_over(&early_bytes);
+        assert_eq!(handed.unwrap().early_bytes, early_bytes, "all, in order");
+        early_bytes.push(7);
         drop(theirs);
-        let (handed, theirs) = hand_over(&behind);
+        let (handed, theirs) = hand_over(&early_bytes);
         assert!(handed.is_none(), "nobody takes it");
         assert_eq!(received(&theirs), Ok(0), "it is closed");
     }

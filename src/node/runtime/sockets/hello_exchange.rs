@@ -47,7 +47,7 @@ impl Network {
         match (hello, dialed) {
             (Ok(hello), None) => self.answer_hello(key, &hello, counts, context),
             (Ok(hello), Some(peer)) if is_probe(peer) => match self.links.address_of(peer) {
-                Some(probed) => self.on_probed(key, probed.clone(), &hello, context),
+                Some(probed) => self.on_probe_answered(key, probed.clone(), &hello, context),
                 None => self.close(key, context),
             },
             (Ok(hello), Some(peer)) => {
@@ -115,11 +115,11 @@ impl Network {
                 self.close(key, context)
             }
             Some(AnyCode::MovedAway) => {
-                let by = self.remote_label(key);
-                let what = "`node move` has put a copy of this data directory in its place";
+                let refuser = self.remote_label(key);
+                let explanation = "`node move` has put a copy of this data directory in its place";
                 context
                     .core
-                    .on_duplicate_node(&format!("{by} says that {what}"));
+                    .on_duplicate_node(&format!("{refuser} says that {explanation}"));
                 self.close(key, context);
             }
             Some(code @ AnyCode::TwinConnected) => {
@@ -127,11 +127,11 @@ impl Network {
                 // restart, that may be this node's previous process, whose connection soon falls silent. So log the
                 // refusal only if it persists. `on_refused` records the refusal, and returns whether it has persisted.
                 if self.links.on_refused(peer, context.now_ns) {
-                    let by = self.remote_label(key);
+                    let refuser = self.remote_label(key);
                     self.notices.log_per_host(
                         NoticeKind::HelloRefused,
                         context.now_ns,
-                        &by,
+                        &refuser,
                         &code.text(),
                     );
                 }
@@ -198,7 +198,7 @@ impl Network {
                 // A node older than version `Rules::TRUST` may not know this refusal code, and would mistake it for a
                 // refusal of its protocol version. Send a code that it knows.
                 let refusal = refusal.map(|it| {
-                    if peer_hello.newest < Rules::TRUST {
+                    if peer_hello.newest_rules < Rules::TRUST {
                         AnyCode::UnknownPeer
                     } else {
                         it
@@ -238,10 +238,10 @@ impl Network {
         let from = self.remote_label(key);
         // A node without a cluster is expected to refuse peers. Those peers will either add the node to their cluster,
         // or log the refusal themselves.
-        let is_blank = me.cluster.is_zero() && hello.kind == HelloKind::Peer;
+        let has_no_cluster = me.cluster.is_zero() && hello.kind == HelloKind::Peer;
         // A shard that has just started knows no peers, until the node's first shard has sent it the list.
-        let is_early = code == Code::UnknownPeer && self.links.wanted().is_empty();
-        if !is_blank && !is_early {
+        let knows_no_peers_yet = code == Code::UnknownPeer && self.links.wanted().is_empty();
+        if !has_no_cluster && !knows_no_peers_yet {
             self.notices
                 .log_per_host(NoticeKind::HelloRefused, context.now_ns, &from, &reason);
         }

@@ -52,15 +52,15 @@ fn oldest_protocol_for(me: &Identity, kind: HelloKind) -> u16 {
 fn peer_hello(hello: &Hello) -> PeerHello {
     PeerHello {
         boot_id: hello.life,
-        newest: Rules::new(hello.protocol_max),
+        newest_rules: Rules::new(hello.protocol_max),
     }
 }
 
-/// Returns the hello that this shard sends when it dials the peer `wanted`.
-pub(crate) fn dialing_hello(me: &Identity, wanted: &PeerAddress) -> Hello {
+/// Returns the hello that this shard sends when it dials the peer `expected`.
+pub(crate) fn dialing_hello(me: &Identity, expected: &PeerAddress) -> Hello {
     Hello {
-        receiver: wanted.incarnation,
-        to_shard: wanted.peer.shard,
+        receiver: expected.incarnation,
+        to_shard: expected.peer.shard,
         ..own_hello(me, HelloKind::Peer)
     }
 }
@@ -72,23 +72,23 @@ pub(crate) fn dialing_hello(me: &Identity, wanted: &PeerAddress) -> Hello {
 /// * The sender is another node of the cluster, and addresses this node with `ShardId::ANY`. For example, a node probes
 ///   when two processes connect to it under this node's identity.
 pub(crate) fn is_probe_hello(hello: &Hello, me: &Identity) -> bool {
-    let is_of_peer = (hello.cluster, hello.receiver, hello.to_shard)
+    let is_from_other_node = (hello.cluster, hello.receiver, hello.to_shard)
         == (me.cluster, me.incarnation, ShardId::ANY);
-    hello.kind == HelloKind::Peer && (hello.sender == me.incarnation || is_of_peer)
+    hello.kind == HelloKind::Peer && (hello.sender == me.incarnation || is_from_other_node)
 }
 
 /// Returns the shard that a hello asks for, if that is another shard of this node.
 pub(crate) fn handover_target(hello: &Hello, me: &Identity) -> Option<ShardId> {
-    let is_other = hello.to_shard != me.shard && hello.to_shard.number() < me.shard_count;
-    is_other.then_some(hello.to_shard)
+    let is_other_shard = hello.to_shard != me.shard && hello.to_shard.number() < me.shard_count;
+    is_other_shard.then_some(hello.to_shard)
 }
 
-/// Validates the hello of an accepted connection. `wanted` lists the peers that this shard expects. Returns who the
+/// Validates the hello of an accepted connection. `expected` lists the peers that this shard expects. Returns who the
 /// other side is, or the code with which to refuse it.
 pub(crate) fn validate_inbound(
     hello: &Hello,
     me: &Identity,
-    wanted: &[PeerAddress],
+    expected: &[PeerAddress],
 ) -> Result<RemoteKind, Code> {
     validate_common(hello, me)?;
     if hello.to_shard != ShardId::ANY && hello.to_shard != me.shard {
@@ -105,7 +105,7 @@ pub(crate) fn validate_inbound(
             if hello.cluster.is_zero() || hello.cluster != me.cluster {
                 return Err(Code::OtherCluster);
             }
-            let known = wanted.iter().find(|address| {
+            let known = expected.iter().find(|address| {
                 address.incarnation == hello.sender && address.peer.shard == hello.from_shard
             });
             known.map_or(Err(Code::UnknownPeer), |address| {
@@ -115,11 +115,11 @@ pub(crate) fn validate_inbound(
     }
 }
 
-/// Validates the answering hello on a connection that this shard has dialed to the peer `wanted`.
+/// Validates the answering hello on a connection that this shard has dialed to the peer `expected`.
 pub(crate) fn validate_answer(
     hello: &Hello,
     me: &Identity,
-    wanted: &PeerAddress,
+    expected: &PeerAddress,
 ) -> Result<PeerHello, Code> {
     if let Some(refusal) = hello.refusal {
         return Err(refusal);
@@ -128,10 +128,10 @@ pub(crate) fn validate_answer(
     if hello.cluster != me.cluster {
         return Err(Code::OtherCluster);
     }
-    if hello.kind != HelloKind::Peer || hello.sender != wanted.incarnation {
+    if hello.kind != HelloKind::Peer || hello.sender != expected.incarnation {
         return Err(Code::OtherNode);
     }
-    if hello.from_shard != wanted.peer.shard {
+    if hello.from_shard != expected.peer.shard {
         return Err(Code::UnknownShard);
     }
     Ok(peer_hello(hello))
@@ -163,17 +163,17 @@ pub(crate) fn describe_refusal(code: Code, hello: &Hello, me: &Identity) -> Stri
 fn describe_incarnation_mismatch(code: Code, hello: &Hello, me: &Identity) -> String {
     const REMEDY: &str =
         "if `node replace` has replaced this data directory, it cannot return: stop this process";
-    let (own, other, wanted) = (me.incarnation, hello.sender, hello.receiver);
+    let (own, other, expected) = (me.incarnation, hello.sender, hello.receiver);
     match (code == Code::UnknownPeer, hello.refusal.is_some()) {
         (true, true) => format!("it does not know this node, incarnation {own}; {REMEDY}"),
         (true, false) => {
             format!("the cluster does not know node incarnation {other}, or has replaced it")
         }
-        (false, false) if !wanted.is_zero() && wanted != own && me.cluster.is_zero() => {
-            format!("it expects node incarnation {wanted} here, but this is {own}, a blank node")
+        (false, false) if !expected.is_zero() && expected != own && me.cluster.is_zero() => {
+            format!("it expects node incarnation {expected} here, but this is {own}, a blank node")
         }
-        (false, false) if !wanted.is_zero() && wanted != own => {
-            format!("it expects node incarnation {wanted} here, but this is {own}; {REMEDY}")
+        (false, false) if !expected.is_zero() && expected != own => {
+            format!("it expects node incarnation {expected} here, but this is {own}; {REMEDY}")
         }
         (false, _) => format!("node incarnation {other} runs there, but another one is expected"),
     }
@@ -234,7 +234,7 @@ mod tests {
     fn said(life: u64) -> PeerHello {
         PeerHello {
             boot_id: ProcessLife::new(life),
-            newest: Rules::NEWEST,
+            newest_rules: Rules::NEWEST,
         }
     }
 
@@ -249,15 +249,15 @@ mod tests {
         }
     }
 
-    fn judged(hello: Hello) -> Result<RemoteKind, Code> {
+    fn validated(hello: Hello) -> Result<RemoteKind, Code> {
         validate_inbound(&hello, &identity(2), &[address(1)])
     }
 
     #[test]
-    fn a_known_peer_is_let_in_and_its_answer_too() {
+    fn the_hello_of_a_known_peer_and_the_answer_are_both_accepted() {
         let hello = dialing_hello(&identity(1), &address(2));
-        let arrival = judged(hello);
-        assert_eq!(arrival, Ok(RemoteKind::Peer(address(1).peer, said(101))));
+        let inbound = validated(hello);
+        assert_eq!(inbound, Ok(RemoteKind::Peer(address(1).peer, said(101))));
         let answer = hello.answer(own_hello(&identity(2), HelloKind::Peer), None);
         assert_eq!(
             validate_answer(&answer, &identity(1), &address(2)),
@@ -321,13 +321,13 @@ mod tests {
             ),
         ];
         for (hello, refusal) in cases {
-            assert_eq!(judged(hello), Err(refusal));
+            assert_eq!(validated(hello), Err(refusal));
         }
     }
 
     /// A node was down while the cluster's version was raised, and comes back with an older binary.
     #[test]
-    fn a_node_that_does_not_know_the_rules_in_force_is_refused() {
+    fn a_node_older_than_the_cluster_version_is_refused() {
         let me = Identity {
             rules: Rules::NEWEST,
             ..identity(2)
@@ -350,11 +350,11 @@ mod tests {
     }
 
     #[test]
-    fn a_client_may_know_no_cluster_but_not_another_one() {
+    fn a_client_may_omit_the_cluster_id_but_not_name_another_cluster() {
         let hello = Hello::of_client(HelloKind::Client, ClusterId::ZERO);
-        assert_eq!(judged(hello), Ok(RemoteKind::Client));
+        assert_eq!(validated(hello), Ok(RemoteKind::Client));
         let hello = Hello::of_client(HelloKind::Admin, ClusterId::new([8; 16]));
-        assert_eq!(judged(hello), Err(Code::OtherCluster));
+        assert_eq!(validated(hello), Err(Code::OtherCluster));
     }
 
     #[test]
@@ -377,25 +377,28 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_directory_does_not_blame_the_healthy_nodes() {
+    fn a_node_with_a_replaced_directory_is_told_to_stop() {
         let me = identity(2);
-        let for_successor = dialing_hello(&identity(1), &address(3));
+        let hello_for_replacement = dialing_hello(&identity(1), &address(3));
         let refused = Hello {
             refusal: Some(Code::UnknownPeer),
             ..own_hello(&identity(3), HelloKind::Peer)
         };
         for (code, hello) in [
-            (Code::OtherNode, for_successor),
+            (Code::OtherNode, hello_for_replacement),
             (Code::UnknownPeer, refused),
         ] {
-            let told = describe_refusal(code, &hello, &me);
-            assert!(told.contains(&me.incarnation.to_string()), "{told}");
-            assert!(told.ends_with("stop this process"), "{told}");
+            let description = describe_refusal(code, &hello, &me);
+            assert!(
+                description.contains(&me.incarnation.to_string()),
+                "{description}"
+            );
+            assert!(description.ends_with("stop this process"), "{description}");
         }
     }
 
     #[test]
-    fn an_answer_of_another_data_directory_is_not_taken() {
+    fn an_answer_from_another_incarnation_or_with_a_refusal_fails() {
         let hello = dialing_hello(&identity(1), &address(2));
         let answer = hello.answer(own_hello(&identity(3), HelloKind::Peer), None);
         assert_eq!(

@@ -154,9 +154,9 @@ impl Network {
             tracing::debug!(%error, "accepted socket is gone");
             return;
         }
-        let greeting = Phase::AwaitingHello(PartialHello::new(None));
-        let key = self.open(socket, greeting, context.now_ns);
-        self.arm_receive(ring, key);
+        let phase = Phase::AwaitingHello(PartialHello::new(None));
+        let key = self.add_connection(socket, phase, context.now_ns);
+        self.start_receive(ring, key);
     }
 
     /// Logs that accepting a connection has failed.
@@ -178,12 +178,12 @@ impl Network {
         context: &mut CoreContext<'_, C>,
     ) {
         // One receive operation can complete many times. `completion.operation` is set only in its last completion.
-        let armed = completion.operation.is_none();
+        let is_still_receiving = completion.operation.is_none();
         if let OperationOutput::Received(buffer) = completion.output {
-            self.on_bytes(key, ring.received(&buffer), context);
+            self.on_bytes(key, ring.received_bytes(&buffer), context);
             ring.give_back(buffer);
         }
-        if armed {
+        if is_still_receiving {
             self.stop_receiving_for_handover(ring, key);
             return;
         }
@@ -202,7 +202,7 @@ impl Network {
             drop(completion.operation);
             // Close instead if the input has ended, or if a send is in flight, because a socket in use cannot move.
             // Such a send can be the last part of the TLS handshake, if the other side sent its hello early.
-            if matches!(completion.result, Ok(0)) || connection.is_sending {
+            if matches!(completion.result, Ok(0)) || connection.is_sending_or_connecting {
                 self.close(key, context);
             } else {
                 self.hand_over(key);
@@ -210,20 +210,20 @@ impl Network {
             return;
         }
         match completion.result {
-            // The input has ended. If a dialed peer hung up on TLS, `try_fall_back` may arrange a retry without TLS.
-            // The close is deferred to `flush`, so that this turn can still answer the last requests.
+            // The input has ended. If a dialed peer hung up on TLS, `try_fall_back_to_plaintext` may arrange a retry
+            // without TLS. The close is deferred to `flush`, so that this turn can still answer the last requests.
             Ok(0) => {
-                self.try_fall_back(key, false);
+                self.try_fall_back_to_plaintext(key, false);
                 self.half_closed.push(key);
             }
-            Ok(_) => self.arm_receive(ring, key),
+            Ok(_) => self.start_receive(ring, key),
             // All shared receive buffers were in use. `flush` restarts the receive after buffers have been returned.
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => {
                 self.awaiting_buffer.push_back(key);
             }
             Err(error) => {
-                self.try_fall_back(key, false);
-                self.log_vanished(key, &error, context.now_ns);
+                self.try_fall_back_to_plaintext(key, false);
+                self.log_if_unresponsive(key, &error, context.now_ns);
                 self.close(key, context);
             }
         }
@@ -249,13 +249,13 @@ impl Network {
             .connections
             .find_mut(key)
             .expect("a socket under way is kept");
-        connection.is_sending = false;
+        connection.is_sending_or_connecting = false;
         let total: usize = parts.iter().map(|part| part.bytes().len()).sum();
         match completion.result {
             Ok(count) if count > 0 => {
                 let sent_bytes = sent_bytes + usize::try_from(count).expect("32 bits");
                 if sent_bytes < total && !matches!(connection.phase, Phase::Closed) {
-                    connection.is_sending = true;
+                    connection.is_sending_or_connecting = true;
                     let send = Operation::Send {
                         socket,
                         parts,
@@ -269,7 +269,7 @@ impl Network {
             }
             Ok(_) => self.close(key, context),
             Err(error) => {
-                self.log_vanished(key, &error, context.now_ns);
+                self.log_if_unresponsive(key, &error, context.now_ns);
                 self.close(key, context);
             }
         }
@@ -353,7 +353,7 @@ impl Network {
     }
 
     /// Adds a connection and its send queue, and starts the timeout for its hello.
-    pub(crate) fn open(&mut self, socket: OwnedFd, phase: Phase, now_ns: u64) -> Key {
+    pub(crate) fn add_connection(&mut self, socket: OwnedFd, phase: Phase, now_ns: u64) -> Key {
         let key = self
             .connections
             .insert(Connection::new(Rc::new(socket), phase));
@@ -370,7 +370,7 @@ impl Network {
     }
 
     /// Starts a receive operation on the connection.
-    pub(crate) fn arm_receive(&mut self, ring: &mut Ring, key: Key) {
+    pub(crate) fn start_receive(&mut self, ring: &mut Ring, key: Key) {
         let connection = self
             .connections
             .find_mut(key)
@@ -391,9 +391,9 @@ impl Network {
         if matches!(connection.phase, Phase::Closed) {
             return;
         }
-        connection.is_sending = true;
+        connection.is_sending_or_connecting = true;
         let parts = match &mut connection.tls {
-            Some(tls) => tls.seal(&parts),
+            Some(tls) => tls.encrypt(&parts),
             None => parts,
         };
         let send = Operation::Send {
@@ -418,7 +418,7 @@ impl Network {
             Phase::Dialing(peer) => {
                 let error = io::ErrorKind::TimedOut.into();
                 self.log_unreachable(peer, &error, context.now_ns);
-                ring.cancel_for(Purpose::Connect(key));
+                ring.cancel_by_purpose(Purpose::Connect(key));
                 self.close(key, context);
             }
             Phase::AwaitingHello(PartialHello {
@@ -449,7 +449,7 @@ impl Network {
 #[cfg(test)]
 impl Network {
     /// Creates a network for tests in which nothing is sent.
-    pub(crate) fn idle(clients_max: usize) -> Self {
+    pub(crate) fn for_tests(clients_max: usize) -> Self {
         let limits = NetworkLimits {
             clients_max,
             ..NetworkLimits::default()

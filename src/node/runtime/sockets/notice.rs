@@ -171,8 +171,8 @@ impl NoticeLog {
         key: String,
         detail: &dyn Display,
     ) -> bool {
-        let known = self.1.iter().find(|it| it.key == key);
-        let pause_ns = match known.map(|it| (now_ns - it.logged_ns, it.pause_ns)) {
+        let recent = self.1.iter().find(|it| it.key == key);
+        let pause_ns = match recent.map(|it| (now_ns - it.logged_ns, it.pause_ns)) {
             Some((age_ns, pause_ns)) if age_ns < pause_ns => {
                 self.0[kind as usize].suppressed += 1;
                 return false;
@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_that_repeats_comes_ever_more_rarely_and_hides_no_other() {
+    fn a_repeated_line_backs_off_and_does_not_suppress_other_lines() {
         let mut notices = NoticeLog::new();
         let mut log = |second: u64, reason: &str| {
             let from = format!("10.0.0.1:{second}");
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_notice_is_told_once_a_second_and_counts_what_it_left_out() {
+    fn each_kind_is_logged_once_a_second_and_counts_suppressed_lines() {
         let mut notices = NoticeLog::new();
         assert!(notices.log(NoticeKind::ForeignProtocol, 0, &"first"));
         assert!(!notices.log(NoticeKind::ForeignProtocol, 1, &"left out"));

@@ -18,7 +18,7 @@
 use crate::runtime::kernel::operation::SendPart;
 use crate::runtime::kernel::ring::SEND_PARTS_MAX;
 use crate::runtime::limits::{
-    COPIED_RECORDS_BYTES_MAX, KEPT_SEND_BUFFER_BYTES_MAX, KEPT_SEND_BUFFERS_BYTES_MAX,
+    COPIED_RECORDS_BYTES_MAX, SPARE_BUFFER_BYTES_MAX, TOTAL_SPARE_BYTES_MAX,
 };
 use crate::runtime::slots::{Key, Slots};
 use margay_engine::shard::{ConnectionId, Outbox, PeerAddress, PeerId, SiblingMessage};
@@ -50,7 +50,7 @@ pub(crate) struct Queue {
     queued_bytes: u64,
     sending_bytes: u64,
     /// The time at which the backlog became non-empty or a send last completed, whichever is later.
-    since_ns: u64,
+    last_progress_ns: u64,
     /// An empty buffer from an earlier send, kept for reuse.
     spare: Vec<u8>,
     /// Whether the queue is listed in `DirtyQueues`.
@@ -74,10 +74,10 @@ pub(crate) enum QueueAction {
 
 impl Queue {
     /// Copies `bytes` to the end of the queue. If that needs a new part, takes the queue's spare buffer, and subtracts
-    /// its capacity from `spares_bytes`, the total for all queues.
-    fn append(&mut self, bytes: &[u8], spares_bytes: &mut usize) {
+    /// its capacity from `total_spare_bytes`, the total for all queues.
+    fn append(&mut self, bytes: &[u8], total_spare_bytes: &mut usize) {
         if !matches!(self.parts.last(), Some(SendPart::Bytes(_))) {
-            *spares_bytes -= self.spare.capacity();
+            *total_spare_bytes -= self.spare.capacity();
             self.parts
                 .push(SendPart::Bytes(std::mem::take(&mut self.spare)));
         }
@@ -88,9 +88,9 @@ impl Queue {
     }
 
     /// Appends log records. Copies a small slice, and queues a large one without copying it.
-    fn append_records(&mut self, records: Slice, spares_bytes: &mut usize) {
+    fn append_records(&mut self, records: Slice, total_spare_bytes: &mut usize) {
         if records.len() <= COPIED_RECORDS_BYTES_MAX {
-            self.append(&records, spares_bytes);
+            self.append(&records, total_spare_bytes);
         } else {
             self.queued_bytes += records.len() as u64;
             self.parts.push(SendPart::Records(records));
@@ -104,7 +104,7 @@ impl Queue {
     /// Starts timing the backlog if it is empty. Called before bytes are appended.
     fn start_backlog_timer(&mut self, now_ns: u64) {
         if self.backlog_bytes() == 0 {
-            self.since_ns = now_ns;
+            self.last_progress_ns = now_ns;
         }
     }
 
@@ -174,11 +174,11 @@ pub(crate) struct SendQueues {
     /// A new list of peers to connect to, until `take_wanted_peers` fetches it.
     wanted_peers: Option<Vec<PeerAddress>>,
     /// The messages that wait to be put into the mailboxes of this node's other shards, in order.
-    siblings: BTreeMap<ShardId, VecDeque<SiblingMessage>>,
+    sibling_messages: BTreeMap<ShardId, VecDeque<SiblingMessage>>,
     /// The total backlog of all clients.
-    clients_bytes: u64,
+    total_client_bytes: u64,
     /// The total capacity of the queues' spare buffers.
-    spares_bytes: usize,
+    total_spare_bytes: usize,
     limits: BacklogLimits,
     /// The time that was last passed to `client_to_evict`. It serves as the current time for the backlog timers.
     now_ns: u64,
@@ -192,9 +192,9 @@ impl SendQueues {
             dirty: DirtyQueues::default(),
             peers: BTreeMap::new(),
             wanted_peers: None,
-            siblings: BTreeMap::new(),
-            clients_bytes: 0,
-            spares_bytes: 0,
+            sibling_messages: BTreeMap::new(),
+            total_client_bytes: 0,
+            total_spare_bytes: 0,
             limits,
             now_ns: 0,
         }))
@@ -210,7 +210,7 @@ impl SendQueues {
     pub(crate) fn remove(&mut self, key: Key) {
         self.discard_queued(key);
         if let Some(queue) = self.queues.remove(key) {
-            self.spares_bytes -= queue.spare.capacity();
+            self.total_spare_bytes -= queue.spare.capacity();
         }
     }
 
@@ -226,7 +226,7 @@ impl SendQueues {
     fn set_recipient(&mut self, key: Key, recipient: Recipient) {
         if let Some(queue) = self.queues.find_mut(key) {
             if queue.recipient == Recipient::Client {
-                self.clients_bytes -= queue.backlog_bytes();
+                self.total_client_bytes -= queue.backlog_bytes();
             }
             queue.recipient = recipient;
         }
@@ -236,8 +236,8 @@ impl SendQueues {
     /// queued get none.
     pub(crate) fn begin_checksums(&mut self, key: Key) {
         if let Some(queue) = self.queues.find_mut(key) {
-            let waiting = queue.parts.iter().map(|part| part.bytes().len());
-            queue.checksums = Some(Checksums::behind(waiting.sum()));
+            let unsent = queue.parts.iter().map(|part| part.bytes().len());
+            queue.checksums = Some(Checksums::behind(unsent.sum()));
         }
     }
 
@@ -259,12 +259,12 @@ impl SendQueues {
             return;
         };
         match queue.recipient {
-            Recipient::Client => self.clients_bytes += bytes.len() as u64,
+            Recipient::Client => self.total_client_bytes += bytes.len() as u64,
             Recipient::Peer => {}
             Recipient::Closed => return,
         }
         queue.start_backlog_timer(self.now_ns);
-        queue.append(bytes, &mut self.spares_bytes);
+        queue.append(bytes, &mut self.total_spare_bytes);
         mark_dirty(&mut self.dirty, queue, key);
     }
 
@@ -286,26 +286,26 @@ impl SendQueues {
     /// limit is lower while the total backlog of all clients is large.
     fn has_capacity(&self, key: Key, bytes: usize) -> bool {
         let queue = self.queues.find(key);
-        let waiting = queue.map_or(0, Queue::backlog_bytes);
-        let bytes_max = match self.clients_bytes > self.limits.clients_bytes_max / 2 {
+        let unsent = queue.map_or(0, Queue::backlog_bytes);
+        let bytes_max = match self.total_client_bytes > self.limits.clients_bytes_max / 2 {
             true => self.limits.client_bytes_max / CROWDED_DIVISOR,
             false => self.limits.client_bytes_max,
         };
-        waiting == 0 || waiting + bytes as u64 <= bytes_max
+        unsent == 0 || unsent + bytes as u64 <= bytes_max
     }
 
     /// Returns the client to disconnect if the total backlog of all clients exceeds its limit. That is the client with
     /// the greatest product of backlog size and time without progress. Also records `now_ns` as the current time.
     pub(crate) fn client_to_evict(&mut self, now_ns: u64) -> Option<Key> {
         self.now_ns = now_ns;
-        if self.clients_bytes <= self.limits.clients_bytes_max {
+        if self.total_client_bytes <= self.limits.clients_bytes_max {
             return None;
         }
         let clients = self.queues.iter();
         let clients = clients.filter(|(_, queue)| queue.recipient == Recipient::Client);
         let weight = |queue: &Queue| {
-            let time_ns = now_ns.saturating_sub(queue.since_ns) + 1;
-            u128::from(queue.backlog_bytes()) * u128::from(time_ns)
+            let stalled_ns = now_ns.saturating_sub(queue.last_progress_ns) + 1;
+            u128::from(queue.backlog_bytes()) * u128::from(stalled_ns)
         };
         let heaviest = clients.max_by_key(|(_, queue)| weight(queue));
         heaviest.map(|(key, _)| key)
@@ -332,10 +332,10 @@ impl SendQueues {
     pub(crate) fn on_sent(&mut self, key: Key, parts: Vec<SendPart>) {
         if let Some(queue) = self.queues.find_mut(key) {
             if queue.recipient == Recipient::Client {
-                self.clients_bytes -= queue.sending_bytes;
+                self.total_client_bytes -= queue.sending_bytes;
             }
             queue.sending_bytes = 0;
-            queue.since_ns = self.now_ns;
+            queue.last_progress_ns = self.now_ns;
             mark_dirty(&mut self.dirty, queue, key);
         }
         for part in parts {
@@ -350,19 +350,19 @@ impl SendQueues {
     /// If the total capacity of the spare buffers would exceed its limit, first frees all of them. Most are likely to
     /// belong to idle connections, and a busy connection gets a new one after its next send.
     fn keep_spare_buffer(&mut self, key: Key, mut buffer: Vec<u8>) {
-        if buffer.capacity() > KEPT_SEND_BUFFER_BYTES_MAX {
+        if buffer.capacity() > SPARE_BUFFER_BYTES_MAX {
             return;
         }
-        if self.spares_bytes + buffer.capacity() > KEPT_SEND_BUFFERS_BYTES_MAX {
+        if self.total_spare_bytes + buffer.capacity() > TOTAL_SPARE_BYTES_MAX {
             for queue in self.queues.values_mut() {
                 queue.spare = Vec::new();
             }
-            self.spares_bytes = 0;
+            self.total_spare_bytes = 0;
         }
         if let Some(queue) = self.queues.find_mut(key) {
             buffer.clear();
-            self.spares_bytes += buffer.capacity();
-            self.spares_bytes -= queue.spare.capacity();
+            self.total_spare_bytes += buffer.capacity();
+            self.total_spare_bytes -= queue.spare.capacity();
             queue.spare = buffer;
         }
     }
@@ -374,10 +374,10 @@ impl SendQueues {
         &mut self,
         mut deliver: impl FnMut(ShardId, SiblingMessage) -> Result<(), SiblingMessage>,
     ) {
-        for (shard, waiting) in &mut self.siblings {
-            while let Some(message) = waiting.pop_front() {
+        for (shard, unsent) in &mut self.sibling_messages {
+            while let Some(message) = unsent.pop_front() {
                 if let Err(message) = deliver(*shard, message) {
-                    waiting.push_front(message);
+                    unsent.push_front(message);
                     break;
                 }
             }
@@ -457,7 +457,7 @@ impl Outbox for RingOutbox {
             queues,
             dirty,
             peers,
-            spares_bytes,
+            total_spare_bytes,
             now_ns,
             ..
         } = &mut *outgoing;
@@ -465,7 +465,7 @@ impl Outbox for RingOutbox {
             && let Some(queue) = queues.find_mut(key)
         {
             queue.start_backlog_timer(*now_ns);
-            queue.append_records(records, spares_bytes);
+            queue.append_records(records, total_spare_bytes);
             mark_dirty(dirty, queue, key);
         }
     }
@@ -490,8 +490,11 @@ impl Outbox for RingOutbox {
     }
 
     fn send_sibling(&mut self, shard: ShardId, message: SiblingMessage) {
-        let siblings = &mut self.outgoing.borrow_mut().siblings;
-        siblings.entry(shard).or_default().push_back(message);
+        let sibling_messages = &mut self.outgoing.borrow_mut().sibling_messages;
+        sibling_messages
+            .entry(shard)
+            .or_default()
+            .push_back(message);
     }
 }
 
@@ -499,7 +502,7 @@ impl Outbox for RingOutbox {
 mod tests {
     use super::*;
 
-    fn wish(outgoing: &Rc<RefCell<SendQueues>>) -> Option<QueueAction> {
+    fn next_action(outgoing: &Rc<RefCell<SendQueues>>) -> Option<QueueAction> {
         outgoing.borrow_mut().take_action().map(|(_, wish)| wish)
     }
 
@@ -517,7 +520,7 @@ mod tests {
         }
     }
 
-    fn connected(limit: u64) -> (Rc<RefCell<SendQueues>>, RingOutbox, Key) {
+    fn open_one_connection(limit: u64) -> (Rc<RefCell<SendQueues>>, RingOutbox, Key) {
         let outgoing = SendQueues::new(BacklogLimits {
             client_bytes_max: limit,
             clients_bytes_max: 4 * limit,
@@ -527,33 +530,33 @@ mod tests {
     }
 
     #[test]
-    fn what_a_turn_appends_leaves_in_one_send_and_the_next_waits_for_it() {
-        let (outgoing, mut outbox, key) = connected(100);
+    fn frames_are_batched_and_only_one_send_is_in_flight() {
+        let (outgoing, mut outbox, key) = open_one_connection(100);
         let connection = connection(key);
         outbox.send_client(connection, b"one ");
         outbox.send_client(connection, b"two");
-        let Some(QueueAction::Send(parts)) = wish(&outgoing) else {
+        let Some(QueueAction::Send(parts)) = next_action(&outgoing) else {
             panic!("nothing to send");
         };
         assert_eq!(parts[0].bytes(), b"one two");
         outbox.send_client(connection, b"three");
         assert!(
-            matches!(wish(&outgoing), Some(QueueAction::Nothing)),
+            matches!(next_action(&outgoing), Some(QueueAction::Nothing)),
             "a send is under way"
         );
         outgoing.borrow_mut().on_sent(key, parts);
-        assert!(matches!(wish(&outgoing), Some(QueueAction::Send(_))));
-        assert!(wish(&outgoing).is_none());
+        assert!(matches!(next_action(&outgoing), Some(QueueAction::Send(_))));
+        assert!(next_action(&outgoing).is_none());
     }
 
     #[test]
-    fn a_client_has_room_for_so_much_and_always_when_nothing_waits_for_it() {
-        let (outgoing, mut outbox, key) = connected(8);
+    fn a_client_has_capacity_up_to_its_limit_or_with_no_backlog() {
+        let (outgoing, mut outbox, key) = open_one_connection(8);
         assert!(outbox.has_capacity(connection(key), 100));
         outbox.send_client(connection(key), b"12345");
         assert!(outbox.has_capacity(connection(key), 3));
         assert!(!outbox.has_capacity(connection(key), 4));
-        let Some(QueueAction::Send(parts)) = wish(&outgoing) else {
+        let Some(QueueAction::Send(parts)) = next_action(&outgoing) else {
             panic!("nothing to send");
         };
         assert!(
@@ -566,8 +569,8 @@ mod tests {
 
     /// Four clients do not read, so their total backlog exceeds the shared limit.
     #[test]
-    fn when_too_much_waits_for_all_whoever_held_most_for_longest_goes() {
-        let (outgoing, mut outbox, first) = connected(100);
+    fn the_slowest_reader_is_evicted_beyond_the_total_limit() {
+        let (outgoing, mut outbox, first) = open_one_connection(100);
         let mut keys = vec![first];
         keys.extend((1..4).map(|_| outgoing.borrow_mut().open()));
         let peer = outgoing.borrow_mut().open();
@@ -598,29 +601,29 @@ mod tests {
 
     /// Each client receives one large answer, and is idle afterwards.
     #[test]
-    fn buffers_of_silent_connections_are_given_back() {
-        let (outgoing, mut outbox, _) = connected(u64::from(u32::MAX));
-        let answer = vec![0; KEPT_SEND_BUFFER_BYTES_MAX];
-        for _ in 0..2 * KEPT_SEND_BUFFERS_BYTES_MAX / answer.len() {
+    fn spare_buffers_of_idle_connections_are_freed() {
+        let (outgoing, mut outbox, _) = open_one_connection(u64::from(u32::MAX));
+        let answer = vec![0; SPARE_BUFFER_BYTES_MAX];
+        for _ in 0..2 * TOTAL_SPARE_BYTES_MAX / answer.len() {
             let key = outgoing.borrow_mut().open();
             outbox.send_client(connection(key), &answer);
             let parts = loop {
-                if let Some(QueueAction::Send(parts)) = wish(&outgoing) {
+                if let Some(QueueAction::Send(parts)) = next_action(&outgoing) {
                     break parts;
                 }
             };
             outgoing.borrow_mut().on_sent(key, parts);
             let outgoing = outgoing.borrow();
             let spares = outgoing.queues.iter().map(|(_, it)| it.spare.capacity());
-            assert_eq!(spares.sum::<usize>(), outgoing.spares_bytes);
-            assert!(outgoing.spares_bytes <= KEPT_SEND_BUFFERS_BYTES_MAX);
+            assert_eq!(spares.sum::<usize>(), outgoing.total_spare_bytes);
+            assert!(outgoing.total_spare_bytes <= TOTAL_SPARE_BYTES_MAX);
         }
     }
 
     /// The order matters, because the kernel starts sends in the order in which they are submitted.
     #[test]
-    fn what_followers_wait_for_leaves_before_answers() {
-        let (outgoing, mut outbox, client) = connected(100);
+    fn peers_are_flushed_before_clients() {
+        let (outgoing, mut outbox, client) = open_one_connection(100);
         let follower = outgoing.borrow_mut().open();
         outgoing.borrow_mut().bind_peer(peer_two(), follower);
         outbox.send_peer(peer_two(), b"an append");
@@ -631,21 +634,21 @@ mod tests {
 
     #[test]
     fn a_connection_closes_after_its_last_bytes_have_left() {
-        let (outgoing, mut outbox, key) = connected(100);
+        let (outgoing, mut outbox, key) = open_one_connection(100);
         outbox.send_client(connection(key), b"bye");
         outbox.close(connection(key));
         outbox.send_client(connection(key), b"never heard");
-        let Some(QueueAction::Send(parts)) = wish(&outgoing) else {
+        let Some(QueueAction::Send(parts)) = next_action(&outgoing) else {
             panic!("nothing to send");
         };
         assert_eq!(parts[0].bytes(), b"bye");
         outgoing.borrow_mut().on_sent(key, parts);
-        assert!(matches!(wish(&outgoing), Some(QueueAction::Close)));
+        assert!(matches!(next_action(&outgoing), Some(QueueAction::Close)));
     }
 
     #[test]
-    fn bytes_for_nobody_are_swallowed_and_a_peer_reports_its_backlog() {
-        let (outgoing, mut outbox, key) = connected(100);
+    fn bytes_without_a_connection_are_dropped_and_peer_backlog_is_reported() {
+        let (outgoing, mut outbox, key) = open_one_connection(100);
         let peer = peer_two();
         outbox.send_peer(peer, b"lost");
         assert_eq!(outbox.peer_backlog_bytes(peer), 0);

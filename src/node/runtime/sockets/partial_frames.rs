@@ -22,28 +22,28 @@ impl Network {
     /// Updates the accounting of partial frames after data from a client has been processed, and enforces the memory
     /// limit.
     ///
-    /// `before` is the size of the client's partial frame before the data arrived. `bytes_if_same_frame` is `before`
-    /// plus the size of the data. If the partial frame has any other size now, it is a new frame, and its timer starts
-    /// again.
-    pub(crate) fn on_client_bytes<C: Core>(
+    /// `buffered_before` is the size of the client's partial frame before the data arrived. `bytes_if_same_frame` is
+    /// `buffered_before` plus the size of the data. If the partial frame has any other size now, it is a new frame, and
+    /// its timer starts again.
+    pub(crate) fn track_partial_frame<C: Core>(
         &mut self,
         key: Key,
         bytes_if_same_frame: usize,
-        before: usize,
+        buffered_before: usize,
         context: &mut CoreContext<'_, C>,
     ) {
         let connection = self
             .connections
             .find_mut(key)
             .expect("a socket under way is kept");
-        let kept = connection.splitter.partial_bytes();
-        self.partial_bytes = self.partial_bytes - before + kept;
-        if kept == 0 {
+        let buffered = connection.splitter.partial_bytes();
+        self.partial_bytes = self.partial_bytes - buffered_before + buffered;
+        if buffered == 0 {
             return;
         }
         let partial = &mut connection.partial;
         partial.last_bytes_ns = context.now_ns;
-        if kept != bytes_if_same_frame || before == 0 {
+        if buffered != bytes_if_same_frame || buffered_before == 0 {
             partial.since_ns = context.now_ns;
         }
         if !std::mem::replace(&mut partial.has_deadline, true) {
@@ -73,7 +73,7 @@ impl Network {
         partial.has_deadline = true;
         let is_stalled = context.now_ns - partial.last_bytes_ns > self.limits.frame_pause_ns;
         if is_stalled || context.now_ns - partial.since_ns > nanoseconds(FRAME_TIME_MAX) {
-            self.close_unfinished(key, context);
+            self.close_for_partial_frame(key, context);
         } else {
             self.add_deadline(key, context.now_ns);
         }
@@ -85,7 +85,7 @@ impl Network {
         while self.partial_bytes > self.limits.partial_bytes_max {
             let clients = self.connections.iter();
             let weights = clients.map(|(key, connection)| {
-                let time_ns = context.now_ns - connection.partial.since_ns.min(context.now_ns) + 1;
+                let age_ns = context.now_ns - connection.partial.since_ns.min(context.now_ns) + 1;
                 let bytes = match connection.phase {
                     Phase::Client => connection.splitter.partial_bytes(),
                     Phase::Dialing(_)
@@ -95,15 +95,15 @@ impl Network {
                     | Phase::Closing
                     | Phase::Closed => 0,
                 };
-                (bytes as u128 * u128::from(time_ns), key)
+                (bytes as u128 * u128::from(age_ns), key)
             });
             let (_, heaviest) = weights.max().expect("somebody holds what is too much");
-            self.close_unfinished(heaviest, context);
+            self.close_for_partial_frame(heaviest, context);
         }
     }
 
     /// Logs that a client's partial frame has exceeded a limit, and closes the connection.
-    fn close_unfinished<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {
+    fn close_for_partial_frame<C: Core>(&mut self, key: Key, context: &mut CoreContext<'_, C>) {
         let client = self.remote_label(key);
         self.notices
             .log(NoticeKind::FrameUnfinished, context.now_ns, &client);

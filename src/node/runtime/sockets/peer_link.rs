@@ -26,7 +26,8 @@
 use super::probes::is_probe;
 use crate::runtime::clock::nanoseconds;
 use crate::runtime::limits::{
-    FIRST_DIAL_DELAY, LOGGED_REASONS_MAX, PROBE_INTERVAL, REDIAL_MAX, REDIAL_MIN, REFUSAL_GRACE,
+    FIRST_DIAL_DELAY, LOGGED_REASONS_MAX, PROBE_INTERVAL, REDIAL_BACKOFF_MAX, REDIAL_BACKOFF_MIN,
+    REFUSAL_GRACE,
 };
 use crate::runtime::slots::Key;
 use margay_engine::shard::{PeerAddress, PeerId};
@@ -54,15 +55,15 @@ struct Link {
     state: State,
     back_off_ns: u64,
     /// The address of the current or latest attempt.
-    dialed: Option<SocketAddr>,
+    dialed_address: Option<SocketAddr>,
     /// The peer's last known socket address. It is set when a dial succeeds. If the peer connects first, it comes from
     /// a name lookup.
-    last: Option<SocketAddr>,
+    known_address: Option<SocketAddr>,
     /// Whether `take_unresolved` has yet to start a name lookup, because the peer connected while its socket address
     /// was unknown.
-    lacks_address: bool,
+    must_resolve: bool,
     /// The address that the peer's name has resolved to since the latest attempt began.
-    found: Option<SocketAddr>,
+    lookup_result: Option<SocketAddr>,
     /// Whether a lookup of the peer's name is in progress.
     is_lookup_pending: bool,
     /// Whether the peer has never been dialed or connected.
@@ -102,7 +103,7 @@ pub(crate) enum LookupUse {
 pub(crate) struct PeerLinks {
     links: BTreeMap<PeerId, Link>,
     /// The state of the random generator for the jitter.
-    jitter: u64,
+    random_state: u64,
 }
 
 /// A connection that the caller must close, because the list of peers has changed or a newer connection has replaced
@@ -115,7 +116,7 @@ impl PeerLinks {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             links: BTreeMap::new(),
-            jitter: seed | 1,
+            random_state: seed | 1,
         }
     }
 
@@ -126,20 +127,20 @@ impl PeerLinks {
         wanted: Vec<PeerAddress>,
         now_ns: u64,
     ) -> Vec<StaleConnection> {
-        let mut before = std::mem::take(&mut self.links);
+        let mut previous = std::mem::take(&mut self.links);
         for wanted in wanted {
-            let link = match before.remove(&wanted.peer) {
+            let link = match previous.remove(&wanted.peer) {
                 Some(link) if link.wanted == wanted => link,
                 other => {
                     if let Some(link) = other {
-                        before.insert(wanted.peer, link);
+                        previous.insert(wanted.peer, link);
                     }
                     Link::new(wanted.clone(), now_ns)
                 }
             };
             self.links.insert(wanted.peer, link);
         }
-        let keys = before
+        let keys = previous
             .into_values()
             .filter_map(|link| link.state.connection());
         keys.map(StaleConnection).collect()
@@ -163,12 +164,12 @@ impl PeerLinks {
 
     /// Returns the peers and probes to dial now, and marks their attempts as begun.
     pub(crate) fn take_due(&mut self, me: NodeId, now_ns: u64) -> Vec<DueDial> {
-        self.take_due_of(Some(me), now_ns)
+        self.take_due_links(Some(me), now_ns)
     }
 
     /// Returns only the probes to dial now, and marks their attempts as begun.
     pub(crate) fn take_due_probes(&mut self, now_ns: u64) -> Vec<DueDial> {
-        self.take_due_of(None, now_ns)
+        self.take_due_links(None, now_ns)
     }
 
     /// Returns the links to dial now, and marks their attempts as begun. `me` is this node's id, or `None` to select
@@ -176,7 +177,7 @@ impl PeerLinks {
     ///
     /// A link is normally due at `until_ns`. A repeated probe waits longer. So does a link to a node with a smaller id,
     /// because that node is expected to dial.
-    fn take_due_of(&mut self, me: Option<NodeId>, now_ns: u64) -> Vec<DueDial> {
+    fn take_due_links(&mut self, me: Option<NodeId>, now_ns: u64) -> Vec<DueDial> {
         let due = self.links.values_mut().filter(|link| {
             let State::Waiting { until_ns } = link.state else {
                 return false;
@@ -200,7 +201,7 @@ impl PeerLinks {
             link.is_new = false;
             DueDial {
                 wanted: link.wanted.clone(),
-                address: link.found.take().or(link.last),
+                address: link.lookup_result.take().or(link.known_address),
                 needs_lookup: !std::mem::replace(&mut link.is_lookup_pending, true),
             }
         })
@@ -211,22 +212,22 @@ impl PeerLinks {
     /// the caller must start a lookup of its name. Waiting until the connection is lost would be risky, because DNS may
     /// be down by then.
     pub(crate) fn take_unresolved(&mut self) -> Vec<PeerAddress> {
-        let unknown = self.links.values_mut().filter_map(|link| {
-            let is_due = std::mem::take(&mut link.lacks_address)
+        let unresolved = self.links.values_mut().filter_map(|link| {
+            let is_due = std::mem::take(&mut link.must_resolve)
                 && !std::mem::replace(&mut link.is_lookup_pending, true);
             is_due.then(|| link.wanted.clone())
         });
-        unknown.collect()
+        unresolved.collect()
     }
 
     /// Returns the last socket address that the peer is known to have had.
     pub(crate) fn last_address(&self, peer: PeerId) -> Option<SocketAddr> {
-        self.links.get(&peer)?.last
+        self.links.get(&peer)?.known_address
     }
 
     /// Returns whether `reason` should be logged, because it has not been logged since the peer was last connected.
     /// Returns `false` for probes, and after `LOGGED_REASONS_MAX` reasons.
-    pub(crate) fn is_new_reason(&self, peer: PeerId, reason: &str) -> bool {
+    pub(crate) fn should_log_reason(&self, peer: PeerId, reason: &str) -> bool {
         let link = self.links.get(&peer).filter(|_| !is_probe(peer));
         link.is_some_and(|link| {
             link.logged_reasons.len() < LOGGED_REASONS_MAX
@@ -252,7 +253,7 @@ impl PeerLinks {
     pub(crate) fn on_looked_up(
         &mut self,
         wanted: &PeerAddress,
-        found: Option<SocketAddr>,
+        lookup_result: Option<SocketAddr>,
     ) -> LookupUse {
         let link = self.links.get_mut(&wanted.peer);
         let Some(link) = link.filter(|link| link.wanted == *wanted) else {
@@ -262,11 +263,11 @@ impl PeerLinks {
         match link.state {
             State::Resolving => LookupUse::Awaited,
             State::Waiting { .. } | State::Dialing(_) => {
-                link.found = found;
+                link.lookup_result = lookup_result;
                 LookupUse::ForLater
             }
             State::Up(_) => {
-                link.last = link.last.or(found);
+                link.known_address = link.known_address.or(lookup_result);
                 LookupUse::Unneeded
             }
         }
@@ -281,7 +282,7 @@ impl PeerLinks {
                 link.state
             );
             link.state = State::Dialing(key);
-            link.dialed = Some(address);
+            link.dialed_address = Some(address);
         }
     }
 
@@ -300,7 +301,7 @@ impl PeerLinks {
     /// Schedules the next attempt and doubles the back-off. Called when a lookup or an attempt has failed, and when a
     /// connection is lost.
     pub(crate) fn on_failed(&mut self, peer: PeerId, now_ns: u64) {
-        self.jitter = next_random(self.jitter);
+        self.random_state = next_random(self.random_state);
         let Some(link) = self.links.get_mut(&peer) else {
             return;
         };
@@ -308,7 +309,7 @@ impl PeerLinks {
             link.refuses_since_ns = None;
         }
         let half = link.back_off_ns / 2;
-        let wait_ns = half + self.jitter % (half + 1);
+        let wait_ns = half + self.random_state % (half + 1);
         link.state = State::Waiting {
             until_ns: now_ns + wait_ns,
         };
@@ -323,13 +324,15 @@ impl PeerLinks {
         link.is_new = false;
         link.logged_reasons.clear();
         link.refuses_since_ns = None;
-        link.found = None;
+        link.lookup_result = None;
         if link.state == State::Dialing(key) {
-            link.last = link.dialed;
+            link.known_address = link.dialed_address;
         }
-        link.lacks_address = link.last.is_none();
-        let before = std::mem::replace(&mut link.state, State::Up(key)).connection();
-        before.filter(|before| *before != key).map(StaleConnection)
+        link.must_resolve = link.known_address.is_none();
+        let previous = std::mem::replace(&mut link.state, State::Up(key)).connection();
+        previous
+            .filter(|previous| *previous != key)
+            .map(StaleConnection)
     }
 
     /// Records that the connection `key` has ended, and schedules the next attempt. Does nothing if `key` is not the
@@ -350,10 +353,10 @@ impl Link {
             wanted,
             state: State::Waiting { until_ns: now_ns },
             back_off_ns: REDIAL_MIN_NS,
-            dialed: None,
-            last: None,
-            lacks_address: false,
-            found: None,
+            dialed_address: None,
+            known_address: None,
+            must_resolve: false,
+            lookup_result: None,
             is_lookup_pending: false,
             is_new: true,
             logged_reasons: Vec::new(),
@@ -373,9 +376,9 @@ impl State {
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "milliseconds")]
-const REDIAL_MIN_NS: u64 = REDIAL_MIN.as_nanos() as u64;
+const REDIAL_MIN_NS: u64 = REDIAL_BACKOFF_MIN.as_nanos() as u64;
 #[expect(clippy::cast_possible_truncation, reason = "a second")]
-const REDIAL_MAX_NS: u64 = REDIAL_MAX.as_nanos() as u64;
+const REDIAL_MAX_NS: u64 = REDIAL_BACKOFF_MAX.as_nanos() as u64;
 #[expect(clippy::cast_possible_truncation, reason = "milliseconds")]
 const FIRST_DIAL_DELAY_NS: u64 = FIRST_DIAL_DELAY.as_nanos() as u64;
 const _: () = assert!(REDIAL_MIN_NS < REDIAL_MAX_NS, "the back-off grows");
@@ -404,7 +407,7 @@ mod tests {
         }
     }
 
-    fn place(port: u16) -> SocketAddr {
+    fn socket_address(port: u16) -> SocketAddr {
         SocketAddr::from(([127, 0, 0, 1], port))
     }
 
@@ -437,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_smaller_id_dials() {
+    fn the_smaller_id_dials_first() {
         let mut links = links(&[1, 3]);
         let due = DueDial {
             wanted: address(3),
@@ -464,7 +467,7 @@ mod tests {
         }
         links.take_due(NodeId::new(1), now);
         let key = Slots::new().insert(());
-        links.on_dialing(peer, key, place(1));
+        links.on_dialing(peer, key, socket_address(1));
         assert_eq!(links.on_up(peer, key), None);
         links.on_down(peer, key, now);
         assert_eq!(links.take_due(NodeId::new(1), now + REDIAL_MIN_NS).len(), 1);
@@ -472,16 +475,16 @@ mod tests {
 
     /// A lookup that never completes, for example because DNS is down, must not prevent redialing.
     #[test]
-    fn a_peer_that_was_lost_is_dialed_where_it_was_until_its_name_says_where_it_is() {
+    fn a_lost_peer_is_dialed_at_its_last_address_until_a_lookup_completes() {
         let mut links = links(&[2]);
         let peer = address(2).peer;
         let key = Slots::new().insert(());
         let me = NodeId::new(1);
         let due = links.take_due(me, 0).remove(0);
         assert_eq!((due.address, due.needs_lookup), (None, true));
-        let found = links.on_looked_up(&address(2), Some(place(1)));
-        assert_eq!(found, LookupUse::Awaited);
-        links.on_dialing(peer, key, place(1));
+        let lookup_result = links.on_looked_up(&address(2), Some(socket_address(1)));
+        assert_eq!(lookup_result, LookupUse::Awaited);
+        links.on_dialing(peer, key, socket_address(1));
         assert_eq!(links.last_address(peer), None, "nobody answered there yet");
         links.on_up(peer, key);
         links.on_down(peer, key, 0);
@@ -489,47 +492,56 @@ mod tests {
             let due = links.take_due(me, round * REDIAL_MAX_NS).remove(0);
             assert_eq!(
                 (due.address, due.needs_lookup),
-                (Some(place(1)), round == 1)
+                (Some(socket_address(1)), round == 1)
             );
-            links.on_dialing(peer, key, place(1));
+            links.on_dialing(peer, key, socket_address(1));
             links.on_down(peer, key, round * REDIAL_MAX_NS);
         }
-        let found = links.on_looked_up(&address(2), Some(place(2)));
-        assert_eq!(found, LookupUse::ForLater);
+        let lookup_result = links.on_looked_up(&address(2), Some(socket_address(2)));
+        assert_eq!(lookup_result, LookupUse::ForLater);
         let due = links.take_due(me, 10 * REDIAL_MAX_NS).remove(0);
-        assert_eq!((due.address, due.needs_lookup), (Some(place(2)), true));
+        assert_eq!(
+            (due.address, due.needs_lookup),
+            (Some(socket_address(2)), true)
+        );
     }
 
     /// When a cluster is created, either node may be the first to dial.
     #[test]
-    fn a_peer_that_has_dialed_first_is_dialed_where_its_name_led_then() {
+    fn a_peer_that_dialed_first_is_resolved_while_it_is_connected() {
         let mut links = links(&[2]);
         let (peer, key) = (address(2).peer, Slots::new().insert(()));
         links.on_up(peer, key);
         assert_eq!(links.take_unresolved(), [address(2)]);
-        links.on_looked_up(&address(2), Some(place(1)));
+        links.on_looked_up(&address(2), Some(socket_address(1)));
         assert_eq!(links.take_unresolved(), []);
         links.on_down(peer, key, 0);
         let due = links.take_due(NodeId::new(1), REDIAL_MAX_NS).remove(0);
-        assert_eq!((due.address, due.needs_lookup), (Some(place(1)), true));
+        assert_eq!(
+            (due.address, due.needs_lookup),
+            (Some(socket_address(1)), true)
+        );
     }
 
     #[test]
-    fn a_reason_is_news_once_while_a_peer_is_away() {
+    fn a_reason_is_logged_once_per_outage() {
         let mut links = links(&[2]);
         let peer = address(2).peer;
-        assert!(links.is_new_reason(peer, "refused"));
+        assert!(links.should_log_reason(peer, "refused"));
         assert_eq!(links.logged_outage_address(peer), None);
         links.on_reason_logged(peer, "refused".to_owned());
-        assert!(!links.is_new_reason(peer, "refused"));
-        assert!(links.is_new_reason(peer, "late"));
+        assert!(!links.should_log_reason(peer, "refused"));
+        assert!(links.should_log_reason(peer, "late"));
         for number in 1..LOGGED_REASONS_MAX {
             links.on_reason_logged(peer, number.to_string());
         }
-        assert!(!links.is_new_reason(peer, "late"), "enough was told");
+        assert!(!links.should_log_reason(peer, "late"), "enough was told");
         assert_eq!(links.logged_outage_address(peer), Some("n:1"));
         links.on_up(peer, Slots::new().insert(()));
-        assert!(links.is_new_reason(peer, "refused"), "it was up meanwhile");
+        assert!(
+            links.should_log_reason(peer, "refused"),
+            "it was up meanwhile"
+        );
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub(super) struct Probes {
     /// * This process has answered at its own address.
     /// * An unexpected node has answered at the address of a given-up node.
     /// * `must_withhold_table` applies.
-    settled: Vec<PeerAddress>,
+    finished: Vec<PeerAddress>,
     /// The time before which no real peer is dialed. It is `None` until the first probe of this node's own address is
     /// scheduled, and 0 once that probe has ended.
     peers_wait_until_ns: Option<u64>,
@@ -63,7 +63,7 @@ impl Probes {
     }
 
     /// Ends the periodic fetching of the `NodeLocations`. Called when the shard stops.
-    pub(super) fn stop(&mut self) {
+    pub(super) fn stop_refreshing(&mut self) {
         self.next_refresh_ns = u64::MAX;
     }
 
@@ -75,7 +75,7 @@ impl Probes {
 
     /// Called when an attempt to dial `peer` has ended without an established connection. If that was the probe of this
     /// node's own address, real peers may be dialed from now on.
-    pub(super) fn on_ended(&mut self, peer: PeerId) {
+    pub(super) fn on_dial_ended(&mut self, peer: PeerId) {
         if self
             .locations
             .own
@@ -107,8 +107,8 @@ impl Probes {
     }
 
     /// Records that an address needs no more probes.
-    pub(super) fn settle(&mut self, probed: PeerAddress) {
-        self.settled.push(probed);
+    pub(super) fn finish_probing(&mut self, probed: PeerAddress) {
+        self.finished.push(probed);
     }
 
     /// Stores the shard's current `locations`, and returns all addresses to dial: the real peers and the probes.
@@ -128,22 +128,22 @@ impl Probes {
             contested,
             ..
         } = &self.locations;
-        self.settled
+        self.finished
             .retain(|it| own.as_ref() == Some(it) || given_up.contains(it));
         let Some(own) = own else {
             return self.peers.clone();
         };
         let until_ns = now_ns + nanoseconds(FIRST_PROBE_WAIT);
-        let is_first = now_ns < *self.peers_wait_until_ns.get_or_insert(until_ns);
+        let awaits_first_probe = now_ns < *self.peers_wait_until_ns.get_or_insert(until_ns);
         // A probe can make a given-up node exit, so a copy must not send one. Probe given-up nodes only after this
         // process has answered at its own address, which proves that it is the real node. The shard restricts the list
         // further: see its `node_locations`.
-        let probed = match self.settled.contains(own) {
+        let probed = match self.finished.contains(own) {
             true => given_up.as_slice(),
-            false if is_first || shard == ShardId::FIRST => std::slice::from_ref(own),
+            false if awaits_first_probe || shard == ShardId::FIRST => std::slice::from_ref(own),
             false => &[],
         };
-        let probed = probed.iter().filter(|it| !self.settled.contains(it));
+        let probed = probed.iter().filter(|it| !self.finished.contains(it));
         self.peers
             .iter()
             .chain(probed)

@@ -24,15 +24,15 @@ impl Network {
             .filter_map(|it| self.links.connection(*it));
         let moved_away: Vec<Key> = moved_away.collect();
         let wanted = self.probes.refresh(locations, self.shard, context.now_ns);
-        let dropped = self.links.set_peers(wanted, context.now_ns);
-        for key in dropped.into_iter().map(|it| it.0).chain(moved_away) {
+        let stale = self.links.set_peers(wanted, context.now_ns);
+        for key in stale.into_iter().map(|it| it.0).chain(moved_away) {
             self.close(key, context);
         }
     }
 
     /// Handles the answer to a probe of the address `probed`, and closes the connection. `hello` is the first message
     /// of the answering process, and identifies it.
-    pub(super) fn on_probed<C: Core>(
+    pub(super) fn on_probe_answered<C: Core>(
         &mut self,
         key: Key,
         probed: PeerAddress,
@@ -40,11 +40,11 @@ impl Network {
         context: &mut CoreContext<'_, C>,
     ) {
         let me = context.core.identity();
-        let is_own = probed.incarnation == me.incarnation;
-        let is_expected = hello.sender == probed.incarnation && hello.cluster == me.cluster;
+        let is_own_address = probed.incarnation == me.incarnation;
+        let is_expected_node = hello.sender == probed.incarnation && hello.cluster == me.cluster;
         // An *incarnation* identifies a node's data directory, so a copy has the same one as the original. `hello.life`
         // is the boot id, which differs for each process.
-        match (is_own, is_expected) {
+        match (is_own_address, is_expected_node) {
             (true, true) if hello.life != me.boot_id => {
                 let (node, address) = (me.node, &probed.address);
                 context.core.on_duplicate_node(&format!(
@@ -52,7 +52,7 @@ impl Network {
                 ));
             }
             (false, true) if self.probes.must_withhold_table(&probed, hello) => {
-                self.probes.settle(probed)
+                self.probes.finish_probing(probed)
             }
             (false, true) => {
                 context.core.on_probed(probed.incarnation, hello.life);
@@ -60,7 +60,7 @@ impl Network {
                     return self.introduce_and_close(key, context);
                 }
             }
-            (true, true) | (false, false) => self.probes.settle(probed),
+            (true, true) | (false, false) => self.probes.finish_probing(probed),
             (true, false) => {}
         }
         self.close(key, context);

@@ -65,10 +65,10 @@ impl Network {
         context: &mut CoreContext<'_, C>,
     ) {
         if let Some(connection) = self.connections.find_mut(key)
-            && let Phase::AwaitingHello(greeting) = &mut connection.phase
-            && let Some(hello) = greeting.fill_from(&mut bytes)
+            && let Phase::AwaitingHello(partial_hello) = &mut connection.phase
+            && let Some(hello) = partial_hello.fill_from(&mut bytes)
         {
-            let dialed = greeting.dialed;
+            let dialed = partial_hello.dialed;
             self.on_hello(key, dialed, &hello, context);
         }
         if !bytes.is_empty() && self.connections.find(key).is_some() {
@@ -93,34 +93,34 @@ impl Network {
             .connections
             .find_mut(key)
             .expect("a socket under way is kept");
-        let broken = match connection.phase {
+        let frame_error = match connection.phase {
             Phase::Client => {
-                let kept = connection.splitter.partial_bytes();
+                let buffered = connection.splitter.partial_bytes();
                 let frames = connection.splitter.split_any(bytes);
-                let broken =
+                let frame_error =
                     deliver_frames(frames, |frame| context.core.on_client_frame(id, frame));
-                self.on_client_bytes(key, kept + bytes.len(), kept, context);
-                broken
+                self.track_partial_frame(key, buffered + bytes.len(), buffered, context);
+                frame_error
             }
             Phase::Peer(peer) => {
                 connection.splitter.trust();
                 let frames = connection.splitter.split_any(bytes);
-                let broken =
+                let frame_error =
                     deliver_frames(frames, |frame| context.core.on_peer_frame(peer, frame));
                 if context.core.take_damaged_append() {
-                    return self.refuse_frames(key, &"checksum mismatch in a record", context);
+                    return self.close_on_bad_frame(key, &"checksum mismatch in a record", context);
                 }
-                broken
+                frame_error
             }
             Phase::HandingOver(ref mut handover) => {
                 handover.buffer_early_bytes(bytes);
                 None
             }
             Phase::Closing if connection.accepts_introduction => {
-                let is_caller = connection.remote.is_some();
+                let is_inbound = connection.remote.is_some();
                 deliver_frames(
                     connection.splitter.split_any(bytes),
-                    |frame| match is_caller {
+                    |frame| match is_inbound {
                         true => context.core.on_introduction_of_caller(frame),
                         false => context.core.on_introduction(frame),
                     },
@@ -128,14 +128,14 @@ impl Network {
             }
             Phase::AwaitingHello(_) | Phase::Dialing(_) | Phase::Closing | Phase::Closed => None,
         };
-        if let Some(error) = broken {
-            self.refuse_frames(key, &error, context);
+        if let Some(error) = frame_error {
+            self.close_on_bad_frame(key, &error, context);
         }
     }
 
     /// Closes a connection after an invalid or damaged frame, because the rest of the stream cannot be interpreted. A
     /// client is first sent a `BadRequest` refusal. A connection between nodes is simply dialed again later.
-    fn refuse_frames<C: Core>(
+    fn close_on_bad_frame<C: Core>(
         &mut self,
         key: Key,
         error: &dyn Display,
@@ -199,8 +199,8 @@ impl Network {
     ///
     /// The kernel reports such an error only once, to either the send or the receive operation. So the handlers of both
     /// call this function.
-    pub(crate) fn log_vanished(&mut self, key: Key, error: &io::Error, now_ns: u64) {
-        if !listener::is_vanished(error) {
+    pub(crate) fn log_if_unresponsive(&mut self, key: Key, error: &io::Error, now_ns: u64) {
+        if !listener::means_host_vanished(error) {
             return;
         }
         let text = format!("{}: {error}", self.remote_label(key));

@@ -14,9 +14,12 @@ impl Network {
         for _ in 0..count {
             let key = self.awaiting_buffer.pop_front().expect("counted above");
             // The connection may have been closed in the meantime.
-            let phase = self.connections.find(key).map(|found| &found.phase);
+            let phase = self
+                .connections
+                .find(key)
+                .map(|connection| &connection.phase);
             if phase.is_some_and(|phase| !matches!(phase, Phase::Closed)) {
-                self.arm_receive(ring, key);
+                self.start_receive(ring, key);
                 // While the connection waited, its TLS handshake may have finished and started a handover of the socket
                 // to another shard. A handover continues only when a receive operation ends, so in that case stop the
                 // new one at once.

@@ -27,8 +27,8 @@ const TCP_CLOSE: u8 = 7;
 /// Returns whether the remote host has acknowledged anything recently.
 pub(crate) fn is_host_alive(socket: &OwnedFd) -> bool {
     tcp_info(socket).is_some_and(|tcp_info| {
-        let silent = Duration::from_millis(u64::from(tcp_info.tcpi_last_ack_recv));
-        silent < RECENT_ACK_AGE_MAX
+        let ack_age = Duration::from_millis(u64::from(tcp_info.tcpi_last_ack_recv));
+        ack_age < RECENT_ACK_AGE_MAX
     })
 }
 

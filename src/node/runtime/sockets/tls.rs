@@ -22,40 +22,41 @@ pub(crate) struct TlsConnection {
     /// a failure.
     pub(crate) stream: Option<Stream>,
     /// The certificate of the other side. It is `None` until the handshake is complete.
-    pub(crate) remote: Option<Certificate>,
+    pub(crate) remote_certificate: Option<Certificate>,
     /// The epoch in which the connection was last verified.
     pub(crate) epoch: u64,
     /// The received bytes that wait for the next handshake step.
-    pub(crate) waiting: Vec<u8>,
+    pub(crate) handshake_input: Vec<u8>,
     /// The number of bytes received during the handshake.
     pub(crate) handshake_bytes: usize,
     /// Whether this side has sent its answer to the other side's first handshake messages. A `HelloRetryRequest` does
     /// not count as an answer.
-    pub(crate) is_answered: bool,
+    pub(crate) has_answered: bool,
     /// The number of bytes at the front of the send queue that are handshake records. They are sent as they are, unlike
     /// the plaintext behind them.
-    pub(crate) sealed_bytes: usize,
+    pub(crate) queued_handshake_bytes: usize,
 }
 
 /// The bytes that a TLS record adds to its payload.
 const RECORD_OVERHEAD_BYTES: usize = 22;
 /// The largest payload of a TLS record.
-const RECORD_BYTES: usize = 16 << 10;
+const RECORD_PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
 impl TlsConnection {
-    /// Encrypts the parts of a send, and returns them as one buffer of TLS records. The first `sealed_bytes` bytes are
-    /// handshake records, which are copied unchanged.
-    pub(crate) fn seal(&mut self, parts: &[SendPart]) -> Vec<SendPart> {
+    /// Encrypts the parts of a send, and returns them as one buffer of TLS records. The first `queued_handshake_bytes`
+    /// bytes are handshake records, which are copied unchanged.
+    pub(crate) fn encrypt(&mut self, parts: &[SendPart]) -> Vec<SendPart> {
         let bytes: usize = parts.iter().map(|part| part.bytes().len()).sum();
-        let overhead = (bytes / RECORD_BYTES + parts.len()) * RECORD_OVERHEAD_BYTES;
+        let overhead = (bytes / RECORD_PAYLOAD_BYTES_MAX + parts.len()) * RECORD_OVERHEAD_BYTES;
         let mut records = Vec::with_capacity(bytes + overhead);
         for part in parts {
             let bytes = part.bytes();
-            let (sealed, plain) = bytes.split_at(self.sealed_bytes.min(bytes.len()));
-            self.sealed_bytes -= sealed.len();
-            records.extend_from_slice(sealed);
-            if let Some(stream) = self.stream.as_mut().filter(|_| !plain.is_empty()) {
-                stream.send(plain, &mut records);
+            let (handshake, plaintext) =
+                bytes.split_at(self.queued_handshake_bytes.min(bytes.len()));
+            self.queued_handshake_bytes -= handshake.len();
+            records.extend_from_slice(handshake);
+            if let Some(stream) = self.stream.as_mut().filter(|_| !plaintext.is_empty()) {
+                stream.send(plaintext, &mut records);
             }
         }
         vec![SendPart::Bytes(records)]
@@ -76,7 +77,7 @@ pub(crate) struct TlsContext {
     /// The connections that were verified in an earlier epoch, and have yet to be verified again.
     pub(super) pending_trust_checks: Vec<Key>,
     /// A reusable buffer for decrypted bytes.
-    pub(super) plain: Vec<u8>,
+    pub(super) plaintext: Vec<u8>,
 }
 
 impl TlsContext {
@@ -88,7 +89,7 @@ impl TlsContext {
             assumed_old_peers: BTreeSet::new(),
             epoch: 0,
             pending_trust_checks: Vec::new(),
-            plain: Vec::new(),
+            plaintext: Vec::new(),
         }
     }
 
@@ -100,7 +101,7 @@ impl TlsContext {
 
     /// Schedules a new verification for a connection that another shard has handed over, if a certificate authority has
     /// been removed since it was last verified.
-    pub(crate) fn on_handed(&mut self, key: Key, tls: &TlsConnection) {
+    pub(crate) fn on_handed_over(&mut self, key: Key, tls: &TlsConnection) {
         self.pending_trust_checks
             .extend((tls.epoch < self.epoch).then_some(key));
     }

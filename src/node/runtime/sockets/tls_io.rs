@@ -72,7 +72,7 @@ impl Network {
                 stream.send(&[], &mut records);
                 let tls = connection.tls.get_or_insert_default();
                 (tls.stream, tls.epoch) = (Some(stream), epoch);
-                self.append_sealed(key, &records);
+                self.queue_handshake_records(key, &records);
             }
             (Ok(_), None) => {}
             (Err(failure), _) => self.refuse_tls(key, &failure, context),
@@ -80,9 +80,9 @@ impl Network {
     }
 
     /// Queues handshake records, which are sent without being encrypted again.
-    fn append_sealed(&mut self, key: Key, records: &[u8]) {
+    fn queue_handshake_records(&mut self, key: Key, records: &[u8]) {
         if let Some(tls) = self.tls(key).filter(|_| !records.is_empty()) {
-            tls.sealed_bytes += records.len();
+            tls.queued_handshake_bytes += records.len();
             self.outgoing.borrow_mut().append(key, records);
         }
     }
@@ -103,8 +103,8 @@ impl Network {
         let Some(tls) = connection.tls.as_deref_mut() else {
             return;
         };
-        if let (Some(stream), Some(_)) = (&mut tls.stream, &tls.remote) {
-            let mut plain = std::mem::take(&mut tls_context.plain);
+        if let (Some(stream), Some(_)) = (&mut tls.stream, &tls.remote_certificate) {
+            let mut plain = std::mem::take(&mut tls_context.plaintext);
             plain.clear();
             match stream.receive(bytes, &mut plain) {
                 Ok(()) => self.on_plaintext(key, &plain, context),
@@ -114,7 +114,7 @@ impl Network {
                 }
             }
             if let Some(tls_context) = &mut self.tls_context {
-                tls_context.plain = plain;
+                tls_context.plaintext = plain;
             }
         } else if matches!(connection.phase, Phase::AwaitingHello(_)) {
             self.on_handshake_bytes(key, bytes, context);
@@ -131,7 +131,7 @@ impl Network {
     ) {
         let Some(tls) = self.tls(key) else { return };
         if tls.handshake_bytes == 0 && bytes.first() == MAGIC.first() {
-            return match self.try_fall_back(key, true) {
+            return match self.try_fall_back_to_plaintext(key, true) {
                 true => self.close(key, context),
                 false => self.refuse_tls(key, &format_args!("{PREFIX}the peer has none"), context),
             };
@@ -141,7 +141,7 @@ impl Network {
             let cause = format_args!("{PREFIX}the handshake has over {HANDSHAKE_BYTES_MAX} bytes");
             return self.refuse_tls(key, &cause, context);
         }
-        tls.waiting.extend_from_slice(bytes);
+        tls.handshake_input.extend_from_slice(bytes);
         self.submit_handshake_step(key, context.now_ns);
     }
 
@@ -151,7 +151,7 @@ impl Network {
     ///
     /// `has_declined_tls` is `true` if the peer answered with an unencrypted hello. It is `false` if the connection
     /// ended without an answer, which is how a node of an older version reacts to TLS.
-    pub(crate) fn try_fall_back(&mut self, key: Key, has_declined_tls: bool) -> bool {
+    pub(crate) fn try_fall_back_to_plaintext(&mut self, key: Key, has_declined_tls: bool) -> bool {
         let is_silent = self.tls(key).is_some_and(|it| it.handshake_bytes == 0);
         let peer = self.dialed_peer(key).filter(|_| is_silent);
         let tls_context = self.tls_context.as_mut();
@@ -191,18 +191,18 @@ impl Network {
     /// the previous step of this connection.
     fn submit_handshake_step(&mut self, key: Key, now_ns: u64) {
         let (remote, is_dialed) = (self.remote_label(key), self.dialed_peer(key).is_some());
-        let until_ns = now_ns + self.limits.handshake_timeout_ns;
-        let Some(tls) = self.tls(key).filter(|it| !it.waiting.is_empty()) else {
+        let deadline_ns = now_ns + self.limits.handshake_timeout_ns;
+        let Some(tls) = self.tls(key).filter(|it| !it.handshake_input.is_empty()) else {
             return;
         };
         let Some(stream) = tls.stream.take() else {
             return;
         };
-        let records = std::mem::take(&mut tls.waiting);
+        let records = std::mem::take(&mut tls.handshake_input);
         // The *first flight* (the opening messages) of an incoming handshake gets a low priority. Every step counts as
         // first flight until this node has answered. Otherwise an attacker could gain priority by splitting the first
         // flight into two steps.
-        let is_first_flight = !is_dialed && !tls.is_answered;
+        let is_first_flight = !is_dialed && !tls.has_answered;
         let tls_context = self.tls_context.as_ref().expect("the node has TLS");
         tls_context.security.handshakes.push(HandshakeStep {
             key,
@@ -210,7 +210,7 @@ impl Network {
             stream,
             records,
             is_first_flight,
-            until_ns,
+            deadline_ns,
             reply: Arc::clone(&tls_context.reply),
         });
     }
@@ -224,12 +224,13 @@ impl Network {
         context: &mut CoreContext<'_, C>,
     ) {
         let (key, connection) = (result.key, self.connections.find(result.key));
-        let is_awaited = connection.is_some_and(|it| matches!(it.phase, Phase::AwaitingHello(_)));
+        let is_awaiting_hello =
+            connection.is_some_and(|it| matches!(it.phase, Phase::AwaitingHello(_)));
         let remote = match result.outcome {
             Err(failure) => {
                 self.log_tls_refusal(&result.remote, &failure, context.now_ns);
-                if is_awaited {
-                    self.append_sealed(key, &result.records);
+                if is_awaiting_hello {
+                    self.queue_handshake_records(key, &result.records);
                     self.notify_closed(key, context);
                     self.outgoing.borrow_mut().close_when_sent(key);
                 }
@@ -237,25 +238,25 @@ impl Network {
             }
             Ok(remote) => remote,
         };
-        let Some(tls) = self.tls(key).filter(|_| is_awaited) else {
+        let Some(tls) = self.tls(key).filter(|_| is_awaiting_hello) else {
             return;
         };
-        (tls.stream, tls.remote) = (Some(result.stream), remote);
-        tls.is_answered |= result.records.len() > RETRY_REQUEST_BYTES_MAX;
-        let waiting = tls
-            .remote
+        (tls.stream, tls.remote_certificate) = (Some(result.stream), remote);
+        tls.has_answered |= result.records.len() > RETRY_REQUEST_BYTES_MAX;
+        let buffered = tls
+            .remote_certificate
             .is_some()
-            .then(|| std::mem::take(&mut tls.waiting));
-        self.append_sealed(key, &result.records);
-        let Some(waiting) = waiting else {
+            .then(|| std::mem::take(&mut tls.handshake_input));
+        self.queue_handshake_records(key, &result.records);
+        let Some(buffered) = buffered else {
             return self.submit_handshake_step(key, context.now_ns);
         };
         if let Some(peer) = self.dialed_peer(key) {
             self.send_hello(key, peer, context);
         }
         self.on_plaintext(key, &result.plaintext, context);
-        if !waiting.is_empty() && self.connections.find(key).is_some() {
-            self.on_tls_records(key, &waiting, context);
+        if !buffered.is_empty() && self.connections.find(key).is_some() {
+            self.on_tls_records(key, &buffered, context);
         }
         self.stop_receiving_for_handover(ring, key);
     }
@@ -289,15 +290,16 @@ impl Network {
         let credentials = tls_context.security.store.current();
         let epoch = credentials.epoch();
         if std::mem::replace(&mut tls_context.epoch, epoch) != epoch {
-            let all = self.connections.iter();
-            let old = all.filter(|(_, it)| it.tls.as_ref().is_some_and(|tls| tls.epoch < epoch));
-            tls_context.pending_trust_checks = old.map(|(key, _)| key).collect();
+            let connections = self.connections.iter();
+            let outdated =
+                connections.filter(|(_, it)| it.tls.as_ref().is_some_and(|tls| tls.epoch < epoch));
+            tls_context.pending_trust_checks = outdated.map(|(key, _)| key).collect();
         }
-        let kept = tls_context
+        let postponed = tls_context
             .pending_trust_checks
             .len()
             .saturating_sub(TRUST_CHECKS_PER_TICK);
-        for key in tls_context.pending_trust_checks.split_off(kept) {
+        for key in tls_context.pending_trust_checks.split_off(postponed) {
             match self.tls(key) {
                 Some(tls)
                     if tls

@@ -45,20 +45,20 @@ impl BlockDevice {
             let (name, caches) = (String::new(), vec![WriteCache::Unknown]);
             return Self { name, caches };
         };
-        let of_top = reported_cache(root, &top);
-        let of_member = |disk: &String| match (of_top, reported_cache(root, disk)) {
+        let top_cache = reported_cache(root, &top);
+        let member_cache = |disk: &String| match (top_cache, reported_cache(root, disk)) {
             (WriteCache::Through, WriteCache::Bypassed | WriteCache::Flushed) => {
                 WriteCache::NeverFlushed
             }
             (WriteCache::Flushed | WriteCache::Unknown, WriteCache::Bypassed) => {
                 WriteCache::Flushed
             }
-            (_, of_disk) => of_disk,
+            (_, reported) => reported,
         };
         let members = member_disks(root, &link).ok().filter(|it| !it.is_empty());
         Self {
             name: top.rsplit('/').next().unwrap_or_default().to_owned(),
-            caches: members.map_or(vec![of_top], |it| it.iter().map(of_member).collect()),
+            caches: members.map_or(vec![top_cache], |it| it.iter().map(member_cache).collect()),
         }
     }
 }

@@ -21,9 +21,12 @@ pub(super) fn idle_states(root: &HostRoot, cores: &[usize]) -> Result<Vec<(Strin
     for core in cores {
         let folder = core_file(*core, "cpuidle");
         for name in root.names(&folder)? {
-            let switch = format!("{folder}/{name}/disable");
-            if name.starts_with("state") && root.number(&switch)? == 0 {
-                states.push((switch, root.number(&format!("{folder}/{name}/latency"))?));
+            let disable_file = format!("{folder}/{name}/disable");
+            if name.starts_with("state") && root.number(&disable_file)? == 0 {
+                states.push((
+                    disable_file,
+                    root.number(&format!("{folder}/{name}/latency"))?,
+                ));
             }
         }
     }
@@ -37,8 +40,8 @@ pub(super) fn idle_states(root: &HostRoot, cores: &[usize]) -> Result<Vec<(Strin
 pub(super) fn network_interrupts(root: &HostRoot, cores: &[usize]) -> Result<Vec<String>, String> {
     let mut found = Vec::new();
     for card in network_cards(root)? {
-        let slot = root.ancestor_with(&card, "msi_irqs")?;
-        for number in root.names(&format!("{slot}/msi_irqs"))? {
+        let bus_device = root.ancestor_with(&card, "msi_irqs")?;
+        for number in root.names(&format!("{bus_device}/msi_irqs"))? {
             // Skip an interrupt without a folder: the driver has reserved it, but never used it. If all of `/proc/irq`
             // is hidden, do not skip, so that the read below fails.
             let folder = format!("/proc/irq/{number}");
@@ -63,9 +66,9 @@ pub(super) fn is_numa_local(
     if root.list("/sys/devices/system/node/online")?.len() == 1 {
         return Ok(true);
     }
-    let slot = root.ancestor_with(device, "numa_node")?;
-    let node = root.number(&format!("{slot}/numa_node"));
-    let node = node.map_err(|_| format!("{slot} names no NUMA node"))?;
-    let near = root.list(&format!("/sys/devices/system/node/node{node}/cpulist"))?;
-    Ok(cores.iter().all(|core| near.contains(core)))
+    let bus_device = root.ancestor_with(device, "numa_node")?;
+    let node = root.number(&format!("{bus_device}/numa_node"));
+    let node = node.map_err(|_| format!("{bus_device} names no NUMA node"))?;
+    let local_cores = root.list(&format!("/sys/devices/system/node/node{node}/cpulist"))?;
+    Ok(cores.iter().all(|core| local_cores.contains(core)))
 }

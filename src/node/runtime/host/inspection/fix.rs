@@ -22,11 +22,16 @@ impl Fix {
     /// Returns the fix for an expectation that `host` does not meet.
     pub fn new(host: &InspectedHost, expectation: &Expectation) -> Self {
         let remedy = remedy(expectation.fact);
-        let buffered = host
+        let buffered_cause = host
             .disk_probe
             .as_ref()
-            .and_then(|it| it.buffered_because.as_ref());
-        let remedy = match (expectation.fact, &host.ring, &host.log_space, buffered) {
+            .and_then(|it| it.buffered_reason.as_ref());
+        let remedy = match (
+            expectation.fact,
+            &host.io_uring_test,
+            &host.log_space,
+            buffered_cause,
+        ) {
             (Fact::IoUring, Some(Err(cause)), ..)
             | (Fact::LogsFit, _, Some(Err(cause)), _)
             | (Fact::DirectIo, .., Some(cause)) => {
@@ -44,12 +49,12 @@ impl Fix {
 /// Returns the writes to kernel files that would meet the expectation, or `None` if the operator must act.
 fn writes(host: &InspectedHost, expectation: &Expectation) -> Option<Vec<(String, String)>> {
     let (root, cores) = (&host.root, &host.cores);
-    let inside = |folders: Vec<String>, name: &str| -> Vec<String> {
+    let file_in_each = |folders: Vec<String>, name: &str| -> Vec<String> {
         folders.iter().map(|it| format!("{it}/{name}")).collect()
     };
     let (files, value) = match (expectation.fact, &expectation.condition) {
         (Fact::Scheduler, Condition::Is(names)) => (
-            inside(host.disks().ok()?, "queue/scheduler"),
+            file_in_each(host.disks().ok()?, "queue/scheduler"),
             names.first()?.clone(),
         ),
         (Fact::Governor, Condition::Is(names)) => (
@@ -59,17 +64,23 @@ fn writes(host: &InspectedHost, expectation: &Expectation) -> Option<Vec<(String
         (Fact::Wake, Condition::AtMost(bound_us, _)) => {
             let states = idle_states(root, cores).ok()?.into_iter();
             let slow = states.filter(|(_, wake_us)| wake_us > bound_us);
-            (slow.map(|(switch, _)| switch).collect(), "1".to_owned())
+            (
+                slow.map(|(disable_file, _)| disable_file).collect(),
+                "1".to_owned(),
+            )
         }
         (Fact::NetworkInterrupts, Condition::AtMost(..)) => {
             let online = root.list("/sys/devices/system/cpu/online").ok()?;
-            let others = online.iter().filter(|core| !cores.contains(core));
-            let others: Vec<String> = others.map(usize::to_string).collect();
-            if others.is_empty() {
+            let other_cores = online.iter().filter(|core| !cores.contains(core));
+            let other_cores: Vec<String> = other_cores.map(usize::to_string).collect();
+            if other_cores.is_empty() {
                 return None;
             }
             let folders = network_interrupts(root, cores).ok()?;
-            (inside(folders, "smp_affinity_list"), others.join(","))
+            (
+                file_in_each(folders, "smp_affinity_list"),
+                other_cores.join(","),
+            )
         }
         _ => return None,
     };

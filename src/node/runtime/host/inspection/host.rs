@@ -9,7 +9,7 @@ use crate::runtime::host::devices::{Mount, folder_per_file_system, network_cards
 use crate::runtime::host::disk_probe::{DiskFacts, Durability};
 use crate::runtime::host::memory::usable;
 use crate::runtime::host::resource_limits::{ProcessLimits, descriptor_shares_reserving};
-use crate::runtime::host::root::{HostRoot, Reading, format_error};
+use crate::runtime::host::root::{HostRoot, Reading, parse_error};
 use std::path::PathBuf;
 
 /// The parts of a host that a node would use. Some facts cannot be read from a kernel file, so this struct also holds
@@ -27,7 +27,7 @@ pub struct InspectedHost {
     /// The data directory, as an absolute path without symbolic links.
     pub directory: Option<PathBuf>,
     /// The result of trying to create an io_uring instance, or `None` if that was not tried.
-    pub ring: Option<Result<(), String>>,
+    pub io_uring_test: Option<Result<(), String>>,
     /// The results of the disk probe, or `None` if the probe was not run.
     pub disk_probe: Option<DiskFacts>,
     /// `Ok` if the disk has enough free space for the node's empty logs, or else an explanation. `None` if there is no
@@ -37,7 +37,7 @@ pub struct InspectedHost {
     pub reserved_descriptors: usize,
     /// The facts without whose expected values the node cannot start with its current settings. A failed check of such
     /// a fact is critical, even if the profile gives it a lower severity.
-    pub required: Vec<Fact>,
+    pub required_facts: Vec<Fact>,
 }
 
 const NOT_TRIED: &str = "it was not tried";
@@ -60,7 +60,9 @@ impl InspectedHost {
         let one = |value| Ok(vec![value]);
         match fact {
             Fact::Kernel => one(root.text("/proc/sys/kernel/osrelease")?),
-            Fact::IoUring => one(yes_or_no(self.ring.as_ref().ok_or(NOT_TRIED)?.is_ok())),
+            Fact::IoUring => one(yes_or_no(
+                self.io_uring_test.as_ref().ok_or(NOT_TRIED)?.is_ok(),
+            )),
             Fact::LockedMemory => one(self.locked_memory()?),
             Fact::OpenFiles => one(self.open_files()?.to_string()),
             Fact::ClientsPerShard => one(self.clients_per_shard()?.to_string()),
@@ -93,9 +95,9 @@ impl InspectedHost {
                 ))
             }),
             Fact::NetworkInterrupts => one(network_interrupts(root, cores)?.len().to_string()),
-            Fact::NetworkLocal => self.locality(&network_cards(root)?),
+            Fact::NetworkLocal => self.numa_locality(&network_cards(root)?),
             Fact::FileSystem => read_each(&self.mounts()?, |mount| Ok(mount.file_system.clone())),
-            Fact::Lazytime => read_each(&self.mounts()?, |mount| Ok(lazytime(mount))),
+            Fact::Lazytime => read_each(&self.mounts()?, |mount| Ok(lazytime_value(mount))),
             Fact::Nvme => read_each(&self.disks()?, |disk| Ok(yes_or_no(disk.contains("/nvme")))),
             Fact::WriteCache => read_each(&self.disks()?, |disk| {
                 root.text(&format!("{disk}/queue/write_cache"))
@@ -104,8 +106,8 @@ impl InspectedHost {
                 Ok(yes_or_no(root.number(&format!("{disk}/queue/fua"))? == 1))
             }),
             Fact::Scheduler => read_each(&self.disks()?, |disk| scheduler(root, disk)),
-            Fact::DiskLocal => self.locality(&self.disks()?),
-            Fact::DirectIo => one(yes_or_no(self.probe_results()?.buffered_because.is_none())),
+            Fact::DiskLocal => self.numa_locality(&self.disks()?),
+            Fact::DirectIo => one(yes_or_no(self.probe_results()?.buffered_reason.is_none())),
             Fact::LogsFit => one(yes_or_no(self.log_space.as_ref().ok_or(NOT_TRIED)?.is_ok())),
             Fact::Persistent => one(yes_or_no(self.probe_results()?.is_persistent())),
             Fact::Durable => one(durability_label(self.probe_results()?.durability).to_owned()),
@@ -151,7 +153,7 @@ impl InspectedHost {
     }
 
     /// Returns "yes" or "no" for each device: whether all of `self.cores` are on the device's NUMA node.
-    fn locality(&self, devices: &[String]) -> Reading {
+    fn numa_locality(&self, devices: &[String]) -> Reading {
         read_each(devices, |device| {
             is_numa_local(&self.root, &self.cores, device).map(yes_or_no)
         })
@@ -193,7 +195,7 @@ impl InspectedHost {
             Some("unlimited") => Ok(u64::MAX),
             field => field
                 .and_then(|it| it.parse().ok())
-                .ok_or_else(|| format_error(path)),
+                .ok_or_else(|| parse_error(path)),
         }
     }
 
@@ -219,7 +221,7 @@ impl InspectedHost {
 ///
 /// The option matters only on XFS. Without it, XFS hands a write to a kernel worker thread when the file's timestamp
 /// must be updated.
-fn lazytime(mount: &Mount) -> String {
+fn lazytime_value(mount: &Mount) -> String {
     match mount.has_option("lazytime") {
         false if mount.file_system != "xfs" => "unneeded".to_owned(),
         is_set => yes_or_no(is_set),

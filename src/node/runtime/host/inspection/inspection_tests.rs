@@ -63,11 +63,11 @@ fn host(top: &Path, machine: &str) -> InspectedHost {
         shard_count: 1,
         port: 7400,
         directory: Some("/my data/n1".into()),
-        ring: None,
+        io_uring_test: None,
         disk_probe: None,
         log_space: None,
         reserved_descriptors: 0,
-        required: Vec::new(),
+        required_facts: Vec::new(),
     }
 }
 

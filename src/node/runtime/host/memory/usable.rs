@@ -11,7 +11,7 @@
 use crate::runtime::host::control_group;
 use crate::runtime::host::devices::Mount;
 use crate::runtime::host::placement::parse_core_list;
-use crate::runtime::host::root::{HostRoot, format_error};
+use crate::runtime::host::root::{HostRoot, parse_error};
 use std::path::Path;
 
 const MEMINFO: &str = "/proc/meminfo";
@@ -23,13 +23,13 @@ const NUMA_NODES: &str = "/sys/devices/system/node";
 /// # Errors
 /// Fails if none of the three can be determined.
 pub(crate) fn bytes(root: &HostRoot) -> Result<u64, String> {
-    let of_host = host_kib(root).map(|kib| kib.saturating_mul(1 << 10));
+    let host_bytes = host_kib(root).map(|kib| kib.saturating_mul(1 << 10));
     let limits = [
-        of_host.as_ref().ok().copied(),
+        host_bytes.as_ref().ok().copied(),
         allowed_numa_kib(root).map(|kib| kib.saturating_mul(1 << 10)),
         control_group::memory_bytes_max(root),
     ];
-    limits.into_iter().flatten().min().map_or(of_host, Ok)
+    limits.into_iter().flatten().min().map_or(host_bytes, Ok)
 }
 
 /// Returns the memory of the host without its reserved huge pages, of all sizes.
@@ -38,14 +38,12 @@ fn host_kib(root: &HostRoot) -> Result<u64, String> {
     let huge_kib = first_number(root, MEMINFO, "Hugetlb:").unwrap_or(0);
     // In an LXC container, `MemTotal` is the container's limit, while `Hugetlb` still describes the whole host. So do
     // not subtract the huge pages there.
-    let is_of_container =
+    let is_lxc =
         || Mount::of(root, Path::new(MEMINFO)).is_ok_and(|it| it.file_system == "fuse.lxcfs");
-    Ok(
-        match (1..total_kib).contains(&huge_kib) && !is_of_container() {
-            true => total_kib - huge_kib,
-            false => total_kib,
-        },
-    )
+    Ok(match (1..total_kib).contains(&huge_kib) && !is_lxc() {
+        true => total_kib - huge_kib,
+        false => total_kib,
+    })
 }
 
 /// Returns the total memory, without huge pages, of the NUMA nodes that this process may use. Returns `None` if the
@@ -103,5 +101,5 @@ fn numa_node_kib(root: &HostRoot, node: usize) -> Option<u64> {
 fn first_number(root: &HostRoot, path: &str, label: &str) -> Result<u64, String> {
     let row = root.row(path, label)?;
     let number = row.first().and_then(|field| field.parse().ok());
-    number.ok_or_else(|| format_error(path))
+    number.ok_or_else(|| parse_error(path))
 }

@@ -16,8 +16,10 @@ const CLOCK: ClockId = ClockId::Monotonic;
 pub fn now_ns() -> u64 {
     let now = clock_gettime(CLOCK);
     let seconds = u64::try_from(now.tv_sec).unwrap_or_default();
-    let rest = u64::try_from(now.tv_nsec).unwrap_or_default();
-    seconds.saturating_mul(1_000_000_000).saturating_add(rest)
+    let subsec_ns = u64::try_from(now.tv_nsec).unwrap_or_default();
+    seconds
+        .saturating_mul(1_000_000_000)
+        .saturating_add(subsec_ns)
 }
 
 /// Returns the time, on the clock of [`now_ns`], until which a client can rely on a session or a lease. `sent_ns` is
@@ -37,7 +39,7 @@ pub(crate) fn nanoseconds(time: Duration) -> u64 {
 }
 
 /// Returns the time that remains until `until_ns`, or zero if that time has passed.
-pub(crate) fn left(until_ns: u64) -> Duration {
+pub(crate) fn time_left(until_ns: u64) -> Duration {
     Duration::from_nanos(until_ns.saturating_sub(now_ns()))
 }
 

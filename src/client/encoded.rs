@@ -84,11 +84,11 @@ impl Until {
 /// Wraps the output of a successful command in a `Delivered`. `receipt` yields whether all sessions received the
 /// command's events, and is `None` if the caller did not wait for that. A `fate` (outcome) without an output is passed
 /// through.
-pub(crate) fn delivered(
+pub(crate) fn with_delivery_status(
     fate: Fate,
     receipt: Option<AnswerReceiver<bool>>,
 ) -> Fate<Delivered<Reply>> {
-    fate.then(|output| {
+    fate.and_then(|output| {
         Fate::Done(Delivered {
             output,
             is_received_by_all: receipt.is_some() && ExtraAnswer::take_answer(receipt),

@@ -101,16 +101,16 @@ pub(crate) fn spread_error(keyspace: &str) -> ClientError {
     ClientError::NoKeyspace(format!("{keyspace}{SPREAD_SUFFIX}"))
 }
 
-/// The text that `other_machine` appends to the name of the keyspace.
+/// The text that `other_machine_error` appends to the name of the keyspace.
 const OTHER_MACHINE_SUFFIX: &str = " has another machine than this program asks for: ";
 
 /// Builds the error for a keyspace that runs `machine` instead of the state machine that the program expects.
-pub(crate) fn other_machine(keyspace: &str, machine: &str) -> ClientError {
+pub(crate) fn other_machine_error(keyspace: &str, machine: &str) -> ClientError {
     ClientError::NoKeyspace(format!("{keyspace}{OTHER_MACHINE_SUFFIX}{machine}"))
 }
 
 /// Builds the error for an attempt to read at a node that has no replica of the group.
-pub(crate) fn no_replica(node: NodeId, group: GroupId) -> ClientError {
+pub(crate) fn no_replica_error(node: NodeId, group: GroupId) -> ClientError {
     ClientError::NotReached {
         addresses: format!("group {group} at node {node}"),
         reason: "that node has no replica of it".to_owned(),

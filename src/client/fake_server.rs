@@ -24,7 +24,7 @@ use std::time::Duration;
 /// The group of the keyspace `hits`.
 pub(crate) const GROUP: GroupId = GroupId::new(1);
 /// The name of a keyspace that has two groups.
-pub(crate) const SPREAD: &str = "spread";
+pub(crate) const SPREAD_KEYSPACE: &str = "spread";
 /// A timeout that is longer than any test takes.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 const COMMAND_HEADER: usize = margay_machine::COMMAND_HEADER_BYTES;
@@ -57,7 +57,7 @@ pub(crate) enum Behavior {
 /// The state of the server, shared by all connections.
 #[derive(Default)]
 pub(crate) struct ServerState {
-    /// The address on which the server listens, set by `serve_from`.
+    /// The address on which the server listens, set by `serve_with_state`.
     pub(crate) address: String,
     /// The value of the counter, which each `Add` command changes.
     pub(crate) sum: i64,
@@ -69,7 +69,7 @@ pub(crate) struct ServerState {
     /// The number of commands received, including retries.
     pub(crate) received: u64,
     /// The number of keep-alives received.
-    pub(crate) kept_alive: u64,
+    pub(crate) keep_alives: u64,
     /// Number of sessions opened so far.
     pub(crate) opened: u64,
     /// How many of the next commands the server refuses with `SessionExpired`.
@@ -86,7 +86,7 @@ pub(crate) struct ServerState {
     pub(crate) cluster: Option<(ClusterId, &'static str)>,
     /// Whether the server marks its cluster map as unconfirmed, like a node that has no contact with a quorum of the
     /// metadata group.
-    pub(crate) is_cut_off: bool,
+    pub(crate) is_map_unconfirmed: bool,
     /// If set, the cluster map has a second node with this address. Tests use that node as a leader that does not
     /// answer.
     pub(crate) dead_leader: Option<String>,
@@ -112,7 +112,7 @@ pub(crate) fn serve(disconnect_after: Option<u64>) -> String {
         disconnect_after,
         ..ServerState::default()
     };
-    serve_from(state).0
+    serve_with_state(state).0
 }
 
 /// Starts a server that belongs to the cluster `name`, and returns its address. Each byte of the cluster's id is `id`.
@@ -121,11 +121,11 @@ pub(crate) fn serve_cluster(name: &'static str, id: u8) -> String {
         cluster: Some((ClusterId::new([id; 16]), name)),
         ..ServerState::default()
     };
-    serve_from(state).0
+    serve_with_state(state).0
 }
 
 /// Starts a server with this initial state. Returns its address and a handle to its state.
-pub(crate) fn serve_from(mut state: ServerState) -> (String, Arc<Mutex<ServerState>>) {
+pub(crate) fn serve_with_state(mut state: ServerState) -> (String, Arc<Mutex<ServerState>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
     state.address.clone_from(&address);
@@ -153,7 +153,7 @@ fn serve_connection(mut stream: TcpStream, state: &Mutex<ServerState>) -> std::i
     stream.write_all(&hello.answer(hello, refusal).encode())?;
     let mut splitter = Splitter::default();
     let mut buffer = vec![0; 64 << 10];
-    let mut has_lost_some = false;
+    let mut has_dropped_command = false;
     loop {
         let count = stream.read(&mut buffer)?;
         if count == 0 {
@@ -162,18 +162,18 @@ fn serve_connection(mut stream: TcpStream, state: &Mutex<ServerState>) -> std::i
         let mut out = Vec::new();
         let mut state = state.lock().expect("no server thread panics");
         let received = state.received;
-        let is_over = has_lost_some
+        let must_close = has_dropped_command
             && !matches!(
                 state.behavior,
                 Behavior::IgnoresCalls | Behavior::IgnoresCallsAndMaps
             );
-        if is_over || state.behavior == Behavior::OtherCluster {
+        if must_close || state.behavior == Behavior::OtherCluster {
             return Ok(());
         }
         for frame in splitter.split(&buffer[..count]) {
             answer(frame.expect("clients send frames"), &mut state, &mut out);
         }
-        has_lost_some |= !matches!(state.behavior, Behavior::Normal | Behavior::Full)
+        has_dropped_command |= !matches!(state.behavior, Behavior::Normal | Behavior::Full)
             && state.received > received;
         if state
             .disconnect_after
@@ -216,7 +216,7 @@ fn answer(frame: Frame<'_>, state: &mut ServerState, out: &mut Vec<u8>) {
         // Send no response, so that the client keeps waiting for the map.
     } else if frame.kind == FrameKind::Map {
         let mut map = cluster_map(&slot_map(state));
-        map.is_unconfirmed = state.is_cut_off;
+        map.is_unconfirmed = state.is_map_unconfirmed;
         write_map(out, request, frame.body, head, &map);
     } else if matches!(frame.kind, FrameKind::Open | FrameKind::Attach) {
         let attached = attach(frame.kind, state);
@@ -243,10 +243,11 @@ fn answer(frame: Frame<'_>, state: &mut ServerState, out: &mut Vec<u8>) {
         margay_machine::Encode::encode(&state.sum, &mut bytes);
         write_done(out, request, head, &bytes);
     } else if frame.kind == FrameKind::KeepAlive {
-        state.kept_alive += 1;
+        state.keep_alives += 1;
         write_detached(out, request, core::iter::empty());
     } else if frame.kind == FrameKind::NodeInfo {
-        admin::write_answer::<NodeInfoRequest>(out, request, head, &info(state)).expect("it fits");
+        admin::write_answer::<NodeInfoRequest>(out, request, head, &node_info(state))
+            .expect("it fits");
     } else if frame.kind == FrameKind::KeyspaceCreate {
         let answer = KeyspaceCreated::Existed(keyspace());
         admin::write_answer::<KeyspaceCreate>(out, request, head, &answer).expect("it fits");
@@ -283,23 +284,24 @@ pub(crate) fn cluster_map(map: &SlotMap) -> ClusterMap {
     cluster
 }
 
-/// Writes the response to a map request. `asked` is the body of that request, which selects the optional fields of the
-/// map. To find those fields, this encodes the request of each protocol version and compares it with `asked`.
+/// Writes the response to a map request. `request_body` is the body of that request, which selects the optional fields
+/// of the map. To find those fields, this encodes the request of each protocol version and compares it with
+/// `request_body`.
 pub(crate) fn write_map(
     out: &mut Vec<u8>,
     request: u64,
-    asked: &[u8],
+    request_body: &[u8],
     head: ResponseHead,
     map: &ClusterMap,
 ) {
-    let is_asked = |fields: &MapFields| {
+    let matches_request = |fields: &MapFields| {
         let mut frame = Vec::new();
         fields.write_request(&mut frame, request);
-        frame[HEADER_BYTES..] == *asked
+        frame[HEADER_BYTES..] == *request_body
     };
     let fields = (1..=PROTOCOL_MAX)
         .map(MapFields::of_protocol)
-        .find(is_asked);
+        .find(matches_request);
     let mut output = Vec::new();
     let encoded = map.encode(&mut output, fields.expect("some protocol has them"));
     encoded.expect("a map can be encoded");
@@ -365,7 +367,7 @@ pub(crate) fn keyspace() -> Keyspace {
 fn slot_map(state: &ServerState) -> SlotMap {
     let mut map = map(state);
     let keyspace = Keyspace {
-        name: SPREAD.to_owned(),
+        name: SPREAD_KEYSPACE.to_owned(),
         groups: vec![GROUP, GroupId::new(2)],
         ..keyspace()
     };
@@ -408,7 +410,7 @@ fn map(state: &ServerState) -> Map {
 }
 
 /// Returns the answer to a `NodeInfo` request.
-fn info(state: &ServerState) -> NodeInfo {
+fn node_info(state: &ServerState) -> NodeInfo {
     NodeInfo {
         version: "0.1.0".to_owned(),
         incarnation: Incarnation::new([1; 16]),

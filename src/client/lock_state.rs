@@ -62,8 +62,8 @@ pub enum LockError {
     Call(#[from] ClientError),
 }
 
-fn fmt_refused(why: &Refused, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-    match why {
+fn fmt_refused(reason: &Refused, formatter: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+    match reason {
         Refused::Taken => write!(formatter, "the lock is taken"),
         Refused::NameTooLong => write!(formatter, "a name has at most {NAME_BYTES_MAX} bytes"),
         Refused::TooMany => write!(formatter, "the group has too many holders and waiters"),
@@ -78,11 +78,11 @@ fn fmt_refused(why: &Refused, formatter: &mut core::fmt::Formatter<'_>) -> core:
 /// no further renewal is confirmed.
 pub(crate) fn evaluate_lock(session: SessionFacts, now_ns: u64) -> (LockState, u64) {
     let timeout = Duration::from_millis(session.timeout_ms.into());
-    let doubt_ns = session.confirmed_ns + nanoseconds(timeout) / 5 * 4;
+    let doubtful_ns = session.confirmed_ns + nanoseconds(timeout) / 5 * 4;
     let loss_ns = reliable_until_ns(session.confirmed_ns, timeout);
     match session.end {
-        Some(why) => (LockState::Lost(LockLoss::SessionEnded(why)), u64::MAX),
-        None if now_ns < doubt_ns => (LockState::Held, doubt_ns),
+        Some(reason) => (LockState::Lost(LockLoss::SessionEnded(reason)), u64::MAX),
+        None if now_ns < doubtful_ns => (LockState::Held, doubtful_ns),
         None if now_ns < loss_ns => (LockState::Doubtful, loss_ns),
         None => (LockState::Lost(LockLoss::Unconfirmed), u64::MAX),
     }
@@ -98,7 +98,7 @@ mod tests {
         const MS: u64 = 1_000_000;
         let mut session = SessionFacts {
             id: SessionId::new(1),
-            recoveries: 0,
+            recovery_number: 0,
             timeout_ms: 1_000,
             confirmed_ns: 5_000 * MS,
             end: None,

@@ -14,8 +14,8 @@ pub(crate) fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
     let parts = name
         .strip_prefix('[')
         .and_then(|rest| rest.split_once("]:"));
-    let zoned = parts.and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
-    match zoned {
+    let bracketed = parts.and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
+    match bracketed {
         // Strip the brackets of an IPv6 address, and pass host and port separately. The address may have a zone, such
         // as `eth0` in `fe80::1%eth0`, and only the system's resolver can convert that to an interface number.
         Some(host_and_port) => host_and_port.to_socket_addrs().map(Vec::from_iter),
@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_with_a_zone_is_found_in_it() {
+    fn resolves_the_zone_of_an_ipv6_address() {
         let found = look_up("[fe80::1%lo]:7401").expect("every machine has this zone");
         let zones = found.iter().map(|address| match address {
             SocketAddr::V6(address) => address.scope_id(),

@@ -1,6 +1,6 @@
 //! A builder for `Options` that rejects values which are out of range, instead of clamping them.
 
-use crate::options::{COMMAND_BYTES_MAX, NS_MAX, NS_MIN, Options, ReadFrom};
+use crate::options::{COMMAND_BYTES_MAX, DELAY_NS_MAX, DELAY_NS_MIN, Options, ReadFrom};
 use core::fmt::Debug;
 use core::ops::RangeInclusive;
 use margay_machine::{SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN};
@@ -109,21 +109,24 @@ impl OptionsBuilder {
     pub fn build(self) -> Result<Options, OptionError> {
         let defaults = Options::default();
         let ms = |ms: u32| Duration::from_millis(ms.into());
-        let sessions = ms(SESSION_TIMEOUT_MS_MIN)..=ms(SESSION_TIMEOUT_MS_MAX);
-        let (least, longest) = (Duration::from_nanos(NS_MIN), Duration::from_nanos(NS_MAX));
+        let timeout_range = ms(SESSION_TIMEOUT_MS_MIN)..=ms(SESSION_TIMEOUT_MS_MAX);
+        let (minimum, longest) = (
+            Duration::from_nanos(DELAY_NS_MIN),
+            Duration::from_nanos(DELAY_NS_MAX),
+        );
 
         let timeout = self
             .session_timeout
             .unwrap_or(ms(defaults.session_timeout_ms));
-        require_in_range("session_timeout", timeout, &sessions)?;
-        let half = timeout / 2;
-        let silence = Duration::from_nanos(defaults.silence_ns).min(half);
+        require_in_range("session_timeout", timeout, &timeout_range)?;
+        let half_timeout = timeout / 2;
+        let silence = Duration::from_nanos(defaults.silence_ns).min(half_timeout);
         let silence = self.silence.unwrap_or(silence);
-        require_in_range("silence", silence, &(least..=half))?;
+        require_in_range("silence", silence, &(minimum..=half_timeout))?;
         let retry = [defaults.retry_ns_min, defaults.retry_ns_max].map(Duration::from_nanos);
-        let (first, last) = self.retry.unwrap_or(retry.into());
-        require_in_range("retry (first)", first, &(least..=longest))?;
-        require_in_range("retry (longest)", last, &(first..=longest))?;
+        let (first, longest_delay) = self.retry.unwrap_or(retry.into());
+        require_in_range("retry (first)", first, &(minimum..=longest))?;
+        require_in_range("retry (longest)", longest_delay, &(first..=longest))?;
         let connections = self.connections_per_shard;
         let connections_per_shard = connections.unwrap_or(defaults.connections_per_shard);
         require_in_range(
@@ -144,7 +147,7 @@ impl OptionsBuilder {
             connections_per_shard,
             silence_ns: nanoseconds(silence),
             retry_ns_min: nanoseconds(first),
-            retry_ns_max: nanoseconds(last),
+            retry_ns_max: nanoseconds(longest_delay),
             session_bytes_max,
             command_bytes_max,
             read_from: self.read_from,
@@ -177,16 +180,16 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// A client clamps its options with `bounded`. That must not change options that the builder has accepted.
+    /// A client clamps its options with `clamped`. That must not change options that the builder has accepted.
     #[test]
-    fn what_was_built_is_within_the_bounds_of_a_client() {
-        let least = Options::builder()
+    fn built_options_need_no_clamping() {
+        let minimum = Options::builder()
             .session_timeout(1_000 * MS)
             .retry(MS, MS)
             .connections_per_shard(1)
             .session_bytes_max(1)
             .command_bytes_max(1);
-        let most = Options::builder()
+        let maximum = Options::builder()
             .session_timeout(600_000 * MS)
             .silence(300_000 * MS)
             .retry(MS, Duration::from_secs(24 * 3_600))
@@ -194,15 +197,15 @@ mod tests {
             .session_bytes_max(usize::MAX)
             .command_bytes_max(COMMAND_BYTES_MAX)
             .read_from(ReadFrom::Any);
-        for builder in [least, most, Options::builder()] {
+        for builder in [minimum, maximum, Options::builder()] {
             let built = builder.build().expect("all of it makes sense");
-            assert_eq!(built, built.bounded());
+            assert_eq!(built, built.clamped());
         }
         assert_eq!(Options::builder().build(), Ok(Options::default()));
     }
 
     #[test]
-    fn nonsense_is_refused_by_name() {
+    fn an_out_of_range_option_is_rejected_and_named_in_the_error() {
         let new = Options::builder;
         for (name, builder) in [
             ("session_timeout", new().session_timeout(999 * MS)),

@@ -63,10 +63,10 @@ pub struct Options {
 
 /// The upper limit for retry delays, one day. A program may pass a huge value to mean "never retry"; such a value is
 /// clamped to this limit.
-pub(crate) const NS_MAX: u64 = 24 * 3_600 * 1_000_000_000;
+pub(crate) const DELAY_NS_MAX: u64 = 24 * 3_600 * 1_000_000_000;
 
 /// The lower limit for retry delays and for the response timeout, one millisecond.
-pub(crate) const NS_MIN: u64 = 1_000_000;
+pub(crate) const DELAY_NS_MIN: u64 = 1_000_000;
 
 /// The upper limit for `Options::command_bytes_max`: the largest command that fits into a frame. The servers enforce a
 /// slightly lower limit of their own.
@@ -78,8 +78,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(5);
 impl Options {
     /// Returns these options with each value clamped to its allowed range. The fields are public, so a program may have
     /// set any value.
-    pub(crate) fn bounded(self) -> Self {
-        let retry_ns_min = self.retry_ns_min.clamp(NS_MIN, NS_MAX);
+    pub(crate) fn clamped(self) -> Self {
+        let retry_ns_min = self.retry_ns_min.clamp(DELAY_NS_MIN, DELAY_NS_MAX);
         let session_timeout_ms = self
             .session_timeout_ms
             .clamp(SESSION_TIMEOUT_MS_MIN, SESSION_TIMEOUT_MS_MAX);
@@ -88,9 +88,9 @@ impl Options {
         Self {
             session_timeout_ms,
             connections_per_shard: self.connections_per_shard.max(1),
-            silence_ns: self.silence_ns.clamp(NS_MIN, half_timeout_ns),
+            silence_ns: self.silence_ns.clamp(DELAY_NS_MIN, half_timeout_ns),
             retry_ns_min,
-            retry_ns_max: self.retry_ns_max.clamp(retry_ns_min, NS_MAX),
+            retry_ns_max: self.retry_ns_max.clamp(retry_ns_min, DELAY_NS_MAX),
             session_bytes_max: self.session_bytes_max.max(1),
             command_bytes_max: self.command_bytes_max.min(COMMAND_BYTES_MAX),
             read_from: self.read_from,

@@ -56,21 +56,21 @@ impl Budget {
         self.bytes
     }
 
-    /// Returns how many concurrent calls the budget allows, up to `most`. A proxy may apply this limit separately to
+    /// Returns how many concurrent calls the budget allows, up to `ceiling`. A proxy may apply this limit separately to
     /// each kind of call.
-    pub(crate) fn calls_max(self, most: usize) -> usize {
-        most.min(self.bytes / CALL_BYTES)
+    pub(crate) fn calls_max(self, ceiling: usize) -> usize {
+        ceiling.min(self.bytes / CALL_BYTES)
     }
 
-    /// Returns how many connections the budget and the file descriptor limit allow, up to `most`. `threads` is the
+    /// Returns how many connections the budget and the file descriptor limit allow, up to `ceiling`. `threads` is the
     /// number of threads that have their own cluster clients.
-    pub(crate) fn connections_max(self, most: usize, threads: usize) -> usize {
+    pub(crate) fn connections_max(self, ceiling: usize, threads: usize) -> usize {
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let kept = (descriptors / SPARE_FDS_DIVISOR).clamp(SPARE_FDS_MIN, SPARE_FDS_MAX);
-        let left = descriptors
-            .saturating_sub(kept + threads.saturating_sub(1) as u64 * SPARE_FDS_PER_THREAD);
-        self.calls_max(most)
-            .min(usize::try_from(left).unwrap_or(usize::MAX))
+        let spare = (descriptors / SPARE_FDS_DIVISOR).clamp(SPARE_FDS_MIN, SPARE_FDS_MAX);
+        let available = descriptors
+            .saturating_sub(spare + threads.saturating_sub(1) as u64 * SPARE_FDS_PER_THREAD);
+        self.calls_max(ceiling)
+            .min(usize::try_from(available).unwrap_or(usize::MAX))
             .max(1)
     }
 }

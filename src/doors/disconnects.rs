@@ -16,23 +16,23 @@ const LOG_INTERVAL_NS: u64 = 10_000_000_000;
 pub(crate) struct Disconnects {
     counts: Family<[(&'static str, &'static str); 1], Counter>,
     /// The time of the last log line for each cause.
-    logged_ns: Mutex<BTreeMap<&'static str, u64>>,
+    last_logged_ns: Mutex<BTreeMap<&'static str, u64>>,
 }
 
 impl Disconnects {
     /// Records that the connection of `client` was closed. `cause` is a single word, which becomes the metric's label.
     /// `reason` is the explanation for the log.
-    pub(crate) fn note(&self, client: SocketAddr, cause: &'static str, reason: impl Display) {
+    pub(crate) fn record(&self, client: SocketAddr, cause: &'static str, reason: impl Display) {
         let total = self.counts.get_or_create(&[("cause", cause)]).inc() + 1;
-        let mut logged_ns = self
-            .logged_ns
+        let mut last_logged_ns = self
+            .last_logged_ns
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        if logged_ns
+        if last_logged_ns
             .get(cause)
             .is_none_or(|it| now_ns() - it > LOG_INTERVAL_NS)
         {
-            logged_ns.insert(cause, now_ns());
+            last_logged_ns.insert(cause, now_ns());
             match cause {
                 // An idle timeout does not deserve a warning, because healthy clients also leave pooled connections
                 // idle.

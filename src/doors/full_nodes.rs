@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 /// response.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a report is reused before the nodes are asked again.
-const FRESH_NS: u64 = 2_000_000_000;
+const REPORT_TTL_NS: u64 = 2_000_000_000;
 /// The minimum time between two log messages with a report.
 const LOG_INTERVAL_NS: u64 = 60_000_000_000;
 /// The maximum number of nodes that a report names. Further nodes are only counted. A report must be short, because it
@@ -34,11 +34,11 @@ pub(crate) struct FullNodes {
 #[derive(Debug, Default)]
 struct CachedReport {
     /// The node addresses from the last cluster map (the cluster's list of its nodes) that was fetched successfully.
-    mapped: Vec<String>,
+    map_addresses: Vec<String>,
     text: String,
     fresh_until_ns: u64,
     /// No report is logged before this time.
-    quiet_until_ns: u64,
+    next_log_ns: u64,
 }
 
 impl FullNodes {
@@ -59,15 +59,15 @@ impl FullNodes {
         }
         let map = client.within(ANSWER_TIMEOUT).driver().refresh_map().await;
         if let Ok(map) = map {
-            cache.mapped = map.nodes.into_iter().map(|it| it.address).collect();
+            cache.map_addresses = map.nodes.into_iter().map(|it| it.address).collect();
         }
-        let mapped = cache.mapped.iter().cloned();
-        let addresses: Vec<String> = mapped
+        let map_addresses = cache.map_addresses.iter().cloned();
+        let addresses: Vec<String> = map_addresses
             .chain(self.endpoints.split(',').map(|it| it.trim().to_owned()))
             .collect();
         // Move the lock guard into the blocking task, which keeps running if this future is dropped. Otherwise each
         // cancelled caller would let the next one start another round of requests.
-        spawn_blocking(move || cache.ask(&addresses))
+        spawn_blocking(move || cache.refresh(&addresses))
             .await
             .unwrap_or_default()
     }
@@ -75,7 +75,7 @@ impl FullNodes {
 
 impl CachedReport {
     /// Asks the nodes at `addresses`, and caches and returns the new report. Blocks.
-    fn ask(&mut self, addresses: &[String]) -> String {
+    fn refresh(&mut self, addresses: &[String]) -> String {
         let nodes = full_nodes(addresses, ANSWER_TIMEOUT).unwrap_or_default();
         let named = nodes.iter().take(NAMED_MAX).map(ToString::to_string);
         let more =
@@ -84,10 +84,10 @@ impl CachedReport {
         self.text = text.unwrap_or_else(|| {
             "no node has said in time that it is full; see `margay health`".to_owned()
         });
-        self.fresh_until_ns = now_ns() + FRESH_NS;
-        if now_ns() >= self.quiet_until_ns {
+        self.fresh_until_ns = now_ns() + REPORT_TTL_NS;
+        if now_ns() >= self.next_log_ns {
             tracing::warn!(full = self.text, "writes are refused for lack of space");
-            self.quiet_until_ns = now_ns() + LOG_INTERVAL_NS;
+            self.next_log_ns = now_ns() + LOG_INTERVAL_NS;
         }
         self.text.clone()
     }

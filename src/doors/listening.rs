@@ -22,14 +22,14 @@ use tokio::time::{sleep, timeout};
 /// * the interval at which a proxy checks whether to shut down,
 /// * the pause after a failed accept,
 /// * the longest time that a new connection waits for a slot.
-pub(crate) const PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const SHORT_WAIT: Duration = Duration::from_millis(100);
 
 /// The minimum time between two warnings about failed accepts.
-const WARNING_PAUSE_NS: u64 = 10_000_000_000;
+const WARNING_INTERVAL_NS: u64 = 10_000_000_000;
 /// A connection counts as idle if it has no call in progress and has started none for this long.
 const IDLE_NS: u64 = 5_000_000_000;
 /// The minimum time between two searches for idle connections.
-const SEARCH_PAUSE_NS: u64 = 1_000_000_000;
+const IDLE_SEARCH_INTERVAL_NS: u64 = 1_000_000_000;
 
 /// Creates a single-threaded Tokio runtime.
 pub(crate) fn new_runtime() -> io::Result<Runtime> {
@@ -39,11 +39,11 @@ pub(crate) fn new_runtime() -> io::Result<Runtime> {
 
 /// Starts a thread with its own Tokio runtime. The thread ends when the returned sender is dropped.
 pub(crate) fn new_thread(name: &str) -> io::Result<(Handle, oneshot::Sender<()>)> {
-    let (runtime, (running, ended)) = (new_runtime()?, oneshot::channel());
+    let (runtime, (keep_alive, stop_signal)) = (new_runtime()?, oneshot::channel());
     let handle = runtime.handle().clone();
     let builder = thread::Builder::new().name(name.to_owned());
-    builder.spawn(move || runtime.block_on(ended))?;
-    Ok((handle, running))
+    builder.spawn(move || runtime.block_on(stop_signal))?;
+    Ok((handle, keep_alive))
 }
 
 /// Tracks whether a connection is in use.
@@ -92,11 +92,11 @@ pub(crate) struct ConnectionSlots {
     /// Each silent connection subscribes to this channel. A send closes all silent connections.
     silent: watch::Sender<()>,
     /// A notification closes the oldest silent connection.
-    crowded: Notify,
+    evict_silent: Notify,
     /// A notification wakes the connections that wait in `await_eviction`. The idle ones then close.
-    search: Notify,
-    /// The time at which `search` was last notified.
-    searched_ns: AtomicU64,
+    evict_idle: Notify,
+    /// The time at which `evict_idle` was last notified.
+    last_idle_search_ns: AtomicU64,
     disconnects: Disconnects,
 }
 
@@ -106,15 +106,15 @@ impl ConnectionSlots {
             count,
             free: Arc::new(Semaphore::new(count)),
             silent: watch::Sender::new(()),
-            crowded: Notify::new(),
-            search: Notify::new(),
-            searched_ns: AtomicU64::new(0),
+            evict_silent: Notify::new(),
+            evict_idle: Notify::new(),
+            last_idle_search_ns: AtomicU64::new(0),
             disconnects: Disconnects::default(),
         })
     }
 
     /// Returns the name, the description and the value of each connection metric.
-    pub(crate) fn counts(&self) -> [(&'static str, &'static str, usize); 2] {
+    pub(crate) fn metrics(&self) -> [(&'static str, &'static str, usize); 2] {
         [
             (
                 "connections",
@@ -146,15 +146,15 @@ impl ConnectionSlots {
     /// Completes when the connection that `activity` tracks should close, because it is idle and a new connection needs
     /// a slot.
     pub(crate) async fn await_eviction(&self, activity: &Activity) {
-        self.search.notified().await;
+        self.evict_idle.notified().await;
         while !activity.is_idle() {
-            self.search.notified().await;
+            self.evict_idle.notified().await;
         }
     }
 
     /// Takes a slot for a new connection, and evicts unused connections if necessary. Returns `None` if no slot becomes
     /// free in time.
-    async fn take(&self) -> Option<OwnedSemaphorePermit> {
+    async fn acquire(&self) -> Option<OwnedSemaphorePermit> {
         if let Ok(slot) = Arc::clone(&self.free).try_acquire_owned() {
             return Some(slot);
         }
@@ -162,14 +162,14 @@ impl ConnectionSlots {
         // connections would still count as silent.
         yield_now().await;
         if self.silent.receiver_count() > 0 {
-            self.crowded.notify_one();
-        } else if now_ns() - self.searched_ns.load(Relaxed) > SEARCH_PAUSE_NS {
-            self.searched_ns.store(now_ns(), Relaxed);
-            self.search.notify_waiters();
+            self.evict_silent.notify_one();
+        } else if now_ns() - self.last_idle_search_ns.load(Relaxed) > IDLE_SEARCH_INTERVAL_NS {
+            self.last_idle_search_ns.store(now_ns(), Relaxed);
+            self.evict_idle.notify_waiters();
         } else {
             return Arc::clone(&self.free).try_acquire_owned().ok();
         }
-        timeout(PAUSE, Arc::clone(&self.free).acquire_owned())
+        timeout(SHORT_WAIT, Arc::clone(&self.free).acquire_owned())
             .await
             .ok()?
             .ok()
@@ -183,17 +183,17 @@ impl ConnectionSlots {
         client: SocketAddr,
         first_byte_timeout: Duration,
     ) -> bool {
-        let (mut silent, mut first) = (self.silent.subscribe(), [0]);
+        let (mut silent, mut first_byte) = (self.silent.subscribe(), [0]);
         let (cause, reason) = tokio::select! {
             biased;
-            heard = timeout(first_byte_timeout, socket.peek(&mut first)) => match heard {
-                Ok(heard) => return matches!(heard, Ok(1)),
+            peeked = timeout(first_byte_timeout, socket.peek(&mut first_byte)) => match peeked {
+                Ok(peeked) => return matches!(peeked, Ok(1)),
                 Err(_) => ("timeout", "it has sent nothing"),
             },
-            () = self.crowded.notified() => ("displaced", "it has sent nothing, and another needs its place"),
+            () = self.evict_silent.notified() => ("displaced", "it has sent nothing, and another needs its place"),
             _ = silent.changed() => return false,
         };
-        self.disconnects.note(client, cause, reason);
+        self.disconnects.record(client, cause, reason);
         false
     }
 }
@@ -211,20 +211,20 @@ pub(crate) async fn accept<F: Future<Output: Send> + Send + 'static>(
         let (socket, client) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                if warned_ns.is_none_or(|it| now_ns() - it > WARNING_PAUSE_NS) {
+                if warned_ns.is_none_or(|it| now_ns() - it > WARNING_INTERVAL_NS) {
                     warned_ns = Some(now_ns());
                     tracing::warn!("cannot take a connection: {error}");
                 }
-                sleep(PAUSE).await;
+                sleep(SHORT_WAIT).await;
                 continue;
             }
         };
-        let Some(slot) = slots.take().await else {
+        let Some(slot) = slots.acquire().await else {
             let reason = format!(
                 "all {} places are taken; see --memory-budget and ulimit -n",
                 slots.count
             );
-            slots.disconnects.note(client, "full", reason);
+            slots.disconnects.record(client, "full", reason);
             continue;
         };
         let _ = socket.set_nodelay(true);

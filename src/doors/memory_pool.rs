@@ -31,7 +31,7 @@ struct Shared {
     bytes_max: usize,
     used_bytes: AtomicUsize,
     /// Notified when a reservation cannot grow because the pool is exhausted.
-    refused: Notify,
+    exhausted: Notify,
 }
 
 impl MemoryPool {
@@ -39,24 +39,24 @@ impl MemoryPool {
         Self(Arc::new(Shared {
             bytes_max,
             used_bytes: AtomicUsize::new(0),
-            refused: Notify::new(),
+            exhausted: Notify::new(),
         }))
     }
 
     /// Waits until a reservation fails to grow because the pool is exhausted.
     #[cfg(feature = "etcd")]
     pub(crate) async fn await_contention(&self) {
-        self.0.refused.notified().await;
+        self.0.exhausted.notified().await;
     }
 
     /// Returns an empty reservation whose bytes count once.
     pub(crate) fn reserve(&self) -> Reservation {
-        self.reserve_copies(1)
+        self.reserve_with_copies(1)
     }
 
     /// Returns an empty reservation whose bytes count `copies` times. A message can be in memory in several forms at
     /// once: as received, decoded, and encoded again.
-    pub(crate) fn reserve_copies(&self, copies: usize) -> Reservation {
+    pub(crate) fn reserve_with_copies(&self, copies: usize) -> Reservation {
         Reservation {
             pool: self.clone(),
             bytes: 0,
@@ -64,7 +64,7 @@ impl MemoryPool {
         }
     }
 
-    /// Returns whether the pool is over its limit, which `Reservation::force` can cause.
+    /// Returns whether the pool is over its limit, which `Reservation::force_resize` can cause.
     pub(crate) fn is_overdrawn(&self) -> bool {
         self.used_bytes() > self.0.bytes_max
     }
@@ -95,21 +95,22 @@ impl Reservation {
 
     /// Sets the size of the reservation. Shrinking always succeeds. On failure, the size is unchanged.
     pub(crate) fn resize(&mut self, bytes: usize) -> Result<(), ReserveError> {
-        let (shared, had, needs) = (&self.pool.0, self.cost(self.bytes), self.cost(bytes));
-        if needs <= had {
-            self.force(bytes);
+        let (shared, old_cost, new_cost) = (&self.pool.0, self.cost(self.bytes), self.cost(bytes));
+        if new_cost <= old_cost {
+            self.force_resize(bytes);
             return Ok(());
         }
-        if bytes > RESERVATION_BYTES_MAX || needs > shared.bytes_max {
+        if bytes > RESERVATION_BYTES_MAX || new_cost > shared.bytes_max {
             return Err(ReserveError::TooLarge);
         }
-        let next = |used: usize| Some(used - had + needs).filter(|it| *it <= shared.bytes_max);
+        let update =
+            |used: usize| Some(used - old_cost + new_cost).filter(|it| *it <= shared.bytes_max);
         if shared
             .used_bytes
-            .fetch_update(Relaxed, Relaxed, next)
+            .fetch_update(Relaxed, Relaxed, update)
             .is_err()
         {
-            shared.refused.notify_waiters();
+            shared.exhausted.notify_waiters();
             return Err(ReserveError::Exhausted);
         }
         self.bytes = bytes;
@@ -122,13 +123,13 @@ impl Reservation {
 
     /// Sets the size of the reservation, even if the pool then exceeds its limit. Use it for memory that is already
     /// allocated.
-    pub(crate) fn force(&mut self, bytes: usize) {
-        let (had, needs) = (self.cost(self.bytes), self.cost(bytes));
-        if had != needs {
+    pub(crate) fn force_resize(&mut self, bytes: usize) {
+        let (old_cost, new_cost) = (self.cost(self.bytes), self.cost(bytes));
+        if old_cost != new_cost {
             self.pool
                 .0
                 .used_bytes
-                .fetch_add(needs.wrapping_sub(had), Relaxed);
+                .fetch_add(new_cost.wrapping_sub(old_cost), Relaxed);
         }
         self.bytes = bytes;
     }
@@ -143,7 +144,7 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.force(0);
+        self.force_resize(0);
     }
 }
 
@@ -152,17 +153,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_room_refuses_only_what_is_large() {
+    fn a_full_pool_refuses_only_large_reservations() {
         let pool = MemoryPool::new(4 * RESERVATION_BYTES_MAX);
         assert_eq!(
             pool.reserve().grow(RESERVATION_BYTES_MAX + 1),
             Err(ReserveError::TooLarge)
         );
         assert_eq!(
-            pool.reserve_copies(5).grow(RESERVATION_BYTES_MAX),
+            pool.reserve_with_copies(5).grow(RESERVATION_BYTES_MAX),
             Err(ReserveError::TooLarge)
         );
-        let mut large = [(); 2].map(|()| pool.reserve_copies(2));
+        let mut large = [(); 2].map(|()| pool.reserve_with_copies(2));
         for reserve in &mut large {
             reserve.grow(RESERVATION_BYTES_MAX).unwrap();
         }

@@ -23,9 +23,9 @@ pub(crate) async fn answer_if_plain(
     socket: TcpStream,
     probe: impl Fn(&Uri) -> Option<StatusCode>,
 ) -> Option<TcpStream> {
-    let mut first = [0];
-    socket.peek(&mut first).await.ok()?;
-    if margay_tls::begins_handshake(&first) {
+    let mut first_byte = [0];
+    socket.peek(&mut first_byte).await.ok()?;
+    if margay_tls::begins_handshake(&first_byte) {
         return Some(socket);
     }
     let service = service_fn(move |request: Request<Incoming>| {
@@ -33,11 +33,11 @@ pub(crate) async fn answer_if_plain(
         *response.status_mut() = probe(request.uri()).unwrap_or(StatusCode::BAD_REQUEST);
         ready(Ok::<_, Infallible>(response))
     });
-    let served = http1::Builder::new()
+    let connection = http1::Builder::new()
         .keep_alive(false)
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(socket), service);
     // Errors are caused by the client, and can be ignored.
-    let _ = timeout(HANDSHAKE_TIMEOUT, Box::pin(served)).await;
+    let _ = timeout(HANDSHAKE_TIMEOUT, Box::pin(connection)).await;
     None
 }

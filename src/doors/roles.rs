@@ -26,7 +26,7 @@ const FAILURES_PER_WARNING: u64 = 30;
 /// The cluster map (the list of nodes) is fetched once in this many polls, and on each new connection.
 const POLLS_PER_MAP_REFRESH: usize = 23;
 /// The minimum time between two log lines about denied access.
-const DENIALS_PAUSE_NS: u64 = 1_000_000_000;
+const DENIAL_LOG_INTERVAL_NS: u64 = 1_000_000_000;
 
 /// A copy of the roles that a cluster grants to its principals. A background thread keeps the copy up to date.
 #[derive(Debug)]
@@ -62,12 +62,12 @@ struct GrantPoller {
     /// The configured node addresses.
     endpoints: Vec<String>,
     /// The node addresses from the latest cluster map.
-    members: Vec<String>,
+    member_addresses: Vec<String>,
     /// The nodes that answered their latest poll, by address. Each value is the connection to the node, and the
     /// administrators that the node reported.
     connections: BTreeMap<String, (Line, Vec<String>)>,
     /// The number of polls so far, which selects the next node.
-    turn: usize,
+    poll_count: usize,
 }
 
 impl Roles {
@@ -78,34 +78,34 @@ impl Roles {
     pub fn follow(endpoints: Vec<String>, timeout: Duration) -> Result<Arc<Self>, OperatorError> {
         let deadline = Deadline::after(timeout);
         let map = ask_cluster(&endpoints, &MapRequest, deadline)?;
-        let first = ask_cluster(&endpoints, &CallersRequest::default(), deadline)?;
+        let initial = ask_cluster(&endpoints, &CallersRequest::default(), deadline)?;
         let grants = Grants {
-            table: first.table.unwrap_or_default(),
+            table: initial.table.unwrap_or_default(),
             recovery_count: 0,
-            administrators: first.administrators,
+            administrators: initial.administrators,
         };
         let roles = Arc::new(Self {
             grants: watch::Sender::new(grants),
             quiet_until_ns: AtomicU64::new(0),
         });
-        let members = map.nodes.into_iter().map(|it| it.address).collect();
-        let nodes = GrantPoller {
+        let member_addresses = map.nodes.into_iter().map(|it| it.address).collect();
+        let poller = GrantPoller {
             cluster: map.cluster,
-            members,
+            member_addresses,
             endpoints,
             connections: BTreeMap::new(),
-            turn: 0,
+            poll_count: 0,
         };
-        let own = Arc::downgrade(&roles);
+        let weak_roles = Arc::downgrade(&roles);
         let started = thread::Builder::new()
             .name("roles".to_owned())
-            .spawn(move || nodes.poll(&own));
+            .spawn(move || poller.run(&weak_roles));
         started.expect("a process that starts can have a thread");
         Ok(roles)
     }
 
     /// Returns the principal for a caller whose certificate has this name.
-    pub(crate) fn of(self: &Arc<Self>, name: Option<String>) -> Arc<Principal> {
+    pub(crate) fn principal(self: &Arc<Self>, name: Option<String>) -> Arc<Principal> {
         Arc::new(Principal {
             name: name.unwrap_or_default(),
             roles: Arc::clone(self),
@@ -115,9 +115,9 @@ impl Roles {
 
 impl GrantPoller {
     /// Polls the nodes until `roles` is dropped.
-    fn poll(mut self, roles: &Weak<Roles>) {
+    fn run(mut self, roles: &Weak<Roles>) {
         let mut failed_count = 0;
-        while let Some(asked) = roles.upgrade().map(|it| self.ask_next(&it.grants)) {
+        while let Some(asked) = roles.upgrade().map(|it| self.poll_next_node(&it.grants)) {
             failed_count = if asked.is_ok() { 0 } else { failed_count + 1 };
             if let Some(error) = asked
                 .err()
@@ -132,17 +132,18 @@ impl GrantPoller {
     }
 
     /// Polls the next node, and updates `grants` from its response.
-    fn ask_next(&mut self, grants: &watch::Sender<Grants>) -> Result<(), OperatorError> {
+    fn poll_next_node(&mut self, grants: &watch::Sender<Grants>) -> Result<(), OperatorError> {
         let deadline = Deadline::after(POLL_TIMEOUT);
-        let (mut line, mut asked) = (self.next_connection(deadline)?, CallersRequest::default());
-        let before = {
+        let (mut connection, mut asked) =
+            (self.next_connection(deadline)?, CallersRequest::default());
+        let previous = {
             let grants = grants.borrow();
             (grants.recovery_count, grants.table.revision)
         };
-        asked.known = Some(before.1);
-        let response = line.ask(&asked, deadline)?;
+        asked.known = Some(previous.1);
+        let response = connection.ask(&asked, deadline)?;
         if let Some(table) = response.table {
-            let recovery_count = line
+            let recovery_count = connection
                 .ask(&KnownNodesRequest, deadline)?
                 .table
                 .revision
@@ -151,7 +152,7 @@ impl GrantPoller {
                 .len();
             // Ignore older grants. They come from a node that lags behind, or from a node that was left out of a forced
             // recovery.
-            if (recovery_count, table.revision) > before {
+            if (recovery_count, table.revision) > previous {
                 grants.send_modify(|it| (it.recovery_count, it.table) = (recovery_count, table));
             }
         }
@@ -159,38 +160,48 @@ impl GrantPoller {
         administrators.retain(|name| {
             self.connections
                 .values()
-                .all(|(_, named)| named.contains(name))
+                .all(|(_, reported)| reported.contains(name))
         });
         grants.send_if_modified(|it| {
             std::mem::replace(&mut it.administrators, administrators) != it.administrators
         });
-        self.connections
-            .insert(line.address().to_owned(), (line, response.administrators));
+        self.connections.insert(
+            connection.address().to_owned(),
+            (connection, response.administrators),
+        );
         Ok(())
     }
 
-    /// Returns a connection to the next node, and refreshes `members` if that is due. The connection is taken out of
-    /// `connections`, and the caller puts it back if the poll succeeds.
+    /// Returns a connection to the next node, and refreshes `member_addresses` if that is due. The connection is taken
+    /// out of `connections`, and the caller puts it back if the poll succeeds.
     fn next_connection(&mut self, deadline: Deadline) -> Result<Line, OperatorError> {
-        let all: BTreeSet<&String> = self.endpoints.iter().chain(&self.members).collect();
-        self.connections.retain(|address, _| all.contains(address));
-        self.turn += 1;
-        let address = all
+        let addresses: BTreeSet<&String> = self
+            .endpoints
             .iter()
-            .nth(self.turn % all.len())
+            .chain(&self.member_addresses)
+            .collect();
+        self.connections
+            .retain(|address, _| addresses.contains(address));
+        self.poll_count += 1;
+        let address = addresses
+            .iter()
+            .nth(self.poll_count % addresses.len())
             .map(|it| (*it).clone())
             .expect("an endpoint has answered");
-        let known = self.connections.remove(&address).map(|(line, _)| line);
-        let needs_map = known.is_none() || self.turn.is_multiple_of(POLLS_PER_MAP_REFRESH);
-        let mut line = known.unwrap_or_else(|| Line::to(address.clone()));
+        let existing = self
+            .connections
+            .remove(&address)
+            .map(|(connection, _)| connection);
+        let needs_map = existing.is_none() || self.poll_count.is_multiple_of(POLLS_PER_MAP_REFRESH);
+        let mut connection = existing.unwrap_or_else(|| Line::to(address.clone()));
         if needs_map {
-            let map = line.ask(&MapRequest, deadline)?;
+            let map = connection.ask(&MapRequest, deadline)?;
             if map.cluster != self.cluster {
                 return Err(OperatorError::OtherCluster { address });
             }
-            self.members = map.nodes.into_iter().map(|it| it.address).collect();
+            self.member_addresses = map.nodes.into_iter().map(|it| it.address).collect();
         }
-        Ok(line)
+        Ok(connection)
     }
 }
 
@@ -207,14 +218,14 @@ impl Principal {
     }
 
     fn role_in(&self, keyspace: &str) -> Option<Role> {
-        self.role_by(&self.roles.grants.borrow(), keyspace)
+        self.role_according_to(&self.roles.grants.borrow(), keyspace)
     }
 
     /// Returns the principal's role in the keyspace, according to the given grants.
-    fn role_by(&self, callers: &Grants, keyspace: &str) -> Option<Role> {
-        match callers.administrators.contains(&self.name) {
+    fn role_according_to(&self, current_grants: &Grants, keyspace: &str) -> Option<Role> {
+        match current_grants.administrators.contains(&self.name) {
             true => Some(Role::Admin),
-            false => callers.table.role_in(&self.name, keyspace),
+            false => current_grants.table.role_in(&self.name, keyspace),
         }
     }
 
@@ -237,27 +248,27 @@ impl Principal {
         if now_ns() >= self.roles.quiet_until_ns.load(Relaxed) {
             self.roles
                 .quiet_until_ns
-                .store(now_ns() + DENIALS_PAUSE_NS, Relaxed);
+                .store(now_ns() + DENIAL_LOG_INTERVAL_NS, Relaxed);
             tracing::warn!(code = "M277", "access is denied: {text}");
         }
         Err(text)
     }
 
     /// Completes when the principal no longer has at least `role` in the keyspace.
-    pub(crate) async fn falls_below(&self, role: Role, keyspace: &str) {
+    pub(crate) async fn await_role_below(&self, role: Role, keyspace: &str) {
         let mut grants = self.roles.grants.subscribe();
         let _ = grants
-            .wait_for(|it| self.role_by(it, keyspace) < Some(role))
+            .wait_for(|it| self.role_according_to(it, keyspace) < Some(role))
             .await;
     }
 
     /// Completes when the principal's role in the keyspace is lowered or revoked.
     #[cfg(feature = "etcd")]
-    pub(crate) async fn loses_role(&self, keyspace: &str) {
-        let (mut grants, mut before) = (self.roles.grants.subscribe(), None);
+    pub(crate) async fn await_role_loss(&self, keyspace: &str) {
+        let (mut grants, mut previous) = (self.roles.grants.subscribe(), None);
         let has_lost = |it: &Grants| {
-            let now = self.role_by(it, keyspace);
-            now < std::mem::replace(&mut before, now)
+            let current_role = self.role_according_to(it, keyspace);
+            current_role < std::mem::replace(&mut previous, current_role)
         };
         let _ = grants.wait_for(has_lost).await;
         tracing::info!(

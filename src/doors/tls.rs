@@ -32,9 +32,9 @@ pub(crate) struct VerifiedClient {
 
 /// Returns the name, the description and the value of each certificate metric. The metrics cover the proxy's server
 /// certificates (`for_callers`), and the client certificates with which it connects to the cluster.
-pub(crate) fn counts(for_callers: Option<&Store>) -> Vec<(&'static str, &'static str, usize)> {
-    let own = margay_client::tls::default_store();
-    let stores = || for_callers.into_iter().chain(own.as_deref());
+pub(crate) fn metrics(for_callers: Option<&Store>) -> Vec<(&'static str, &'static str, usize)> {
+    let for_cluster = margay_client::tls::default_store();
+    let stores = || for_callers.into_iter().chain(for_cluster.as_deref());
     let Some(expiry) = stores()
         .map(|it| it.current().first_to_expire().expiry_seconds())
         .min()
@@ -63,12 +63,12 @@ pub(crate) struct Handshakes {
     store: Arc<Store>,
     /// The protocols that are offered through ALPN.
     protocols: &'static [&'static str],
-    takes_tls12: bool,
+    allows_tls12: bool,
     thread: Handle,
-    _running: oneshot::Sender<()>,
+    _keep_alive: oneshot::Sender<()>,
     /// The number of handshakes refused in the current `REFUSAL_LOG_AND_TRUST_CHECK_INTERVAL`, including the refusal
     /// that was logged.
-    refused: Arc<AtomicU64>,
+    refusal_count: Arc<AtomicU64>,
 }
 
 impl Handshakes {
@@ -76,19 +76,19 @@ impl Handshakes {
     pub(crate) fn start(
         store: Option<Arc<Store>>,
         protocols: &'static [&'static str],
-        takes_tls12: bool,
+        allows_tls12: bool,
     ) -> std::io::Result<Option<Arc<Self>>> {
         let Some(store) = store else {
             return Ok(None);
         };
-        let (thread, running) = new_thread("handshakes")?;
+        let (thread, keep_alive) = new_thread("handshakes")?;
         Ok(Some(Arc::new(Self {
             store,
             protocols,
-            takes_tls12,
+            allows_tls12,
             thread,
-            _running: running,
-            refused: Arc::default(),
+            _keep_alive: keep_alive,
+            refusal_count: Arc::default(),
         })))
     }
 
@@ -99,7 +99,7 @@ impl Handshakes {
         socket: TcpStream,
     ) -> Option<(TlsStream<TcpStream>, VerifiedClient)> {
         let (credentials, client) = (self.store.current(), unmapped(socket.peer_addr().ok()?));
-        let server = match self.takes_tls12 {
+        let server = match self.allows_tls12 {
             true => credentials.server_from_tls12(self.protocols),
             false => credentials.server(ClientCertificates::Required, self.protocols),
         };
@@ -114,12 +114,12 @@ impl Handshakes {
         };
         // An error that is not a TLS error only means that the client disconnected, and is not logged.
         let cause = Failure::of(error.get_ref()?.downcast_ref()?, credentials.certificate());
-        if self.refused.fetch_add(1, Ordering::Relaxed) == 0 {
+        if self.refusal_count.fetch_add(1, Ordering::Relaxed) == 0 {
             tracing::warn!(%client, "connection refused: {cause}");
-            let refused = Arc::clone(&self.refused);
+            let refusal_count = Arc::clone(&self.refusal_count);
             self.thread.spawn(async move {
                 sleep(REFUSAL_LOG_AND_TRUST_CHECK_INTERVAL).await;
-                if let count @ 1.. = refused.swap(0, Ordering::Relaxed) - 1 {
+                if let count @ 1.. = refusal_count.swap(0, Ordering::Relaxed) - 1 {
                     tracing::warn!(count, "more connections were refused");
                 }
             });

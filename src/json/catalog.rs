@@ -20,7 +20,7 @@ impl Catalog {
     #[must_use]
     pub fn own<M: Operations>(mut self, name: &'static str) -> Self {
         self.0.retain(|entry| entry.name != name);
-        self.with::<M>(name, true)
+        self.with_entry::<M>(name, true)
     }
 
     /// Adds a built-in machine, which is one that comes with Margay. (`ready` is short for "ready-made".) Does nothing
@@ -29,11 +29,11 @@ impl Catalog {
     pub fn ready<M: Operations>(self, name: &'static str) -> Self {
         match self.0.iter().any(|entry| entry.name == name) {
             true => self,
-            false => self.with::<M>(name, false),
+            false => self.with_entry::<M>(name, false),
         }
     }
 
-    fn with<M: Operations>(mut self, name: &'static str, is_own: bool) -> Self {
+    fn with_entry<M: Operations>(mut self, name: &'static str, is_own: bool) -> Self {
         let describe = Description::of::<M>;
         self.0.push(Entry {
             name,
@@ -74,10 +74,10 @@ impl Catalog {
     /// # Errors
     /// Returns a message for the user if this binary lacks the machine, or if the machine has no description.
     pub fn find(&self, registered: &str, name: Option<&str>) -> Result<Description, String> {
-        let is_it = |it: &Description| it.name() == name;
-        let others = self.0.iter().filter(|_| name.is_some());
-        let found = self.get(registered).filter(is_it);
-        let found = found.or_else(|| others.filter_map(|it| (it.describe)()).find(is_it));
+        let has_name = |it: &Description| it.name() == name;
+        let fallbacks = self.0.iter().filter(|_| name.is_some());
+        let found = self.get(registered).filter(has_name);
+        let found = found.or_else(|| fallbacks.filter_map(|it| (it.describe)()).find(has_name));
         found.ok_or_else(|| {
             if self.names().any(|it| it == registered) && self.get(registered).is_none() {
                 format!("the machine `{registered}` lacks the line `described by margay_json;`")

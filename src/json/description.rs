@@ -23,7 +23,7 @@ pub struct Description {
     event: Type,
     options: Type,
     /// Converts encoded options from the given version of the machine to its newest version.
-    newest_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
+    upgrade_options: fn(u32, &[u8]) -> Option<Vec<u8>>,
     definitions: Definitions,
 }
 
@@ -168,7 +168,7 @@ impl Description {
     /// and returns the first documentation found. Returns an empty string if there is none.
     #[must_use]
     pub fn about<'a>(&'a self, schema: &'a Value) -> &'a str {
-        let referred = |it: &&'a Value| self.definitions.get(schema::referred(it)?);
+        let referred = |it: &&'a Value| self.definitions.get(schema::referenced_name(it)?);
         let mut chain =
             std::iter::successors(Some(schema), referred).take(self.definitions.len() + 1);
         chain
@@ -192,8 +192,8 @@ impl Description {
         of_kind().find(|it| it.name == name).ok_or_else(|| {
             match self.operations.iter().find(|it| it.name == name) {
                 Some(other) => {
-                    let (is, asked) = (other.kind.word(), kind.word());
-                    Mistake::new(format!("`{name}` is a {is}, not a {asked}"))
+                    let (actual, wanted) = (other.kind.word(), kind.word());
+                    Mistake::new(format!("`{name}` is a {actual}, not a {wanted}"))
                 }
                 None => Mistake::unknown(kind.word(), name, of_kind().map(Operation::name)),
             }
@@ -245,7 +245,7 @@ impl Description {
     /// # Errors
     /// Fails if the bytes are not an output of this operation, or if JSON cannot represent the output.
     pub fn output_json(&self, operation: &Operation, bytes: &[u8]) -> Result<String, Mistake> {
-        self.json_of(&operation.output, bytes)
+        self.decode_to_json(&operation.output, bytes)
     }
 
     /// Converts an encoded event to JSON text.
@@ -253,7 +253,7 @@ impl Description {
     /// # Errors
     /// Fails if the bytes are not an event of this machine, or if JSON cannot represent the event.
     pub fn event_json(&self, bytes: &[u8]) -> Result<String, Mistake> {
-        self.json_of(&self.event, bytes)
+        self.decode_to_json(&self.event, bytes)
     }
 
     /// Converts encoded options to JSON. `version` is the version of the machine that encoded them. Empty `bytes` stand
@@ -263,9 +263,9 @@ impl Description {
     /// Fails if `version` is newer than the machine's, if the bytes are not options of that version, or if JSON cannot
     /// represent the options.
     pub fn options_json(&self, version: u32, bytes: &[u8]) -> Result<Value, Mistake> {
-        let bytes = (self.newest_options)(version, bytes);
+        let bytes = (self.upgrade_options)(version, bytes);
         let bytes = bytes.ok_or_else(|| Mistake::new("these are not options of the machine"))?;
-        reading::parse(self.json_of(&self.options, &bytes)?.as_bytes())
+        reading::parse(self.decode_to_json(&self.options, &bytes)?.as_bytes())
     }
 
     /// Encodes JSON options for the newest version of the machine. Fields that `given` omits get their default values.
@@ -273,26 +273,26 @@ impl Description {
     /// # Errors
     /// Fails if `given` does not match the machine's options.
     pub fn encode_options(&self, given: &Value) -> Result<Vec<u8>, Mistake> {
-        let mut whole = self.options_json(self.version, &[])?;
-        self.merge(self.options(), &mut whole, given);
-        self.encode_as(&self.options, &whole)
+        let mut merged = self.options_json(self.version, &[])?;
+        self.merge(self.options(), &mut merged, given);
+        self.encode_as(&self.options, &merged)
     }
 
-    /// Merges `given` into `whole`. Structs are merged field by field, at any depth. All other values are replaced.
-    fn merge(&self, schema: &Value, whole: &mut Value, given: &Value) {
+    /// Merges `given` into `merged`. Structs are merged field by field, at any depth. All other values are replaced.
+    fn merge(&self, schema: &Value, merged: &mut Value, given: &Value) {
         let schema = self.resolve(schema);
-        let schema = schema::optional(schema).map_or(schema, |it| self.resolve(it));
-        match (whole, given, schema.get("properties")) {
-            (Value::Object(whole), Value::Object(given), Some(fields)) => {
+        let schema = schema::option_inner(schema).map_or(schema, |it| self.resolve(it));
+        match (merged, given, schema.get("properties")) {
+            (Value::Object(merged), Value::Object(given), Some(fields)) => {
                 for (name, value) in given {
                     self.merge(
                         &fields[name],
-                        whole.entry(name).or_insert(Value::Null),
+                        merged.entry(name).or_insert(Value::Null),
                         value,
                     );
                 }
             }
-            (whole, given, _) => *whole = given.clone(),
+            (merged, given, _) => *merged = given.clone(),
         }
     }
 
@@ -308,7 +308,7 @@ impl Description {
         (kind.conversion.encode)(&tree)
     }
 
-    fn json_of(&self, kind: &Type, bytes: &[u8]) -> Result<String, Mistake> {
+    fn decode_to_json(&self, kind: &Type, bytes: &[u8]) -> Result<String, Mistake> {
         (kind.conversion.decode)(bytes)?.finish(&self.definitions, &kind.schema)
     }
 }
@@ -333,7 +333,7 @@ impl Builder {
         {
             name += &id.to_string();
         }
-        let (input, output) = (self.type_of(input), self.type_of(output));
+        let (input, output) = (self.build_type(input), self.build_type(output));
         self.operations.push(Operation {
             kind,
             id: OperationId::new(id),
@@ -351,7 +351,7 @@ impl Builder {
     where
         M: Machine<Options: Encode>,
     {
-        let (event, options) = (self.type_of(event), self.type_of(options));
+        let (event, options) = (self.build_type(event), self.build_type(options));
         for it in &mut self.operations {
             it.is_for_readers =
                 it.kind == Kind::Query || M::COMMANDS_FOR_READERS.contains(&it.id.number());
@@ -360,7 +360,7 @@ impl Builder {
         }
         let mut definitions = self.generator.take_definitions(false);
         for definition in definitions.values_mut() {
-            adapt(definition);
+            adapt_recursively(definition);
         }
         Some(Box::new(Description {
             name: M::NAME,
@@ -368,20 +368,20 @@ impl Builder {
             operations: self.operations,
             event,
             options,
-            newest_options: newest_options::<M>,
+            upgrade_options: upgrade_options::<M>,
             definitions,
         }))
     }
 
-    fn type_of(&mut self, conversion: Conversion) -> Type {
+    fn build_type(&mut self, conversion: Conversion) -> Type {
         let mut schema = (conversion.schema)(&mut self.generator).to_value();
-        adapt(&mut schema);
+        adapt_recursively(&mut schema);
         Type { schema, conversion }
     }
 }
 
 /// Applies `schema::adapt` to `schema` and to the schemas nested in it.
-fn adapt(schema: &mut Value) {
+fn adapt_recursively(schema: &mut Value) {
     if let Ok(schema) = <&mut Schema>::try_from(schema) {
         RecursiveTransform(schema::adapt).transform(schema);
     }
@@ -389,7 +389,7 @@ fn adapt(schema: &mut Value) {
 
 /// Converts options that `version` of the machine encoded to the newest version's encoding. Empty `bytes` stand for the
 /// default options. Returns `None` if `version` is too new, or if older options do not decode.
-fn newest_options<M: Machine<Options: Encode>>(version: u32, bytes: &[u8]) -> Option<Vec<u8>> {
+fn upgrade_options<M: Machine<Options: Encode>>(version: u32, bytes: &[u8]) -> Option<Vec<u8>> {
     let options = match bytes {
         _ if version > M::VERSION => return None,
         [] => M::Options::default(),

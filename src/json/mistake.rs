@@ -52,11 +52,11 @@ impl Mistake {
         self.with_path_prefix(format!("[{index}]"))
     }
 
-    fn with_path_prefix(mut self, mut step: String) -> Self {
+    fn with_path_prefix(mut self, mut prefix: String) -> Self {
         if !self.field.is_empty() && !self.field.starts_with('[') {
-            step.push('.');
+            prefix.push('.');
         }
-        self.field.insert_str(0, &step);
+        self.field.insert_str(0, &prefix);
         self
     }
 }

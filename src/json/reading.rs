@@ -2,7 +2,7 @@
 //! The result is a `Tree`, from which serde deserialises the Rust value.
 
 use crate::mistake::{Mistake, abbreviate};
-use crate::schema::{self, BASE64, BYTES, Definitions, SAFE_MAX, has_type, names};
+use crate::schema::{self, BASE64, BYTES_FORMAT, Definitions, SAFE_INTEGER_MAX, has_type, strings};
 use crate::tree::Tree;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -37,48 +37,48 @@ pub(crate) fn read<'a>(
     value: &'a Value,
 ) -> ReadResult<'a> {
     let schema = schema::resolve(definitions, schema);
-    let some = schema::optional(schema);
-    if value.is_null() && (some.is_some() || has_type(schema, "null")) {
+    let non_null = schema::option_inner(schema);
+    if value.is_null() && (non_null.is_some() || has_type(schema, "null")) {
         return Ok(Tree::Null);
     }
-    if let Some(some) = some {
-        return read(definitions, some, value);
+    if let Some(non_null) = non_null {
+        return read(definitions, non_null, value);
     }
-    if schema["format"] == BYTES {
+    if schema["format"] == BYTES_FORMAT {
         return bytes(schema, value);
     }
     if has_type(schema, "integer") {
-        return integer(schema, value);
+        return read_integer(schema, value);
     }
     if schema::is_enum(schema) {
-        return variant(definitions, schema, value);
+        return read_variant(definitions, schema, value);
     }
-    let takes = |name| schema.get("type").is_none() || has_type(schema, name);
+    let allows_type = |name| schema.get("type").is_none() || has_type(schema, name);
     match value {
-        Value::Null if takes("null") => Ok(Tree::Null),
-        Value::Bool(value) if takes("boolean") => Ok(Tree::Bool(*value)),
-        Value::Number(_) if takes("number") => float(schema, value),
-        Value::String(text) if takes("string") => {
+        Value::Null if allows_type("null") => Ok(Tree::Null),
+        Value::Bool(value) if allows_type("boolean") => Ok(Tree::Bool(*value)),
+        Value::Number(_) if allows_type("number") => read_float(schema, value),
+        Value::String(text) if allows_type("string") => {
             let bounds = (&schema["minLength"], &schema["maxLength"]);
             check_count(bounds, "characters", text.chars().count())?;
             Ok(Tree::Text(text))
         }
-        Value::Array(items) if takes("array") => list(definitions, schema, items),
-        Value::Object(fields) if takes("object") => object(definitions, schema, fields),
+        Value::Array(items) if allows_type("array") => read_list(definitions, schema, items),
+        Value::Object(fields) if allows_type("object") => read_object(definitions, schema, fields),
         _ if schema.get("properties").is_some() => {
             let fields = schema["properties"]
                 .as_object()
                 .into_iter()
                 .flat_map(Map::keys);
             let fields = Vec::from_iter(fields.map(String::as_str)).join(", ");
-            Err(expected(&format!("an object {{{fields}}}"), value))
+            Err(mismatch(&format!("an object {{{fields}}}"), value))
         }
         Value::Null
         | Value::Bool(_)
         | Value::Number(_)
         | Value::String(_)
         | Value::Array(_)
-        | Value::Object(_) => Err(expected(
+        | Value::Object(_) => Err(mismatch(
             match schema::types(schema).next().unwrap_or_default() {
                 "boolean" => "true or false",
                 "number" => "a number",
@@ -93,7 +93,7 @@ pub(crate) fn read<'a>(
 }
 
 /// Builds the error "expected `what`, found ...", with a short description of `value`.
-fn expected(what: &str, value: &Value) -> Mistake {
+fn mismatch(what: &str, value: &Value) -> Mistake {
     let found = match value {
         Value::Null | Value::Bool(_) | Value::Number(_) => value.to_string(),
         Value::String(text) => format!("the string {:?}", abbreviate(text)),
@@ -105,12 +105,12 @@ fn expected(what: &str, value: &Value) -> Mistake {
 
 /// Checks that `count` is within a schema's minimum and maximum, either of which may be absent. `unit` names the
 /// counted things in the error.
-fn check_count((least, most): (&Value, &Value), unit: &str, count: usize) -> Result<(), Mistake> {
-    let (least, most) = (least.as_u64(), most.as_u64());
-    let wanted = match (least, most) {
-        (Some(least), _) if Some(least) == most && least != count as u64 => least.to_string(),
-        (Some(least), _) if least > count as u64 => format!("at least {least}"),
-        (_, Some(most)) if most < count as u64 => format!("at most {most}"),
+fn check_count((min, max): (&Value, &Value), unit: &str, count: usize) -> Result<(), Mistake> {
+    let (min, max) = (min.as_u64(), max.as_u64());
+    let wanted = match (min, max) {
+        (Some(min), _) if Some(min) == max && min != count as u64 => min.to_string(),
+        (Some(min), _) if min > count as u64 => format!("at least {min}"),
+        (_, Some(max)) if max < count as u64 => format!("at most {max}"),
         _ => return Ok(()),
     };
     Err(Mistake::new(format!(
@@ -119,17 +119,19 @@ fn check_count((least, most): (&Value, &Value), unit: &str, count: usize) -> Res
 }
 
 /// Reads an integer, which is a JSON number or, if the schema allows it, a string of digits.
-fn integer<'a>(schema: &Value, value: &Value) -> ReadResult<'a> {
-    let (least, most) = schema::range(schema);
+fn read_integer<'a>(schema: &Value, value: &Value) -> ReadResult<'a> {
+    let (min, max) = schema::range(schema);
     let out_of_range = || {
         let value = abbreviate(&value.to_string());
-        Mistake::new(format!("{value} is out of the range {least} to {most}"))
+        Mistake::new(format!("{value} is out of the range {min} to {max}"))
     };
     let number = value.as_f64().filter(|it| it.fract() == 0.0);
     let tree = match (number, value.as_str()) {
         #[expect(clippy::cast_possible_truncation, reason = "it is whole and small")]
-        (Some(number), _) if number.abs() <= SAFE_MAX as f64 => integer_tree(number as i128),
-        (Some(number), _) if (least as f64..=most as f64).contains(&number) => {
+        (Some(number), _) if number.abs() <= SAFE_INTEGER_MAX as f64 => {
+            integer_tree(number as i128)
+        }
+        (Some(number), _) if (min as f64..=max as f64).contains(&number) => {
             let reason = "JavaScript may have rounded a number this large: write it as a string";
             return Err(Mistake::new(reason));
         }
@@ -137,12 +139,12 @@ fn integer<'a>(schema: &Value, value: &Value) -> ReadResult<'a> {
         (_, Some(text)) if has_type(schema, "string") && is_integer(text) => {
             digits(text).ok_or_else(out_of_range)?
         }
-        _ => return Err(expected("a whole number", value)),
+        _ => return Err(mismatch("a whole number", value)),
     };
     let is_in_range = if let Tree::Natural(number) = tree {
-        number <= most && i128::try_from(number).map_or(true, |it| it >= least)
+        number <= max && i128::try_from(number).map_or(true, |it| it >= min)
     } else {
-        matches!(tree, Tree::Negative(number) if number >= least)
+        matches!(tree, Tree::Negative(number) if number >= min)
     };
     is_in_range.then_some(tree).ok_or_else(out_of_range)
 }
@@ -163,15 +165,15 @@ fn integer_tree<'a>(number: i128) -> Tree<'a> {
 }
 
 /// Reads a floating-point number, and checks it against the schema's bounds.
-fn float<'a>(schema: &Value, value: &Value) -> ReadResult<'a> {
-    let widest = match schema["format"] == "float" {
+fn read_float<'a>(schema: &Value, value: &Value) -> ReadResult<'a> {
+    let type_max = match schema["format"] == "float" {
         true => f32::MAX.into(),
         false => f64::MAX,
     };
-    let least = schema["minimum"].as_f64().unwrap_or(-widest);
-    let most = schema["maximum"].as_f64().unwrap_or(widest);
-    let number = value.as_f64().filter(|it| (least..=most).contains(it));
-    let reason = || format!("{value} is out of the range {least:?} to {most:?}");
+    let min = schema["minimum"].as_f64().unwrap_or(-type_max);
+    let max = schema["maximum"].as_f64().unwrap_or(type_max);
+    let number = value.as_f64().filter(|it| (min..=max).contains(it));
+    let reason = || format!("{value} is out of the range {min:?} to {max:?}");
     number
         .map(Tree::Float)
         .ok_or_else(|| Mistake::new(reason()))
@@ -179,15 +181,15 @@ fn float<'a>(schema: &Value, value: &Value) -> ReadResult<'a> {
 
 /// Reads a byte string, which is either a JSON string or `{"base64": ".."}`.
 pub(crate) fn bytes<'a>(schema: &Value, value: &'a Value) -> ReadResult<'a> {
-    let only = value.as_object().filter(|fields| fields.len() == 1);
-    let encoded = only.and_then(|fields| fields.get(BASE64)?.as_str());
+    let single_field = value.as_object().filter(|fields| fields.len() == 1);
+    let encoded = single_field.and_then(|fields| fields.get(BASE64)?.as_str());
     let bytes: std::borrow::Cow<'a, [u8]> = match (value.as_str(), encoded) {
         (Some(text), _) => text.as_bytes().into(),
         (_, Some(encoded)) => BASE64_STANDARD
             .decode(encoded)
             .map_err(|error| Mistake::new(error).in_field(BASE64))?
             .into(),
-        _ => return Err(expected(r#"bytes: a string, or {"base64": ".."}"#, value)),
+        _ => return Err(mismatch(r#"bytes: a string, or {"base64": ".."}"#, value)),
     };
     let bounds = (&schema["x-minBytes"], &schema["x-maxBytes"]);
     check_count(bounds, "bytes", bytes.len())?;
@@ -195,16 +197,16 @@ pub(crate) fn bytes<'a>(schema: &Value, value: &'a Value) -> ReadResult<'a> {
 }
 
 /// Reads a variant of an enum: `"Name"` if it has no data, and `{"Name": data}` otherwise.
-fn variant<'a>(definitions: &Definitions, schema: &Value, value: &'a Value) -> ReadResult<'a> {
+fn read_variant<'a>(definitions: &Definitions, schema: &Value, value: &'a Value) -> ReadResult<'a> {
     let variants = schema::variants(schema);
     let names = || variants.iter().map(|(name, _)| *name);
-    let only = value.as_object().filter(|fields| fields.len() == 1);
-    let (name, data) = match (value.as_str(), only.and_then(|it| it.iter().next())) {
+    let single_field = value.as_object().filter(|fields| fields.len() == 1);
+    let (name, data) = match (value.as_str(), single_field.and_then(|it| it.iter().next())) {
         (Some(name), _) => (name, None),
         (_, Some((name, data))) => (name.as_str(), Some(data)),
         _ => {
             let names = Vec::from_iter(names()).join(", ");
-            return Err(expected(&format!("one of the variants {names}"), value));
+            return Err(mismatch(&format!("one of the variants {names}"), value));
         }
     };
     let Some((_, inner)) = variants.iter().find(|(known, _)| *known == name) else {
@@ -216,13 +218,13 @@ fn variant<'a>(definitions: &Definitions, schema: &Value, value: &'a Value) -> R
             let data = read(definitions, inner, data).map_err(|it| it.in_field(name))?;
             Ok(Tree::Pairs(vec![(Tree::Text(name), data)]))
         }
-        (None, Some(_)) => Err(expected(&format!("the string {name:?}"), value)),
-        (Some(_), None) => Err(expected(&format!("{{{name:?}: ..}}"), value)),
+        (None, Some(_)) => Err(mismatch(&format!("the string {name:?}"), value)),
+        (Some(_), None) => Err(mismatch(&format!("{{{name:?}: ..}}"), value)),
     }
 }
 
 /// Reads a list or a tuple.
-fn list<'a>(definitions: &Definitions, schema: &Value, items: &'a [Value]) -> ReadResult<'a> {
+fn read_list<'a>(definitions: &Definitions, schema: &Value, items: &'a [Value]) -> ReadResult<'a> {
     let bounds = (&schema["minItems"], &schema["maxItems"]);
     check_count(bounds, "items", items.len())?;
     let read = |(index, item)| {
@@ -233,14 +235,14 @@ fn list<'a>(definitions: &Definitions, schema: &Value, items: &'a [Value]) -> Re
 }
 
 /// Reads a struct or a map. Fails on an unknown field, and on a missing required field.
-fn object<'a>(
+fn read_object<'a>(
     definitions: &Definitions,
     schema: &Value,
     fields: &'a Map<String, Value>,
 ) -> ReadResult<'a> {
     let known = &schema["properties"];
-    let pair = |name: &'a str, value: &'a Value| {
-        let Some(inner) = known.get(name).or_else(|| schema::values(schema)) else {
+    let read_field = |name: &'a str, value: &'a Value| {
+        let Some(inner) = known.get(name).or_else(|| schema::map_value_schema(schema)) else {
             let known = known.as_object().into_iter().flat_map(Map::keys);
             return Err(Mistake::unknown("field", name, known.map(String::as_str)));
         };
@@ -256,9 +258,9 @@ fn object<'a>(
     };
     let pairs = fields
         .iter()
-        .map(|(name, value)| pair(name, value).map_err(|it| it.in_field(name)))
+        .map(|(name, value)| read_field(name, value).map_err(|it| it.in_field(name)))
         .collect::<Result<_, _>>()?;
-    match names(&schema["required"]).find(|name| !fields.contains_key(*name)) {
+    match strings(&schema["required"]).find(|name| !fields.contains_key(*name)) {
         Some(name) => Err(Mistake::new("this field is missing").in_field(name)),
         None => Ok(Tree::Pairs(pairs)),
     }

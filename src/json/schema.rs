@@ -13,10 +13,10 @@ use schemars::Schema;
 use serde_json::{Map, Value, json};
 
 /// The greatest integer that a double can distinguish from its neighbours (JavaScript's `Number.MAX_SAFE_INTEGER`).
-pub(crate) const SAFE_MAX: i64 = (1 << 53) - 1;
+pub(crate) const SAFE_INTEGER_MAX: i64 = (1 << 53) - 1;
 
 /// The value of `format` in the schema of a byte string.
-pub(crate) const BYTES: &str = "bytes";
+pub(crate) const BYTES_FORMAT: &str = "bytes";
 
 /// The name of the only field in `{"base64": ".."}`, the representation of bytes that are not UTF-8.
 pub(crate) const BASE64: &str = "base64";
@@ -26,17 +26,17 @@ pub(crate) const BASE64: &str = "base64";
 pub(crate) const ROUTING_KEY: &str = "x-routing-key";
 
 /// The prefix of a `$ref`, which is followed by the name of a type.
-pub(crate) const DEFINITIONS: &str = "#/$defs/";
+pub(crate) const REF_PREFIX: &str = "#/$defs/";
 
 /// The schemas of a machine's named types, by name.
 pub(crate) type Definitions = Map<String, Value>;
 
 /// Makes the changes that the module documentation lists to one schema. Does not recurse into nested schemas.
 pub(crate) fn adapt(schema: &mut Schema) {
-    let Some(own) = schema.as_object_mut() else {
+    let Some(keywords) = schema.as_object_mut() else {
         return;
     };
-    let mut value = Value::Object(std::mem::take(own));
+    let mut value = Value::Object(std::mem::take(keywords));
     if has_type(&value, "integer") {
         adapt_integer(&mut value);
     } else if is_byte_list(&value) {
@@ -46,24 +46,24 @@ pub(crate) fn adapt(schema: &mut Schema) {
         value["additionalProperties"] = false.into();
     }
     if let Value::Object(adapted) = value {
-        *own = adapted;
+        *keywords = adapted;
     }
 }
 
 /// Clamps an integer's `minimum` and `maximum` to `±SAFE_MAX`. If either bound ends up at that limit, the schema also
 /// accepts a string of digits, which can express the larger values.
 fn adapt_integer(schema: &mut Value) {
-    let (least, most) = range(schema);
-    let least = i64::try_from(least).map_or(-SAFE_MAX, |it| it.max(-SAFE_MAX));
-    let most = i64::try_from(most).map_or(SAFE_MAX, |it| it.min(SAFE_MAX));
-    (schema["minimum"], schema["maximum"]) = (least.into(), most.into());
-    if least == -SAFE_MAX || most == SAFE_MAX {
+    let (min, max) = range(schema);
+    let min = i64::try_from(min).map_or(-SAFE_INTEGER_MAX, |it| it.max(-SAFE_INTEGER_MAX));
+    let max = i64::try_from(max).map_or(SAFE_INTEGER_MAX, |it| it.min(SAFE_INTEGER_MAX));
+    (schema["minimum"], schema["maximum"]) = (min.into(), max.into());
+    if min == -SAFE_INTEGER_MAX || max == SAFE_INTEGER_MAX {
         let types: Vec<&str> = types(schema).chain(["string"]).collect();
         schema["type"] = json!(types);
-        if schema["default"].as_u64() > Some(SAFE_MAX.cast_unsigned()) {
+        if schema["default"].as_u64() > Some(SAFE_INTEGER_MAX.cast_unsigned()) {
             schema["default"] = schema["default"].to_string().into();
         }
-        schema["pattern"] = json!(if least < 0 { "^-?[0-9]+$" } else { "^[0-9]+$" });
+        schema["pattern"] = json!(if min < 0 { "^-?[0-9]+$" } else { "^[0-9]+$" });
     }
 }
 
@@ -83,7 +83,7 @@ fn bytes(list: &Value) -> Value {
     let types: Vec<&str> = ["string", "object"].into_iter().chain(null).collect();
     let mut bytes = json!({
         "type": types,
-        "format": BYTES,
+        "format": BYTES_FORMAT,
         "properties": {BASE64: {"type": "string", "contentEncoding": "base64"}},
         "required": [BASE64],
         "additionalProperties": false,
@@ -107,16 +107,18 @@ pub(crate) fn range(schema: &Value) -> (i128, u128) {
     let format = schema["format"].as_str().unwrap_or("int64");
     let digits = format.trim_start_matches(char::is_alphabetic);
     let unused_bits = 128 - digits.parse().map_or(64, |bits: u32| bits.clamp(8, 128));
-    let (least, most) = match format.starts_with('u') {
+    let (min, max) = match format.starts_with('u') {
         true => (0, u128::MAX >> unused_bits),
         false => (i128::MIN >> unused_bits, u128::MAX >> unused_bits >> 1),
     };
-    let minimum = schema["minimum"].as_i64().filter(|it| *it != -SAFE_MAX);
+    let minimum = schema["minimum"]
+        .as_i64()
+        .filter(|it| *it != -SAFE_INTEGER_MAX);
     let maximum = schema["maximum"].as_u64();
-    let maximum = maximum.filter(|it| *it != SAFE_MAX.unsigned_abs());
+    let maximum = maximum.filter(|it| *it != SAFE_INTEGER_MAX.unsigned_abs());
     (
-        minimum.map_or(least, |it| least.max(it.into())),
-        maximum.map_or(most, |it| most.min(it.into())),
+        minimum.map_or(min, |it| min.max(it.into())),
+        maximum.map_or(max, |it| max.min(it.into())),
     )
 }
 
@@ -126,14 +128,14 @@ pub(crate) fn items(list: &Value) -> &[Value] {
 }
 
 /// Returns the strings in a JSON array.
-pub(crate) fn names(list: &Value) -> impl Iterator<Item = &str> {
+pub(crate) fn strings(list: &Value) -> impl Iterator<Item = &str> {
     items(list).iter().filter_map(Value::as_str)
 }
 
 /// Returns the names in the schema's `type`, which is either one name or a list of names.
 pub(crate) fn types(schema: &Value) -> impl Iterator<Item = &str> {
     let types = &schema["type"];
-    types.as_str().into_iter().chain(names(types))
+    types.as_str().into_iter().chain(strings(types))
 }
 
 pub(crate) fn has_type(schema: &Value, name: &str) -> bool {
@@ -141,15 +143,15 @@ pub(crate) fn has_type(schema: &Value, name: &str) -> bool {
 }
 
 /// Returns the name of the type that the `$ref` of `schema` refers to, or `None` if it is not a reference.
-pub(crate) fn referred(schema: &Value) -> Option<&str> {
-    schema.get("$ref")?.as_str()?.strip_prefix(DEFINITIONS)
+pub(crate) fn referenced_name(schema: &Value) -> Option<&str> {
+    schema.get("$ref")?.as_str()?.strip_prefix(REF_PREFIX)
 }
 
 /// Follows references until it reaches a schema that is not a reference. The number of steps is limited, so that a
 /// cycle of references cannot loop forever.
 pub(crate) fn resolve<'a>(definitions: &'a Definitions, mut schema: &'a Value) -> &'a Value {
     for _ in 0..definitions.len() {
-        match referred(schema).and_then(|name| definitions.get(name)) {
+        match referenced_name(schema).and_then(|name| definitions.get(name)) {
             Some(next) => schema = next,
             None => break,
         }
@@ -159,7 +161,7 @@ pub(crate) fn resolve<'a>(definitions: &'a Definitions, mut schema: &'a Value) -
 
 /// Returns the schema of `T` if `schema` is `anyOf: [T, null]`, and `None` otherwise. That is one of two ways to
 /// describe an `Option<T>`. The other way lists `null` in the schema's `type`, and is not recognized here.
-pub(crate) fn optional(schema: &Value) -> Option<&Value> {
+pub(crate) fn option_inner(schema: &Value) -> Option<&Value> {
     match items(schema.get("anyOf")?) {
         [some, none] if none["type"] == "null" => Some(some),
         _ => None,
@@ -169,13 +171,13 @@ pub(crate) fn optional(schema: &Value) -> Option<&Value> {
 /// Returns the variants of an enum. Each has its name, and the schema of its data if it has data.
 pub(crate) fn variants(schema: &Value) -> Vec<(&str, Option<&Value>)> {
     let mut variants = Vec::new();
-    for one in items(&schema["oneOf"]).iter().chain([schema]) {
-        let plain = names(&one["enum"]).chain(one["const"].as_str());
-        variants.extend(plain.map(|name| (name, None)));
+    for alternative in items(&schema["oneOf"]).iter().chain([schema]) {
+        let unit_names = strings(&alternative["enum"]).chain(alternative["const"].as_str());
+        variants.extend(unit_names.map(|name| (name, None)));
     }
-    for one in items(&schema["oneOf"]) {
-        let with_data = names(&one["required"]).next();
-        variants.extend(with_data.map(|name| (name, Some(&one["properties"][name]))));
+    for alternative in items(&schema["oneOf"]) {
+        let with_data = strings(&alternative["required"]).next();
+        variants.extend(with_data.map(|name| (name, Some(&alternative["properties"][name]))));
     }
     variants
 }
@@ -192,10 +194,10 @@ pub(crate) fn item(schema: &Value, index: usize) -> &Value {
 }
 
 /// Returns the schema of the values of a map, or `None` if `schema` does not describe a map.
-pub(crate) fn values(schema: &Value) -> Option<&Value> {
-    let by_number = schema["patternProperties"].as_object();
-    let by_number = by_number.and_then(|it| it.values().next());
-    by_number.or(schema
+pub(crate) fn map_value_schema(schema: &Value) -> Option<&Value> {
+    let integer_keyed = schema["patternProperties"].as_object();
+    let integer_keyed = integer_keyed.and_then(|it| it.values().next());
+    integer_keyed.or(schema
         .get("additionalProperties")
         .filter(|it| **it != false))
 }

@@ -4,7 +4,7 @@
 //! `Written::finish` then uses the schema to find the lists that are byte strings, and replaces them.
 
 use crate::mistake::Mistake;
-use crate::schema::{self, BASE64, BYTES, Definitions, SAFE_MAX};
+use crate::schema::{self, BASE64, BYTES_FORMAT, Definitions, SAFE_INTEGER_MAX};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
@@ -38,8 +38,8 @@ pub(crate) fn write(value: &impl Serialize) -> Result<Written, Mistake> {
         is_in_string: false,
         has_list: &mut has_list,
     };
-    let written = value.serialize(&mut Serializer::with_formatter(&mut text, formatter));
-    written.map_err(|error| Mistake::new(format!("it has no JSON form: {error}")))?;
+    let result = value.serialize(&mut Serializer::with_formatter(&mut text, formatter));
+    result.map_err(|error| Mistake::new(format!("it has no JSON form: {error}")))?;
     let text = String::from_utf8(text).map_err(Mistake::new)?;
     Ok(Written { text, has_list })
 }
@@ -68,28 +68,30 @@ impl Written {
 /// lists.
 fn replace_byte_lists(definitions: &Definitions, schema: &Value, value: &mut Value) -> usize {
     let schema = schema::resolve(definitions, schema);
-    if let Some(some) = schema::optional(schema) {
-        return replace_byte_lists(definitions, some, value);
+    if let Some(non_null) = schema::option_inner(schema) {
+        return replace_byte_lists(definitions, non_null, value);
     }
     match value {
-        Value::Array(items) if schema["format"] == BYTES => {
+        Value::Array(items) if schema["format"] == BYTES_FORMAT => {
             let byte = |item: &Value| u8::try_from(item.as_u64()?).ok();
             *value = bytes(&Vec::from_iter(items.iter().filter_map(byte)));
             1
         }
         Value::Array(items) => {
-            let join =
+            let replace_in =
                 |(index, item)| replace_byte_lists(definitions, schema::item(schema, index), item);
-            items.iter_mut().enumerate().map(join).sum()
+            items.iter_mut().enumerate().map(replace_in).sum()
         }
         Value::Object(fields) => {
             let variants = schema::variants(schema);
-            let join = |(name, field): (&String, &mut Value)| {
-                let inner = schema["properties"].get(name).or(schema::values(schema));
+            let replace_in = |(name, field): (&String, &mut Value)| {
+                let inner = schema["properties"]
+                    .get(name)
+                    .or(schema::map_value_schema(schema));
                 let inner = inner.or_else(|| variants.iter().find(|it| it.0 == name)?.1);
                 inner.map_or(0, |inner| replace_byte_lists(definitions, inner, field))
             };
-            fields.iter_mut().map(join).sum()
+            fields.iter_mut().map(replace_in).sum()
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 0,
     }
@@ -105,13 +107,13 @@ fn bytes(bytes: &[u8]) -> Value {
 
 impl JsonFormatter<'_> {
     /// Writes an integer, in quotes if JavaScript could round it. `magnitude` is its absolute value.
-    fn integer<W: Write + ?Sized>(
+    fn write_integer<W: Write + ?Sized>(
         &self,
         out: &mut W,
         number: impl Display,
         magnitude: u128,
     ) -> io::Result<()> {
-        match self.is_in_string || magnitude <= SAFE_MAX.unsigned_abs().into() {
+        match self.is_in_string || magnitude <= SAFE_INTEGER_MAX.unsigned_abs().into() {
             true => write!(out, "{number}"),
             false => write!(out, "\"{number}\""),
         }
@@ -120,19 +122,19 @@ impl JsonFormatter<'_> {
 
 impl Formatter for JsonFormatter<'_> {
     fn write_u64<W: Write + ?Sized>(&mut self, out: &mut W, number: u64) -> io::Result<()> {
-        self.integer(out, number, number.into())
+        self.write_integer(out, number, number.into())
     }
 
     fn write_i64<W: Write + ?Sized>(&mut self, out: &mut W, number: i64) -> io::Result<()> {
-        self.integer(out, number, number.unsigned_abs().into())
+        self.write_integer(out, number, number.unsigned_abs().into())
     }
 
     fn write_u128<W: Write + ?Sized>(&mut self, out: &mut W, number: u128) -> io::Result<()> {
-        self.integer(out, number, number)
+        self.write_integer(out, number, number)
     }
 
     fn write_i128<W: Write + ?Sized>(&mut self, out: &mut W, number: i128) -> io::Result<()> {
-        self.integer(out, number, number.unsigned_abs())
+        self.write_integer(out, number, number.unsigned_abs())
     }
 
     fn write_byte_array<W: Write + ?Sized>(&mut self, out: &mut W, value: &[u8]) -> io::Result<()> {

@@ -147,9 +147,9 @@ impl Machine for Bench {
         match change {
             SessionChange::Opened => self.sessions.push(session, Tally::default()),
             SessionChange::Closed | SessionChange::Expired => {
-                let known = self.sessions.remove(session);
+                let removed = self.sessions.remove(session);
                 assert!(
-                    known.is_some(),
+                    removed.is_some(),
                     "session {session} ends without having begun"
                 );
             }
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_can_prove_what_was_applied() {
+    fn outputs_match_the_count_and_hash_of_the_sent_commands() {
         let mut host = Host::<Bench>::new();
         let (one, other) = (host.open(), host.open());
         let mut hash = 0;
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn state_goes_with_the_session_and_the_total_stays() {
+    fn closing_a_session_drops_its_tally_but_not_the_total() {
         let mut host = Host::<Bench>::new();
         let session = host.open();
         host.call(session, &Append { payload: &[0; 8] });
@@ -314,12 +314,12 @@ mod tests {
     }
 
     #[test]
-    fn the_law_holds() {
+    fn passes_the_standard_machine_checks() {
         testing::check::<Bench>(testing::seeds(100));
     }
 
     #[test]
-    fn no_bytes_make_decoding_panic() {
+    fn decoding_arbitrary_bytes_never_panics() {
         testing::check_decoding::<Bench>(testing::seeds(2_000));
     }
 }

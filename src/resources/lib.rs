@@ -87,7 +87,7 @@ mod tests {
     use alloc::vec::Vec;
 
     #[test]
-    fn the_ready_machines_are_known_by_name() {
+    fn built_in_machines_are_registered_by_name() {
         let registry = ready_machines(Registry::new());
         assert_eq!(registry.names().collect::<Vec<_>>(), READY_NAMES);
         assert_eq!(registry.takes_options("bench", &[]), Ok(true));
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_keeps_its_own_machines_called_like_the_later_ready_ones() {
+    fn user_machines_override_lock_queue_and_kv() {
         for name in ["lock", "queue", "kv"] {
             let later = ready_machines(Registry::new()).machine::<map::Map>(name);
             let earlier = ready_machines(Registry::new().machine::<map::Map>(name));

@@ -36,19 +36,19 @@ pub const SESSION_REQUESTS_MAX: usize = 1_024;
 pub const REQUESTS_MAX: usize = 200_000;
 
 const _: () = assert!(
-    REQUESTS_MAX + REQUESTS_MAX / CLEARED_AT_ONCE <= margay_machine::TIMERS_MAX,
+    REQUESTS_MAX + REQUESTS_MAX / CLEANUP_BATCH_MAX <= margay_machine::TIMERS_MAX,
     "each waiter may have a timer"
 );
 
 /// The kind of timer that ends a waiter's request when its timeout is over.
-const GIVE_UP: u64 = 1;
+const TIMEOUT_TIMER: u64 = 1;
 
 /// The kind of timer that removes the next batch of requests of an ended session.
-const CLEAR: u64 = 2;
+const CLEANUP_TIMER: u64 = 2;
 
 /// The maximum number of requests of an ended session that are removed in one batch. It is small so that many sessions
 /// can end in one log entry.
-const CLEARED_AT_ONCE: usize = 16;
+const CLEANUP_BATCH_MAX: usize = 16;
 
 /// Requests of ended sessions may still be at the front of a lock's queue. One operation skips at most this many of
 /// them. If there are more, the lock stays taken until timers have removed them. Test:
@@ -188,8 +188,8 @@ impl Locks {
         self.owned.contains_key(&(session, ENDED))
     }
 
-    /// Removes the requests of ended sessions from the front of a lock's queue, without waiting for the `CLEAR` timers.
-    /// Returns the fence and the session of the holder after that.
+    /// Removes the requests of ended sessions from the front of a lock's queue, without waiting for the `CLEANUP_TIMER`
+    /// timers. Returns the fence and the session of the holder after that.
     fn remove_ended_holders(
         &mut self,
         name: &SharedBytes,
@@ -207,7 +207,7 @@ impl Locks {
 
     /// Returns the session of the request with this fence, if the request holds its lock. Requests of ended sessions
     /// are first removed from the front of the lock's queue.
-    fn resolve_holder(&mut self, fence: u64, context: &mut Context<Self>) -> Option<u64> {
+    fn session_if_holder(&mut self, fence: u64, context: &mut Context<Self>) -> Option<u64> {
         let name = self.names.get(&fence)?.clone();
         let (held, session) = self.remove_ended_holders(&name, context)?;
         (held == fence).then_some(session)
@@ -219,13 +219,13 @@ impl Locks {
     }
 
     /// Returns the number of locks that a session holds or waits for.
-    fn count_of(&self, session: u64) -> usize {
-        let known = self.counts.get(&session).copied();
-        known.unwrap_or_else(|| self.fences_of(session).count())
+    fn request_count(&self, session: u64) -> usize {
+        let cached = self.counts.get(&session).copied();
+        cached.unwrap_or_else(|| self.fences_of(session).count())
     }
 
     /// Updates the cached number of a session's requests.
-    fn note_count(&mut self, session: u64, count: usize) {
+    fn cache_count(&mut self, session: u64, count: usize) {
         if count >= CACHED_COUNT_MIN {
             self.counts.insert(session, count);
         } else {
@@ -234,8 +234,8 @@ impl Locks {
     }
 
     /// Removes a batch of the requests of an ended session, and sets a timer to remove the rest.
-    fn clear(&mut self, session: u64, context: &mut Context<Self>) {
-        let fences: Vec<u64> = self.fences_of(session).take(CLEARED_AT_ONCE).collect();
+    fn clean_up_session(&mut self, session: u64, context: &mut Context<Self>) {
+        let fences: Vec<u64> = self.fences_of(session).take(CLEANUP_BATCH_MAX).collect();
         for fence in fences {
             self.remove_request(fence, context);
         }
@@ -247,8 +247,8 @@ impl Locks {
             self.owned.insert((session, ENDED), ());
         }
         // This cannot fail: the assertion after `REQUESTS_MAX` ensures that the limit on timers leaves room for the
-        // `CLEAR` timers.
-        let _ = context.schedule((CLEAR, session), Duration::ZERO, None);
+        // `CLEANUP_TIMER` timers.
+        let _ = context.schedule((CLEANUP_TIMER, session), Duration::ZERO, None);
     }
 
     /// Sends the event that grants a lock to its new holder. Since version 2, also records the time of the grant.
@@ -276,11 +276,11 @@ impl Locks {
         self.owned.remove(&(session, fence));
         self.granted_ns.remove(&fence);
         if let Some(&count) = self.counts.get(&session) {
-            self.note_count(session, count - 1);
+            self.cache_count(session, count - 1);
         }
-        context.cancel((GIVE_UP, fence));
+        context.cancel((TIMEOUT_TIMER, fence));
         if let Some(next) = self.holder(&request.0).filter(|(next, _)| *next > fence) {
-            context.cancel((GIVE_UP, next.0));
+            context.cancel((TIMEOUT_TIMER, next.0));
             self.grant(context, &request.0, next);
         }
         Some((request.0, session))
@@ -332,15 +332,15 @@ impl Machine for Locks {
     }
 
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
-        self.clear(session.number(), context);
+        self.clean_up_session(session.number(), context);
     }
 
     fn on_timer(&mut self, (kind, number): TimerKey, context: &mut Context<Self>) {
-        if kind == CLEAR {
-            return self.clear(number, context);
+        if kind == CLEANUP_TIMER {
+            return self.clean_up_session(number, context);
         }
         let fence = number;
-        if self.resolve_holder(fence, context).is_none()
+        if self.session_if_holder(fence, context).is_none()
             && let Some((name, session)) = self.remove_request(fence, context)
         {
             publish_outcome(context, &name, (fence, session), false);
@@ -362,7 +362,7 @@ impl Apply<Acquire<'_>> for Locks {
         }
         let (name, session) = (SharedBytes::from(name.as_bytes()), session_of(&commit));
         let is_taken = self.remove_ended_holders(&name, context).is_some();
-        let count = self.count_of(session);
+        let count = self.request_count(session);
         let is_full = self.names.len() >= REQUESTS_MAX || count >= SESSION_REQUESTS_MAX;
         if is_full || (is_taken && wait == Some(Duration::ZERO)) {
             publish_outcome(context, &name, (fence, session), false);
@@ -375,14 +375,14 @@ impl Apply<Acquire<'_>> for Locks {
         self.queues.insert((name.clone(), fence), session);
         self.names.insert(fence, name.clone());
         self.owned.insert((session, fence), ());
-        self.note_count(session, count + 1);
+        self.cache_count(session, count + 1);
         if !is_taken {
             self.grant(context, &name, (fence, session));
             return Acquired::Granted { fence };
         }
         if let Some(wait) = wait {
             // Scheduling fails for a wait of more than a hundred years. Such a request simply waits without a timeout.
-            let _ = context.schedule((GIVE_UP, fence), wait, None);
+            let _ = context.schedule((TIMEOUT_TIMER, fence), wait, None);
         }
         Acquired::Queued { fence }
     }
@@ -406,7 +406,7 @@ impl Apply<Confirm> for Locks {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Confirm>, context: &mut Context<Self>) -> bool {
-        self.resolve_holder(commit.command.fence, context) == Some(session_of(&commit))
+        self.session_if_holder(commit.command.fence, context) == Some(session_of(&commit))
     }
 }
 
@@ -417,8 +417,9 @@ impl Answer<Holder<'_>> for Locks {
         let name = SharedBytes::from(query.name.as_bytes());
         let queue = self.queues.range((name.clone(), 0)..=(name, u64::MAX));
         let mut queue = (0..).zip(queue);
-        let (_, ((_, fence), _)) = queue
-            .find(|(passed, (_, session))| *passed == SKIPPED_MAX || !self.has_ended(**session))?;
+        let (_, ((_, fence), _)) = queue.find(|(skipped, (_, session))| {
+            *skipped == SKIPPED_MAX || !self.has_ended(**session)
+        })?;
         Some(*fence)
     }
 }

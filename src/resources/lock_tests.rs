@@ -118,7 +118,7 @@ fn no_lock_is_held_by_a_session_that_has_ended() {
     let [ended, next] = [(); 2].map(|()| host.open());
     let ask =
         |host: &mut Host<Locks>, session, name, wait| host.call(session, &Acquire { name, wait });
-    for _ in 0..5 * CLEARED_AT_ONCE {
+    for _ in 0..5 * CLEANUP_BATCH_MAX {
         acquire(&mut host, ended, None);
     }
     for name in ["free", "free", "awaited", "hurried"] {

@@ -49,7 +49,7 @@ const OUTPUT_BYTES: usize = 24;
 
 /// The default size limit of a map, which equals etcd's default quota. The default is not recorded in the log, so
 /// changing this number requires a new version of the machine. Test:
-/// `a_state_at_its_limit_takes_nothing_that_grows_it_and_all_that_does_not`.
+/// `a_full_map_refuses_only_writes_that_grow_it`.
 pub const STATE_BYTES_MAX: u64 = 2 << 30;
 
 /// The options of a map.
@@ -211,7 +211,7 @@ pub struct Map {
     /// the machine on.
     watchers: Option<Watchers>,
     /// The buffers of the last event, which are reused for the next event. They are not part of the replicated state.
-    spare: EventBuffers,
+    event_buffers: EventBuffers,
 }
 
 /// Reusable buffers for an event and the list of its receivers.
@@ -254,24 +254,24 @@ impl Map {
         context: &mut Context<Self>,
     ) -> Result<Option<u64>, Full> {
         let version = context.serial();
-        let known = self.entries.get_mut(Key::of(key));
-        let replaced = known.as_ref().map(|known| known.version);
-        let before = known
+        let existing = self.entries.get_mut(Key::of(key));
+        let replaced = existing.as_ref().map(|existing| existing.version);
+        let old_bytes = existing
             .as_ref()
-            .map_or(0, |known| entry_bytes(key, known.value.borrow()));
-        let after = entry_bytes(key, value);
-        let state_bytes = self.state_bytes - before + after;
+            .map_or(0, |existing| entry_bytes(key, existing.value.borrow()));
+        let new_bytes = entry_bytes(key, value);
+        let state_bytes = self.state_bytes - old_bytes + new_bytes;
         let state_bytes_max = self.limits.state_bytes_max;
-        if after > before && state_bytes > state_bytes_max {
+        if new_bytes > old_bytes && state_bytes > state_bytes_max {
             return Err(Full {
                 state_bytes: self.state_bytes,
                 state_bytes_max,
             });
         }
         self.state_bytes = state_bytes;
-        if let Some(known) = known {
-            known.version = version;
-            known.value.replace(value);
+        if let Some(existing) = existing {
+            existing.version = version;
+            existing.value.replace(value);
         } else {
             let value = value.into();
             self.entries
@@ -283,9 +283,9 @@ impl Map {
 
     /// Removes a key, and returns the version that it had.
     fn remove(&mut self, key: &[u8], context: &mut Context<Self>) -> Option<u64> {
-        let known = self.entries.get(Key::of(key))?;
-        let version = known.version;
-        self.state_bytes -= entry_bytes(key, known.value.borrow());
+        let existing = self.entries.get(Key::of(key))?;
+        let version = existing.version;
+        self.state_bytes -= entry_bytes(key, existing.value.borrow());
         self.entries.take(Key::of(key));
         self.notify_watchers(key, None, context);
         Some(version)
@@ -294,16 +294,16 @@ impl Map {
     /// Returns the watchers, and creates them if needed. Returns `None` before version 3 of the machine, because the
     /// checkpoints of older versions must keep their format.
     fn watchers(&mut self, context: &Context<Self>) -> Option<&mut Watchers> {
-        let first = || Watchers::after(context.serial() - 1);
-        (context.version() >= 3).then(|| self.watchers.get_or_insert_with(first))
+        let create = || Watchers::recording_after(context.serial() - 1);
+        (context.version() >= 3).then(|| self.watchers.get_or_insert_with(create))
     }
 
     /// Removes a batch of the watches of an ended session. If more remain, sets a timer to remove the next batch.
-    fn clear(&mut self, session: u64, context: &mut Context<Self>) {
+    fn remove_watches(&mut self, session: u64, context: &mut Context<Self>) {
         if self
             .watchers
             .as_mut()
-            .is_some_and(|it| it.remove_some(session))
+            .is_some_and(|it| it.remove_batch(session))
         {
             // This cannot fail, because the limit on timers is at least as high as the limit on watches.
             let _ = context.schedule((0, session), Duration::ZERO, None);
@@ -318,19 +318,21 @@ impl Map {
         };
         let version = context.serial();
         if value.is_none() {
-            watchers.note_deleted(key, version, context.version());
+            watchers.record_deletion(key, version, context.version());
         }
-        let (Some(watchers), spare) = (&self.watchers, &mut self.spare) else {
+        let (Some(watchers), event_buffers) = (&self.watchers, &mut self.event_buffers) else {
             return;
         };
-        watchers.of_key(key, &mut spare.sessions);
-        spare.sessions.retain(|session| context.is_open(*session));
-        if spare.sessions.is_empty() {
+        watchers.collect_sessions(key, &mut event_buffers.sessions);
+        event_buffers
+            .sessions
+            .retain(|session| context.is_open(*session));
+        if event_buffers.sessions.is_empty() {
             return;
         }
-        let change = Change::of((key, value), version, &mut spare.put);
+        let change = Change::build((key, value), version, &mut event_buffers.put);
         // This cannot fail: the change fits into an event, and the sessions are open.
-        let _ = context.publish_to(spare.sessions.iter().copied(), &change);
+        let _ = context.publish_to(event_buffers.sessions.iter().copied(), &change);
     }
 }
 
@@ -357,17 +359,17 @@ impl Machine for Map {
     }
 
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
-        self.clear(session.number(), context);
+        self.remove_watches(session.number(), context);
     }
 
     fn on_timer(&mut self, (_, session): TimerKey, context: &mut Context<Self>) {
-        self.clear(session, context);
+        self.remove_watches(session, context);
     }
 
     fn look_ahead(&self, upcoming: &Upcoming<'_, Self>) {
         let keys = upcoming.of::<Put<'_>>().map(|put| Key::of(put.key));
-        for known in self.entries.prefetch(keys) {
-            shared::prefetch::<[u8]>(known.value.borrow());
+        for existing in self.entries.prefetch(keys) {
+            shared::prefetch::<[u8]>(existing.value.borrow());
         }
     }
 
@@ -478,7 +480,7 @@ impl Residual for Map {
             entries: state.entries,
             limits,
             watchers: state.watchers,
-            spare: EventBuffers::default(),
+            event_buffers: EventBuffers::default(),
         }
     }
 }
@@ -605,7 +607,7 @@ mod tests {
 
     #[test]
     fn compare_and_delete_changes_nothing_when_the_version_differs() {
-        let (mut host, session) = limited(TWO);
+        let (mut host, session) = host_with_limit(TWO_ENTRIES_BYTES);
         put(&mut host, session, b"a", b"1").unwrap();
         put(&mut host, session, b"b", b"2").unwrap();
         let mut delete = |key, expected| {
@@ -618,12 +620,15 @@ mod tests {
         assert_eq!(delete(b"a", 2), ComparedDelete::Deleted);
         assert_eq!(delete(b"a", 2), differs(None));
         put(&mut host, session, b"c", b"3").expect("a place is free");
-        assert_eq!(put(&mut host, session, b"d", b"4"), Err(full(TWO)));
+        assert_eq!(
+            put(&mut host, session, b"d", b"4"),
+            Err(full(TWO_ENTRIES_BYTES))
+        );
     }
 
     /// The expected bytes are the encoding of machine version 1: one key, with its version and its value.
     #[test]
-    fn a_state_of_version_1_is_read_and_raised() {
+    fn a_state_of_version_1_is_read_and_upgraded() {
         let mut host = Host::<Map>::of_version(1, &[]);
         let session = host.open();
         put(&mut host, session, b"k", b"v").unwrap();
@@ -638,10 +643,10 @@ mod tests {
     }
 
     /// The size of two entries, each with a one-byte key and a one-byte value.
-    const TWO: u64 = 2 * (ENTRY_OVERHEAD_BYTES + 2);
+    const TWO_ENTRIES_BYTES: u64 = 2 * (ENTRY_OVERHEAD_BYTES + 2);
 
     /// Returns a test host whose map has this size limit, and an open session.
-    fn limited(state_bytes_max: u64) -> (Host<Map>, SessionId) {
+    fn host_with_limit(state_bytes_max: u64) -> (Host<Map>, SessionId) {
         let mut options = Vec::new();
         Limits { state_bytes_max }.encode(&mut options);
         let mut host = Host::with_options(&options);
@@ -661,18 +666,24 @@ mod tests {
     fn full(state_bytes: u64) -> Full {
         Full {
             state_bytes,
-            state_bytes_max: TWO,
+            state_bytes_max: TWO_ENTRIES_BYTES,
         }
     }
 
     #[test]
-    fn a_state_at_its_limit_takes_nothing_that_grows_it_and_all_that_does_not() {
-        let (mut host, session) = limited(TWO);
+    fn a_full_map_refuses_only_writes_that_grow_it() {
+        let (mut host, session) = host_with_limit(TWO_ENTRIES_BYTES);
         put(&mut host, session, b"a", b"1").unwrap();
         put(&mut host, session, b"b", b"").unwrap();
         put(&mut host, session, b"b", b"2").expect("to the limit, and not past it");
-        assert_eq!(put(&mut host, session, b"c", b""), Err(full(TWO)));
-        assert_eq!(put(&mut host, session, b"a", b"11"), Err(full(TWO)));
+        assert_eq!(
+            put(&mut host, session, b"c", b""),
+            Err(full(TWO_ENTRIES_BYTES))
+        );
+        assert_eq!(
+            put(&mut host, session, b"a", b"11"),
+            Err(full(TWO_ENTRIES_BYTES))
+        );
         let found = |host: &Host<Map>, key: &[u8]| {
             host.query(session, &Get { key }, |found| {
                 found.map(|it| it.value.to_vec())
@@ -683,24 +694,33 @@ mod tests {
         put(&mut host, session, b"a", b"3").expect("as long as before");
         put(&mut host, session, b"a", b"").expect("shorter");
         put(&mut host, session, b"b", b"22").expect("there was a byte of room");
-        assert_eq!(put(&mut host, session, b"a", b"1"), Err(full(TWO)));
+        assert_eq!(
+            put(&mut host, session, b"a", b"1"),
+            Err(full(TWO_ENTRIES_BYTES))
+        );
     }
 
     #[test]
     fn a_delete_makes_room() {
-        let (mut host, session) = limited(TWO);
+        let (mut host, session) = host_with_limit(TWO_ENTRIES_BYTES);
         put(&mut host, session, b"a", b"1").unwrap();
         put(&mut host, session, b"b", b"2").unwrap();
         assert_eq!(host.call(session, &Delete { key: b"none" }), None);
-        assert_eq!(put(&mut host, session, b"c", b"3"), Err(full(TWO)));
+        assert_eq!(
+            put(&mut host, session, b"c", b"3"),
+            Err(full(TWO_ENTRIES_BYTES))
+        );
         assert!(host.call(session, &Delete { key: b"a" }).is_some());
         put(&mut host, session, b"c", b"3").expect("a place is free");
-        assert_eq!(put(&mut host, session, b"d", b"4"), Err(full(TWO)));
+        assert_eq!(
+            put(&mut host, session, b"d", b"4"),
+            Err(full(TWO_ENTRIES_BYTES))
+        );
     }
 
     #[test]
     fn compare_and_set_of_a_full_state_says_whether_the_version_differs_first() {
-        let (mut host, session) = limited(TWO);
+        let (mut host, session) = host_with_limit(TWO_ENTRIES_BYTES);
         put(&mut host, session, b"a", b"1").unwrap();
         put(&mut host, session, b"b", b"2").unwrap();
         let set = |expected| CompareAndSet {
@@ -710,23 +730,32 @@ mod tests {
         };
         let differs = Compared::Differs { version: None };
         assert_eq!(host.call(session, &set(Some(1))), differs);
-        assert_eq!(host.call(session, &set(None)), Compared::Full(full(TWO)));
+        assert_eq!(
+            host.call(session, &set(None)),
+            Compared::Full(full(TWO_ENTRIES_BYTES))
+        );
     }
 
     /// A restored map must compute the same size as the original, so that it refuses the same commands and reports the
     /// same size.
     #[test]
-    fn a_restored_map_has_as_much_room_as_the_one_that_ran() {
-        let (mut host, session) = limited(TWO);
+    fn a_restored_map_has_the_same_size_as_the_original() {
+        let (mut host, session) = host_with_limit(TWO_ENTRIES_BYTES);
         put(&mut host, session, b"gone", b"with its value").unwrap();
         host.call(session, &Delete { key: b"gone" });
         put(&mut host, session, b"a", b"longer than it stays").unwrap();
         put(&mut host, session, b"a", b"1").unwrap();
         host.rebuild();
-        assert_eq!(put(&mut host, session, b"b", b"22"), Err(full(TWO / 2)));
+        assert_eq!(
+            put(&mut host, session, b"b", b"22"),
+            Err(full(TWO_ENTRIES_BYTES / 2))
+        );
         put(&mut host, session, b"b", b"2").expect("to the limit");
         host.rebuild();
-        assert_eq!(put(&mut host, session, b"c", b"3"), Err(full(TWO)));
+        assert_eq!(
+            put(&mut host, session, b"c", b"3"),
+            Err(full(TWO_ENTRIES_BYTES))
+        );
     }
 
     #[test]
@@ -740,12 +769,12 @@ mod tests {
     }
 
     #[test]
-    fn the_law_holds() {
+    fn the_machine_passes_the_standard_checks() {
         testing::check::<Map>(testing::seeds(100));
     }
 
     #[test]
-    fn no_bytes_make_decoding_panic() {
+    fn decoding_arbitrary_bytes_never_panics() {
         testing::check_decoding::<Map>(testing::seeds(2_000));
     }
 }

@@ -36,7 +36,7 @@ pub enum Unit {
 }
 
 /// Returns the name, the field and the description of each option of the `queue` machine.
-fn of_queue(limits: &mut queue::Limits) -> [(&'static str, &mut u64, &'static str); 4] {
+fn queue_fields(limits: &mut queue::Limits) -> [(&'static str, &mut u64, &'static str); 4] {
     [
         ("item_bytes_max", &mut limits.item_bytes_max, "largest item"),
         (
@@ -58,7 +58,7 @@ fn of_queue(limits: &mut queue::Limits) -> [(&'static str, &mut u64, &'static st
 }
 
 /// Returns the name, the field and the description of each option of the `kv` machine.
-fn of_kv(limits: &mut kv::Limits) -> [(&'static str, &mut u64, &'static str); 3] {
+fn kv_fields(limits: &mut kv::Limits) -> [(&'static str, &mut u64, &'static str); 3] {
     [
         (
             "bytes_max",
@@ -79,7 +79,7 @@ fn of_kv(limits: &mut kv::Limits) -> [(&'static str, &mut u64, &'static str); 3]
 }
 
 /// Converts an option's name, field and description into a `NamedOption` with the field's current value.
-fn named((name, value, about): (&'static str, &mut u64, &'static str)) -> NamedOption {
+fn to_named_option((name, value, about): (&'static str, &mut u64, &'static str)) -> NamedOption {
     NamedOption {
         name,
         unit: Unit::Bytes,
@@ -112,14 +112,14 @@ pub fn named_options(machine: &str, bytes: &[u8]) -> Option<Vec<NamedOption>> {
                 [] => queue::Limits::default(),
                 bytes => queue::Limits::decode(bytes).ok()?,
             };
-            Some(of_queue(&mut limits).map(named).into())
+            Some(queue_fields(&mut limits).map(to_named_option).into())
         }
         "kv" => {
             let mut limits = match bytes {
                 [] => kv::Limits::default(),
                 bytes => kv::Limits::decode(bytes).ok()?,
             };
-            Some(of_kv(&mut limits).map(named).into())
+            Some(kv_fields(&mut limits).map(to_named_option).into())
         }
         _ => None,
     }
@@ -147,14 +147,14 @@ pub fn options_bytes(machine: &str, options: &[NamedOption]) -> Vec<u8> {
         }
         "queue" => {
             let mut limits = queue::Limits::default();
-            for (name, field, _) in of_queue(&mut limits) {
+            for (name, field, _) in queue_fields(&mut limits) {
                 *field = value(name).unwrap_or(*field);
             }
             limits.encode(&mut bytes);
         }
         "kv" => {
             let mut limits = kv::Limits::default();
-            for (name, field, _) in of_kv(&mut limits) {
+            for (name, field, _) in kv_fields(&mut limits) {
                 *field = value(name).unwrap_or(*field);
             }
             limits.encode(&mut bytes);
@@ -171,7 +171,7 @@ mod tests {
     use margay_machine::Registry;
 
     #[test]
-    fn every_ready_machine_takes_its_options_by_name() {
+    fn every_built_in_machine_takes_its_options_by_name() {
         let registry = ready_machines(Registry::new());
         for machine in registry.names() {
             let mut options = named_options(machine, &[]).expect("it is ready");

@@ -31,19 +31,19 @@ impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)>, P: Fn() -> I, F: Fn
             return serializer.serialize_map(Some(0))?.end();
         }
         let mut map = serializer.serialize_map(Some(self.count))?;
-        let (mut waiting, mut count) = (VecDeque::with_capacity(PREFETCH_DISTANCE), 0);
+        let (mut prefetched, mut count) = (VecDeque::with_capacity(PREFETCH_DISTANCE), 0);
         for (key, value) in (self.pairs)() {
             (self.prefetch)(&key, &value);
-            if waiting.len() == PREFETCH_DISTANCE
-                && let Some((key, value)) = waiting.pop_front()
+            if prefetched.len() == PREFETCH_DISTANCE
+                && let Some((key, value)) = prefetched.pop_front()
             {
                 map.serialize_entry(&key, &value)?;
             }
-            waiting.push_back((key, value));
+            prefetched.push_back((key, value));
             count += 1;
         }
         assert_eq!(count, self.count, "a pair is out of reach");
-        waiting
+        prefetched
             .iter()
             .try_for_each(|(key, value)| map.serialize_entry(key, value))?;
         map.end()

@@ -37,9 +37,9 @@ impl SharedBytes {
     pub(crate) fn replace(&mut self, new: &[u8]) {
         if let Storage::Heap(shared) = &mut self.0
             && shared.len() == new.len()
-            && let Some(own) = Arc::get_mut(shared)
+            && let Some(unshared) = Arc::get_mut(shared)
         {
-            return own.copy_from_slice(new);
+            return unshared.copy_from_slice(new);
         }
         *self = new.into();
     }
@@ -178,7 +178,7 @@ mod tests {
     use alloc::vec::Vec;
 
     #[test]
-    fn a_copy_keeps_its_bytes_when_they_are_replaced() {
+    fn replace_does_not_affect_clones() {
         let mut bytes = SharedBytes::from(&[1; 40][..]);
         let frozen = bytes.clone();
         for new in [&[2; 40][..], &[3; 40], &[4; 41], &[5]] {
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_come_back_and_are_in_order_wherever_they_stand() {
+    fn inline_and_heap_strings_round_trip_and_sort_alike() {
         let all: Vec<u8> = (0..=255).collect();
         let lengths = [
             0,
@@ -206,7 +206,7 @@ mod tests {
                 assert_eq!(shared.cmp(&other.into()), bytes.cmp(other));
             }
         }
-        let is_here = |len| matches!(SharedBytes::from(&all[..len]).0, Storage::Inline { .. });
-        assert!(is_here(INLINE_BYTES_MAX) && !is_here(INLINE_BYTES_MAX + 1));
+        let is_inline = |len| matches!(SharedBytes::from(&all[..len]).0, Storage::Inline { .. });
+        assert!(is_inline(INLINE_BYTES_MAX) && !is_inline(INLINE_BYTES_MAX + 1));
     }
 }

@@ -375,7 +375,7 @@ mutants! {
     /// Noticed by its seed.
     UnansweredNotRepeated = "unanswered-not-repeated",
     /// A client accepts a cluster map that is older than its current one.
-    /// Test: `a_map_that_is_older_is_not_taken`.
+    /// Test: `an_older_map_is_ignored`.
     OlderMapTaken = "older-map-taken",
     /// A session that switches to reading from another replica forgets the highest index that it has seen.
     /// Test: `a_session_that_changes_its_replica_never_reads_an_older_state`.

@@ -3,7 +3,8 @@
 use super::{Client, Keyspace, Queue, Session};
 use crate::error::{ClientError, Conclusion, SubmitError};
 use crate::fake_server::{
-    Add, Behavior, Counter, GROUP, Get, SPREAD, ServerState, TIMEOUT, dead_address, serve_from,
+    Add, Behavior, Counter, GROUP, Get, SPREAD_KEYSPACE, ServerState, TIMEOUT, dead_address,
+    serve_with_state,
 };
 use crate::options::Options;
 use margay_resources::lock::Locks;
@@ -12,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 async fn connected() -> (Client, Arc<Mutex<ServerState>>) {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     // One of the nodes may be down.
     let addresses = format!("{} , {address}", dead_address());
     let client = Client::connect_with(&addresses, Options::default(), TIMEOUT).await;
@@ -53,12 +54,14 @@ async fn names_that_lead_nowhere_are_named() {
     assert_eq!(missing.to_string(), "no keyspace \"misses\"");
     // Without a key, the client could not find what others wrote by key.
     let spread = client
-        .session::<Counter>(SPREAD)
+        .session::<Counter>(SPREAD_KEYSPACE)
         .await
         .expect_err("it has two groups");
     assert_eq!(
         spread.to_string(),
-        format!("keyspace {SPREAD:?} is spread over several groups: use keyspace(..).of(key)")
+        format!(
+            "keyspace {SPREAD_KEYSPACE:?} is spread over several groups: use keyspace(..).of(key)"
+        )
     );
     assert_eq!(spread.conclusion(), Conclusion::Refused);
 }
@@ -127,7 +130,7 @@ async fn each_call_has_the_deadline_of_its_handle() -> Result<(), ClientError> {
 
 #[tokio::test]
 async fn a_command_that_is_too_large_is_refused_here() -> Result<(), ClientError> {
-    let (address, _) = serve_from(ServerState::default());
+    let (address, _) = serve_with_state(ServerState::default());
     let options = Options::builder().command_bytes_max(1).build();
     let options = options.expect("one byte is something");
     let client = Client::connect_with(&address, options, TIMEOUT).await?;

@@ -6,9 +6,9 @@ use super::session::Session;
 use crate::calls::fate::{Delivered, Fate, Reply};
 use crate::calls::request::ExtraAnswer;
 use crate::calls::status::SessionState;
-use crate::clock::left;
+use crate::clock::time_left;
 use crate::drivers::tokio::Call;
-use crate::encoded::{AnyMachine, Until, delivered};
+use crate::encoded::{AnyMachine, Until, with_delivery_status};
 use crate::error::{ClientError, SubmitError};
 use crate::strategy::IdempotencyKey;
 use margay_types::OperationId;
@@ -27,7 +27,7 @@ impl Session<AnyMachine> {
         level: QueryLevel,
     ) -> Result<Reply, ClientError> {
         let own = self.own.as_ref().map(|it| it.session.key());
-        self.query_in(own, operation, level, bytes).await
+        self.query_once(own, operation, level, bytes).await
     }
 
     /// Runs an encoded command under an idempotency key. If the group still remembers an output for `key`, returns that
@@ -49,7 +49,7 @@ impl Session<AnyMachine> {
         operation: OperationId,
         bytes: Vec<u8>,
     ) -> Fate<Delivered<Reply>> {
-        let driver = self.client.driver().with(|it| it.key = Some(key));
+        let driver = self.client.driver().with_strategy(|it| it.key = Some(key));
         // Check the size first. Opening the session reserves the key for this command, even if the command is never
         // sent.
         let bytes_max = driver.command_bytes_max();
@@ -64,13 +64,13 @@ impl Session<AnyMachine> {
         }
         let until_ns = driver.deadline_ns();
         let session = match driver.open_in_turn(self.group).await {
-            Ok(session) => session.within(left(until_ns)),
+            Ok(session) => session.within(time_left(until_ns)),
             Err(error) => return Fate::NotSent(error),
         };
-        let fate = session.fate_in_turn(operation, bytes, ExtraAnswer::Nothing);
-        let mut fate = delivered(fate.await, None);
+        let fate = session.run_in_turn(operation, bytes, ExtraAnswer::Nothing);
+        let mut fate = with_delivery_status(fate.await, None);
         if let Fate::Done(done) = &mut fate {
-            done.is_repeated = session.was_used();
+            done.is_repeated = session.was_already_applied();
         }
         fate
     }
@@ -91,18 +91,18 @@ impl OwnSession<AnyMachine> {
     ) -> impl Future<Output = Fate<Delivered<Reply>>> + Send + use<> {
         let (mut receipt, deadline_ns) = (None, self.client.driver().deadline_ns());
         let mut call = match self.state() {
-            SessionState::Ended(why) => Call::refused(ClientError::Refused(why)),
+            SessionState::Ended(why) => Call::failed(ClientError::Refused(why)),
             SessionState::Open | SessionState::Suspended => {
                 let (session, extra) = (&self.own.session, until.extra_answer(&mut receipt));
                 let posted = session.post_in_turn(deadline_ns, operation, bytes, extra, None);
-                posted.await.unwrap_or_else(Call::refused)
+                posted.await.unwrap_or_else(Call::failed)
             }
         };
         async move {
             loop {
                 let fate = call.next_fate().await;
                 if !matches!(fate, Fate::UnderWay(_)) {
-                    return delivered(fate, receipt);
+                    return with_delivery_status(fate, receipt);
                 }
             }
         }

@@ -26,7 +26,7 @@ impl<M: Machine> OwnSession<M> {
     /// again, for as long as the session is open. Calling it again after any other result panics.
     pub fn submit<C: Command<M>>(&self, command: &C) -> Call<C::Output> {
         match self.state() {
-            SessionState::Ended(why) => Call::refused(ClientError::Refused(why)),
+            SessionState::Ended(why) => Call::failed(ClientError::Refused(why)),
             SessionState::Open | SessionState::Suspended => self.typed().call(command),
         }
     }

@@ -9,7 +9,7 @@
 use super::session::Session;
 use crate::calls::fate::Fate;
 use crate::calls::request::ExtraAnswer;
-use crate::clock::left;
+use crate::clock::time_left;
 use crate::drivers::tokio::{self as driver, typed};
 use crate::error::ClientError;
 use crate::protocol::SessionKey;
@@ -63,7 +63,7 @@ impl<M: Machine> Session<M> {
     pub(super) async fn open_until(&self, until_ns: u64) -> Result<driver::Session, ClientError> {
         let (sessions, driver) = (self.client.sessions(), self.client.driver());
         match &self.own {
-            Some(own) => Ok(own.session.within(left(until_ns))),
+            Some(own) => Ok(own.session.within(time_left(until_ns))),
             None => sessions.open(driver, self.group, until_ns).await,
         }
     }
@@ -88,8 +88,8 @@ impl<M: Machine> Session<M> {
         _until_ns: u64,
     ) -> Fate {
         match self.gives_up {
-            true => session.fate_or_give_up(operation, bytes, extra).await,
-            false => session.fate_in_turn(operation, bytes, extra).await,
+            true => session.run_or_cancel(operation, bytes, extra).await,
+            false => session.run_in_turn(operation, bytes, extra).await,
         }
     }
 
@@ -101,7 +101,7 @@ impl<M: Machine> Session<M> {
     ) -> Result<Fate, ClientError> {
         self.client
             .driver()
-            .submit_loose(self.group, operation, bytes)
+            .call_sessionless(self.group, operation, bytes)
             .await
     }
 

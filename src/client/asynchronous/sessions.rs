@@ -4,7 +4,7 @@
 //! also open an `OwnSession` for its exclusive use, which is held by an `OwnSessionGuard`.
 
 use crate::calls::status::SessionStatus;
-use crate::clock::left;
+use crate::clock::time_left;
 use crate::drivers::tokio::{Client, Session};
 use crate::error::ClientError;
 use crate::protocol::SessionKey;
@@ -38,7 +38,7 @@ impl Sessions {
         if let Ok(guard) = slot.try_lock()
             && let Some(session) = &*guard
         {
-            return Ok(session.within(left(until_ns)));
+            return Ok(session.within(time_left(until_ns)));
         }
         // The slow path is boxed, so that it does not enlarge the future of every call.
         Box::pin(Self::lock_and_open(slot, client, group, until_ns)).await
@@ -50,12 +50,15 @@ impl Sessions {
         group: GroupId,
         until_ns: u64,
     ) -> Result<Session, ClientError> {
-        let guard = timeout(left(until_ns), slot.lock()).await;
+        let guard = timeout(time_left(until_ns), slot.lock()).await;
         let mut guard = guard.map_err(|_| ClientError::TimedOut)?;
         if let Some(session) = &*guard {
-            return Ok(session.within(left(until_ns)));
+            return Ok(session.within(time_left(until_ns)));
         }
-        let session = client.within(left(until_ns)).open_in_turn(group).await?;
+        let session = client
+            .within(time_left(until_ns))
+            .open_in_turn(group)
+            .await?;
         *guard = Some(session.clone());
         Ok(session)
     }
@@ -94,7 +97,7 @@ impl RefUnwindSafe for OwnSessionGuard {}
 
 impl OwnSessionGuard {
     pub(super) async fn open(client: &Client, group: GroupId) -> Result<Self, ClientError> {
-        let session = client.open_own(group).await?;
+        let session = client.open_with_status(group).await?;
         let status = session.status().expect("it was asked for").clone();
         Ok(Self { session, status })
     }

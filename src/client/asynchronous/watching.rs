@@ -23,7 +23,7 @@ impl Keyspace<Map> {
             let access = Session::<Map>::new(self.client.clone(), group);
             followers.spawn(GroupWatchTask::new(access, &options, &updates).run());
         }
-        poll_fn(|context| updates.poll_begun(context)).await?;
+        poll_fn(|context| updates.poll_registered(context)).await?;
         Ok(Watcher {
             updates,
             _followers: followers,

@@ -25,7 +25,7 @@ enum AnswerSlot<T> {
     Filled {
         answer: T,
         /// Whether this is the final answer rather than an interim one.
-        is_last: bool,
+        is_final: bool,
     },
     /// Nothing more can be read. The receiver was dropped, the final answer was read, or the sender was dropped and
     /// left no unread answer.
@@ -62,14 +62,14 @@ fn lock<T>(slot: &Mutex<AnswerSlot<T>>) -> MutexGuard<'_, AnswerSlot<T>> {
 
 /// Stores `next` and wakes the receiver, unless the slot is closed. The replaced or rejected content is dropped after
 /// the lock is released, because an answer's destructor can run arbitrary code.
-fn put<T>(slot: &Mutex<AnswerSlot<T>>, next: AnswerSlot<T>) {
+fn store_and_wake<T>(slot: &Mutex<AnswerSlot<T>>, next: AnswerSlot<T>) {
     let mut guard = lock(slot);
-    let before = match *guard {
+    let discarded = match *guard {
         AnswerSlot::Closed => next,
         AnswerSlot::Empty(_) | AnswerSlot::Filled { .. } => core::mem::replace(&mut *guard, next),
     };
     drop(guard);
-    if let AnswerSlot::Empty(Some(waker)) = before {
+    if let AnswerSlot::Empty(Some(waker)) = discarded {
         waker.wake();
     }
 }
@@ -88,14 +88,14 @@ impl<T> AnswerSender<T> {
 
     /// Sends the final answer. Does nothing if the receiver is gone.
     pub(crate) fn send(self, answer: T) {
-        let is_last = true;
-        put(&self.0, AnswerSlot::Filled { answer, is_last });
+        let is_final = true;
+        store_and_wake(&self.0, AnswerSlot::Filled { answer, is_final });
     }
 
     /// Sends an interim answer, and keeps the channel open for the final answer.
     pub(crate) fn send_interim(&self, answer: T) {
-        let is_last = false;
-        put(&self.0, AnswerSlot::Filled { answer, is_last });
+        let is_final = false;
+        store_and_wake(&self.0, AnswerSlot::Filled { answer, is_final });
     }
 
     /// Returns whether `ticket` belongs to this channel.
@@ -112,11 +112,11 @@ impl<T> AnswerSender<T> {
 impl<T> Drop for AnswerSender<T> {
     /// Makes an unread answer the final one. If there is none, closes the channel.
     fn drop(&mut self) {
-        if let AnswerSlot::Filled { is_last, .. } = &mut *lock(&self.0) {
-            *is_last = true;
+        if let AnswerSlot::Filled { is_final, .. } = &mut *lock(&self.0) {
+            *is_final = true;
             return;
         }
-        put(&self.0, AnswerSlot::Closed);
+        store_and_wake(&self.0, AnswerSlot::Closed);
     }
 }
 
@@ -147,8 +147,8 @@ impl<T> Future for AnswerReceiver<T> {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
         let mut slot = lock(&self.0);
         match core::mem::replace(&mut *slot, AnswerSlot::Closed) {
-            AnswerSlot::Filled { answer, is_last } => {
-                if !is_last {
+            AnswerSlot::Filled { answer, is_final } => {
+                if !is_final {
                     *slot = AnswerSlot::Empty(None);
                 }
                 Poll::Ready(Some(answer))
@@ -164,7 +164,7 @@ impl<T> Future for AnswerReceiver<T> {
 
 impl<T> Drop for AnswerReceiver<T> {
     fn drop(&mut self) {
-        put(&self.0, AnswerSlot::Closed);
+        store_and_wake(&self.0, AnswerSlot::Closed);
     }
 }
 
@@ -216,55 +216,55 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_reaches_a_thread_that_waits_and_one_that_comes_later() {
-        let (answer, awaited) = answer_channel();
-        let waiting = thread::spawn(|| awaited.wait());
+    fn an_answer_is_received_whether_sent_before_or_during_the_wait() {
+        let (answer, receiver) = answer_channel();
+        let waiting = thread::spawn(|| receiver.wait());
         answer.send(7);
         assert_eq!(waiting.join().expect("no panic"), Some(7));
-        let (answer, awaited) = answer_channel();
+        let (answer, receiver) = answer_channel();
         answer.send(8);
-        assert_eq!(awaited.wait(), Some(8));
+        assert_eq!(receiver.wait(), Some(8));
     }
 
     #[test]
-    fn whoever_waits_for_an_answer_that_will_not_come_is_told_so() {
-        let (answer, awaited) = answer_channel::<u8>();
-        let waiting = thread::spawn(|| awaited.wait());
+    fn dropping_the_sender_gives_the_receiver_none() {
+        let (answer, receiver) = answer_channel::<u8>();
+        let waiting = thread::spawn(|| receiver.wait());
         drop(answer);
         assert_eq!(waiting.join().expect("no panic"), None);
     }
 
     /// The final answer replaces an interim answer that the receiver has not read yet.
     #[test]
-    fn an_answer_comes_behind_what_was_told_before_it() {
-        let (answer, mut awaited) = answer_channel();
-        assert_eq!(awaited.wait_for(Duration::ZERO), Poll::Pending);
+    fn the_final_answer_follows_or_replaces_interim_answers() {
+        let (answer, mut receiver) = answer_channel();
+        assert_eq!(receiver.wait_for(Duration::ZERO), Poll::Pending);
         answer.send_interim(1);
-        assert_eq!(awaited.wait_for(Duration::ZERO), Poll::Ready(Some(1)));
-        assert_eq!(awaited.wait_for(Duration::ZERO), Poll::Pending);
+        assert_eq!(receiver.wait_for(Duration::ZERO), Poll::Ready(Some(1)));
+        assert_eq!(receiver.wait_for(Duration::ZERO), Poll::Pending);
         answer.send_interim(2);
         answer.send(3);
-        assert_eq!(awaited.wait(), Some(3));
-        let (answer, mut awaited) = answer_channel();
+        assert_eq!(receiver.wait(), Some(3));
+        let (answer, mut receiver) = answer_channel();
         answer.send_interim(4);
         drop(answer);
-        assert_eq!(awaited.wait_for(Duration::ZERO), Poll::Ready(Some(4)));
-        assert_eq!(awaited.wait(), None);
+        assert_eq!(receiver.wait_for(Duration::ZERO), Poll::Ready(Some(4)));
+        assert_eq!(receiver.wait(), None);
     }
 
     /// An answer can own a resource, so it must be dropped even if it is never read.
     #[test]
-    fn an_answer_that_nobody_takes_is_dropped() {
-        for is_gone_first in [true, false] {
+    fn an_unread_answer_is_dropped() {
+        for is_receiver_dropped_first in [true, false] {
             let held = Arc::new(());
-            let (answer, awaited) = answer_channel();
-            if is_gone_first {
-                drop(awaited);
+            let (answer, receiver) = answer_channel();
+            if is_receiver_dropped_first {
+                drop(receiver);
                 assert!(answer.is_closed());
                 answer.send(Arc::clone(&held));
             } else {
                 answer.send(Arc::clone(&held));
-                drop(awaited);
+                drop(receiver);
             }
             assert_eq!(Arc::strong_count(&held), 1);
         }

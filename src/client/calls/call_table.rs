@@ -13,7 +13,7 @@ use crate::calls::answer::{AnswerSender, Ticket};
 use crate::calls::event_subscribers::EventSubscribers;
 use crate::calls::fate::Fate;
 use crate::calls::mailbox::EventReader;
-use crate::error::{ClientError, SubmitError, no_replica};
+use crate::error::{ClientError, SubmitError, no_replica_error};
 use crate::protocol::QueryKey;
 use crate::protocol::SessionKey;
 use crate::protocol::{Completion, Protocol, Question};
@@ -33,7 +33,7 @@ pub(crate) enum Progress {
 
 impl Progress {
     /// Returns `Made` if either value is `Made`.
-    pub(crate) fn and(self, other: Self) -> Self {
+    pub(crate) fn or(self, other: Self) -> Self {
         if self == Self::Made { self } else { other }
     }
 }
@@ -94,7 +94,7 @@ impl CallTable {
     }
 
     /// Returns whether all sessions have ended, and no caller still waits for a call in `queries`.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_drained(&self) -> bool {
         let is_awaited = |call: &QueryCall| !call.answer.is_closed();
         self.sessions.is_empty() && !self.queries.values().any(is_awaited)
     }
@@ -163,10 +163,10 @@ impl CallTable {
         answer: AnswerSender<Fate>,
     ) {
         let bytes_max = protocol.command_bytes_max();
-        let gone = question
+        let missing_session = question
             .session
             .filter(|session| !self.sessions.contains_key(session));
-        let error = if let Some(session) = gone {
+        let error = if let Some(session) = missing_session {
             let why = self.ended(session);
             Some(ClientError::Refused(why.unwrap_or(Refusal::UnknownSession)))
         } else if bytes.len() > bytes_max {
@@ -184,7 +184,7 @@ impl CallTable {
             return;
         }
         if let Some(subscribers) = question.session.and_then(|it| self.subscribers(it)) {
-            subscribers.on_call();
+            subscribers.stop_buffering();
         }
         let group = question.group;
         let key = protocol.ask_as(question, strategy, |out| out.extend_from_slice(bytes));
@@ -250,7 +250,7 @@ impl CallTable {
     }
 
     /// Submits a command without a session (consistency level `None`). Such a command may be applied more than once.
-    pub(super) fn submit_loose(
+    pub(super) fn submit_sessionless(
         &mut self,
         protocol: &mut Protocol,
         group: GroupId,
@@ -285,14 +285,14 @@ impl CallTable {
     }
 
     /// Cancels a command whose outcome is not known yet.
-    pub(super) fn give_up(
+    pub(super) fn cancel(
         &mut self,
         protocol: &mut Protocol,
         session: SessionKey,
         call: &Ticket<Fate>,
     ) {
         if let Some(calls) = self.sessions.get_mut(&session) {
-            calls.give_up(session, protocol, call);
+            calls.cancel(session, protocol, call);
             calls.submit_waiting(session, protocol);
         }
     }
@@ -333,7 +333,7 @@ impl CallTable {
     }
 
     /// Closes all sessions.
-    pub(super) fn release_all(&mut self, protocol: &mut Protocol) {
+    pub(super) fn close_all(&mut self, protocol: &mut Protocol) {
         for (session, calls) in &mut self.sessions {
             calls.close(ClientError::TimedOut);
             calls.submit_waiting(*session, protocol);
@@ -354,7 +354,7 @@ impl CallTable {
         }
         for call in self
             .map_calls
-            .extract_if(.., |call| call.is_settled(protocol))
+            .extract_if(.., |call| call.can_be_answered(protocol))
         {
             call.send_answer(protocol, &self.addresses);
             progress = Progress::Made;
@@ -375,7 +375,7 @@ impl CallTable {
             }
             Completion::NotOpened { session, refusal } => self.end(session, Some(refusal)),
             Completion::Lost { session, refusal } => {
-                self.note_lost(session, refusal);
+                self.record_loss(session, refusal);
                 self.end(session, Some(refusal));
             }
             Completion::Closed { session } => self.end(session, None),
@@ -439,7 +439,7 @@ impl CallTable {
     }
 
     /// Records why a session was lost, because a handle of the session may ask for the reason later.
-    fn note_lost(&mut self, session: SessionKey, refusal: Refusal) {
+    fn record_loss(&mut self, session: SessionKey, refusal: Refusal) {
         if self.ended.len() >= ENDED_SESSIONS_MAX {
             self.ended.pop_front();
         }
@@ -460,7 +460,7 @@ impl CallTable {
         }
         for mut call in core::mem::take(&mut self.map_calls) {
             call.on_time(now_ns);
-            if call.due_ns() <= now_ns || call.is_settled(protocol) {
+            if call.due_ns() <= now_ns || call.can_be_answered(protocol) {
                 call.send_answer(protocol, &self.addresses);
             } else {
                 earliest_ns = earliest_ns.min(call.due_ns());
@@ -500,5 +500,5 @@ fn missing_replica_error(
     }
     // The map may be out of date. Refresh it, so that a later call succeeds if the node has gained a replica.
     protocol.refresh_map();
-    Some(no_replica(node, group))
+    Some(no_replica_error(node, group))
 }

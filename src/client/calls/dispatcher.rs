@@ -19,7 +19,7 @@ use margay_types::ClusterId;
 enum ClientStage {
     Running,
     /// The client is closing its sessions. At the deadline, it stops even if some are still open.
-    Ending {
+    ShuttingDown {
         deadline_ns: u64,
         /// The channels to the callers that wait for the end of the shutdown.
         answers: Vec<AnswerSender<Result<()>>>,
@@ -38,12 +38,12 @@ pub(crate) struct Dispatcher {
 struct StatePublisher {
     shared: WatchCell<ClientState>,
     /// A copy of the published state, so that an unchanged state wakes no handle.
-    last: ClientState,
+    last_published: ClientState,
 }
 
 impl StatePublisher {
     fn set(&mut self, state: ClientState) {
-        if core::mem::replace(&mut self.last, state) != state {
+        if core::mem::replace(&mut self.last_published, state) != state {
             self.shared.change(|shared| *shared = state);
         }
     }
@@ -64,7 +64,7 @@ impl Dispatcher {
             stage: ClientStage::Running,
             state: StatePublisher {
                 shared: WatchCell::new(ClientState::Suspended),
-                last: ClientState::Suspended,
+                last_published: ClientState::Suspended,
             },
         }
     }
@@ -75,16 +75,16 @@ impl Dispatcher {
     }
 
     /// Returns whether the client is shutting down. It then opens no more sessions and sends no new queries.
-    pub(crate) const fn is_ending(&self) -> bool {
-        matches!(self.stage, ClientStage::Ending { .. })
+    pub(crate) const fn is_shutting_down(&self) -> bool {
+        matches!(self.stage, ClientStage::ShuttingDown { .. })
     }
 
     /// Returns whether the shutdown is complete or its deadline has passed. The driver should then call `finish`.
-    pub(crate) fn is_over(&self, now_ns: u64) -> bool {
+    pub(crate) fn is_shutdown_over(&self, now_ns: u64) -> bool {
         match self.stage {
             ClientStage::Running => false,
-            ClientStage::Ending { deadline_ns, .. } => {
-                self.calls.is_settled() || deadline_ns <= now_ns
+            ClientStage::ShuttingDown { deadline_ns, .. } => {
+                self.calls.is_drained() || deadline_ns <= now_ns
             }
         }
     }
@@ -93,7 +93,7 @@ impl Dispatcher {
     pub(crate) fn due_ns(&self, protocol: &Protocol) -> u64 {
         let end_ns = match self.stage {
             ClientStage::Running => u64::MAX,
-            ClientStage::Ending { deadline_ns, .. } => deadline_ns,
+            ClientStage::ShuttingDown { deadline_ns, .. } => deadline_ns,
         };
         protocol.due_ns().min(self.calls.due_ns()).min(end_ns)
     }
@@ -107,7 +107,7 @@ impl Dispatcher {
     /// Publishes the client's state, and answers the calls for which the protocol has a result.
     pub(crate) fn deliver(&mut self, protocol: &mut Protocol) -> Progress {
         self.state.set(match protocol.is_connected() {
-            _ if self.is_ending() => ClientState::Closed,
+            _ if self.is_shutting_down() => ClientState::Closed,
             true => ClientState::Connected,
             false => ClientState::Suspended,
         });
@@ -115,7 +115,7 @@ impl Dispatcher {
     }
 
     pub(crate) fn on_request(&mut self, protocol: &mut Protocol, request: Request) {
-        let (is_ending, calls) = (self.is_ending(), &mut self.calls);
+        let (is_ending, calls) = (self.is_shutting_down(), &mut self.calls);
         match request {
             Request::Map {
                 keyspace,
@@ -123,7 +123,8 @@ impl Dispatcher {
                 answer,
             } => calls.map(protocol, keyspace.as_deref(), deadline_ns, answer),
             // Ignoring the request drops its answer channel, from which the caller learns that the client was closed.
-            Request::Open { .. } | Request::Ask { .. } | Request::Identify { .. } if is_ending => {}
+            Request::Open { .. } | Request::Query { .. } | Request::Identify { .. }
+                if is_ending => {}
             Request::Open {
                 group,
                 deadline_ns,
@@ -132,8 +133,8 @@ impl Dispatcher {
                 answer,
             } => calls.open(protocol, group, strategy, deadline_ns, release, answer),
             Request::Submit { session, command } => calls.submit(protocol, session, command),
-            Request::GiveUp { session, call } => calls.give_up(protocol, session, &call),
-            Request::Ask {
+            Request::Cancel { session, call } => calls.cancel(protocol, session, &call),
+            Request::Query {
                 question,
                 strategy,
                 bytes,
@@ -156,7 +157,7 @@ impl Dispatcher {
                 let cluster = protocol.map().map_or(ClusterId::ZERO, |map| map.cluster);
                 answer.send((cluster, protocol.positions()));
             }
-            Request::Unmapped(groups, answer) => answer.send(protocol.unmapped(groups)),
+            Request::Unmapped(groups, answer) => answer.send(protocol.newer_than_map(groups)),
             Request::AtLeast(positions) => {
                 for it in positions {
                     protocol.at_least(it.group, it.recovery, it.index);
@@ -167,40 +168,44 @@ impl Dispatcher {
                 deadline_ns,
                 answer,
             } => calls.close(protocol, session, deadline_ns, answer),
-            Request::Ended { session, answer } => answer.send(calls.ended(session)),
-            Request::Recoveries { session, answer } => answer.send(protocol.recoveries(session)),
+            Request::WhyLost { session, answer } => answer.send(calls.ended(session)),
+            Request::RecoveryNumber { session, answer } => {
+                answer.send(protocol.recoveries(session))
+            }
             Request::Contact(answer) => answer.send(protocol.contact()),
-            Request::Loose { group, command } => calls.submit_loose(protocol, group, command),
+            Request::SubmitSessionless { group, command } => {
+                calls.submit_sessionless(protocol, group, command)
+            }
             Request::Events { session, answer } => answer.send(calls.events(session)),
             Request::Release(session) => calls.release(protocol, session),
-            Request::End {
+            Request::Shutdown {
                 deadline_ns,
                 answer,
-            } => self.on_end(protocol, deadline_ns, answer),
+            } => self.on_shutdown_request(protocol, deadline_ns, answer),
         }
     }
 
-    fn on_end(
+    fn on_shutdown_request(
         &mut self,
         protocol: &mut Protocol,
         deadline_ns: u64,
         answer: AnswerSender<Result<()>>,
     ) {
-        self.begin_end(protocol, deadline_ns);
-        if let ClientStage::Ending { answers, .. } = &mut self.stage {
+        self.begin_shutdown(protocol, deadline_ns);
+        if let ClientStage::ShuttingDown { answers, .. } = &mut self.stage {
             answers.push(answer);
         }
     }
 
     /// Begins the shutdown, and starts to close all sessions. If the shutdown has already begun, its deadline stays
     /// unchanged.
-    pub(crate) fn begin_end(&mut self, protocol: &mut Protocol, deadline_ns: u64) -> Progress {
+    pub(crate) fn begin_shutdown(&mut self, protocol: &mut Protocol, deadline_ns: u64) -> Progress {
         match self.stage {
-            ClientStage::Ending { .. } => Progress::Idle,
+            ClientStage::ShuttingDown { .. } => Progress::Idle,
             ClientStage::Running => {
                 self.state.set(ClientState::Closed);
-                self.calls.release_all(protocol);
-                self.stage = ClientStage::Ending {
+                self.calls.close_all(protocol);
+                self.stage = ClientStage::ShuttingDown {
                     deadline_ns,
                     answers: Vec::new(),
                 };
@@ -212,19 +217,19 @@ impl Dispatcher {
     /// Completes the shutdown:
     ///
     /// * Fails the commands that still wait in their session's queue.
-    /// * Handles `late`, the requests that the driver had not taken from its queue yet.
-    /// * Reports to the senders of `Request::End` whether the shutdown finished in time.
+    /// * Handles `unhandled`, the requests that the driver had not taken from its queue yet.
+    /// * Reports to the senders of `Request::Shutdown` whether the shutdown finished in time.
     pub(crate) fn finish(
         &mut self,
         protocol: &mut Protocol,
-        late: impl IntoIterator<Item = Request>,
+        unhandled: impl IntoIterator<Item = Request>,
     ) {
-        let is_settled = self.calls.is_settled();
+        let is_settled = self.calls.is_drained();
         self.calls.on_time(protocol, u64::MAX);
-        for request in late {
+        for request in unhandled {
             self.on_request(protocol, request);
         }
-        let ClientStage::Ending { answers, .. } = &mut self.stage else {
+        let ClientStage::ShuttingDown { answers, .. } = &mut self.stage else {
             return;
         };
         for answer in answers.drain(..) {

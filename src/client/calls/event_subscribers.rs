@@ -24,7 +24,7 @@ pub(super) struct EventSubscribers {
     last_number: u64,
     mailboxes: Vec<Mailbox>,
     /// The reader that buffers events until the program first subscribes, and is then handed over. `None` after that,
-    /// or after `on_call` has discarded it.
+    /// or after `stop_buffering` has discarded it.
     unclaimed: Option<EventReader>,
     /// The session's status, from which the readers report `Suspended` and `Resumed`. `None` if the program does not
     /// observe the session's state.
@@ -45,7 +45,7 @@ impl EventSubscribers {
 
     /// Called when the session submits a command or a query. Discards the buffered events if no reader has claimed
     /// them.
-    pub(super) fn on_call(&mut self) {
+    pub(super) fn stop_buffering(&mut self) {
         if self.unclaimed.take().is_some() {
             self.mailboxes.clear();
         }
@@ -63,12 +63,12 @@ impl EventSubscribers {
     pub(super) fn on_event(&mut self, number: u64, index: Index, payload: &[u8]) {
         self.last_number = number;
         self.mailboxes.retain(Mailbox::has_reader);
-        let mut shared = None;
+        let mut shared_payload = None;
         for mailbox in &self.mailboxes {
             mailbox.put(
                 number,
                 index,
-                Arc::clone(shared.get_or_insert_with(|| Arc::from(payload))),
+                Arc::clone(shared_payload.get_or_insert_with(|| Arc::from(payload))),
             );
             if self.unclaimed.is_some() {
                 mailbox.trim(UNCLAIMED_BYTES_MAX);

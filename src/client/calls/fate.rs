@@ -103,20 +103,22 @@ impl Fate {
             }
             Outcome::Refused(refusal) => Self::Refused(ClientError::Refused(refusal)),
             Outcome::NoOutput(refusal) => Self::OutputGone(ClientError::NoOutput(refusal)),
-            Outcome::Unknown => Self::Unknown(ClientError::OutcomeUnknown(LOST.to_owned())),
+            Outcome::Unknown => {
+                Self::Unknown(ClientError::OutcomeUnknown(SESSION_LOST_TEXT.to_owned()))
+            }
         }
     }
 
     /// Decodes the output. Returns `OutputGone` if decoding fails.
     pub(crate) fn decoded<O: DecodeOwned>(self) -> Fate<O> {
-        self.then(|reply| match O::decode(&reply.bytes) {
+        self.and_then(|reply| match O::decode(&reply.bytes) {
             Ok(output) => Fate::Done(output),
             Err(error) => Fate::OutputGone(ClientError::BadAnswer(error.to_string())),
         })
     }
 
     /// Applies `next` to the reply of `Done`, and passes the other variants through unchanged.
-    pub(crate) fn then<O>(self, next: impl FnOnce(Reply) -> Fate<O>) -> Fate<O> {
+    pub(crate) fn and_then<O>(self, next: impl FnOnce(Reply) -> Fate<O>) -> Fate<O> {
         match self {
             Self::Done(reply) => next(reply),
             Self::NotSent(error) => Fate::NotSent(error),
@@ -129,7 +131,7 @@ impl Fate {
 }
 
 /// The text of an `OutcomeUnknown` error when the reason for the loss of the session is not known.
-pub(crate) const LOST: &str = "the session was lost";
+pub(crate) const SESSION_LOST_TEXT: &str = "the session was lost";
 
 /// The output of a command, with details about the delivery of the events that the command published. The call of a
 /// command with the consistency level `Linearizable` waits for that delivery.
@@ -154,7 +156,7 @@ pub struct Delivered<T> {
 ///
 /// The protocol treats such a command like a query, so it reports errors which imply that nothing has changed. But the
 /// command may have been applied. This function replaces those errors with `NoOutput` or `OutcomeUnknown`.
-pub(crate) fn loose_output<O: DecodeOwned>(fate: Fate) -> Result<O, ClientError> {
+pub(crate) fn sessionless_output<O: DecodeOwned>(fate: Fate) -> Result<O, ClientError> {
     fate.decoded().into_result().map_err(|error| {
         if error == ClientError::Refused(Refusal::OutputTooLarge) {
             ClientError::NoOutput(Refusal::OutputTooLarge)
@@ -175,16 +177,16 @@ mod tests {
     use margay_machine::Encode;
 
     #[test]
-    fn a_loose_command_may_be_applied_although_its_machine_has_stopped() {
+    fn a_sessionless_command_has_an_unknown_outcome_if_its_machine_stopped() {
         let fate = Fate::of(Index::ZERO, Outcome::Refused(Refusal::StoppedMachine));
-        let error = loose_output::<()>(fate).unwrap_err();
+        let error = sessionless_output::<()>(fate).unwrap_err();
         assert_eq!(error.conclusion(), Conclusion::Unknown);
     }
 
     /// A command can be applied and still have an output that does not decode, for example if the server has another
     /// version of the machine.
     #[test]
-    fn an_output_that_cannot_be_read_is_gone() {
+    fn an_undecodable_output_is_reported_as_output_gone() {
         let fate = |bytes: &[u8]| {
             let done = Fate::of(Index::new(3), Outcome::Done(bytes));
             done.decoded::<i64>()
@@ -192,10 +194,10 @@ mod tests {
         let mut output = Vec::new();
         7_i64.encode(&mut output);
         assert_eq!(fate(&output), Fate::Done(7));
-        let unread = fate(&[]);
+        let undecodable = fate(&[]);
         assert!(
-            matches!(unread, Fate::OutputGone(ClientError::BadAnswer(_))),
-            "{unread:?}"
+            matches!(undecodable, Fate::OutputGone(ClientError::BadAnswer(_))),
+            "{undecodable:?}"
         );
     }
 }

@@ -15,7 +15,7 @@ use crate::calls::answer::{AnswerReceiver, AnswerSender, answer_channel};
 use crate::calls::fate::{Fate, Reply};
 use crate::calls::request::{Request, Result};
 use crate::encoded::MachineNames;
-use crate::error::{ClientError, TokenError, other_machine};
+use crate::error::{ClientError, TokenError, other_machine_error};
 use crate::protocol::is_count;
 use crate::strategy::ReadAt;
 use margay_machine::Machine;
@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The maximum number of groups that `identify` queries concurrently.
-const GROUPS_AT_ONCE: usize = 256;
+const CONCURRENT_GROUPS_MAX: usize = 256;
 
 /// The names of built-in state machines under which a server may have registered a custom machine instead. For these
 /// names, the client must ask the group which machine it runs.
@@ -81,7 +81,7 @@ async fn identify(
     groups: &[(GroupId, Index)],
 ) -> Result<Vec<Result<Reply>>> {
     let ((read_at, deadline_ns), mut replies) = (queue.read_at_and_deadline(), Vec::new());
-    for chunk in groups.chunks(GROUPS_AT_ONCE) {
+    for chunk in groups.chunks(CONCURRENT_GROUPS_MAX) {
         let mut receivers: Vec<AnswerReceiver<Fate>> = Vec::new();
         for &position in chunk {
             let (answer, receiver) = answer_channel();
@@ -113,17 +113,18 @@ async fn unmapped(
     queue: &impl RequestQueue,
     positions: &[(GroupId, Index)],
 ) -> Result<Vec<GroupId>> {
-    let ask = |answer| Request::Unmapped(positions.iter().map(|it| it.0).collect(), answer);
-    if positions.is_empty() || request(queue, ask).await?.is_empty() {
+    let request_unmapped =
+        |answer| Request::Unmapped(positions.iter().map(|it| it.0).collect(), answer);
+    if positions.is_empty() || request(queue, request_unmapped).await?.is_empty() {
         return Ok(Vec::new());
     }
-    let newer = |answer| Request::Map {
+    let request_newer_map = |answer| Request::Map {
         keyspace: None,
         deadline_ns: queue.read_at_and_deadline().1,
         answer,
     };
-    request(queue, newer).await??;
-    request(queue, ask).await
+    request(queue, request_newer_map).await??;
+    request(queue, request_unmapped).await
 }
 
 fn identity_of(reply: &Reply) -> Result<Identity<'_>> {
@@ -137,28 +138,28 @@ fn identity_of(reply: &Reply) -> Result<Identity<'_>> {
 /// the registered name is not that of a built-in machine. A name in `REPLACEABLE_MACHINES` is never enough.
 pub(crate) async fn fetch_slots<M: Machine>(
     queue: &impl RequestQueue,
-    known: &SlotMap,
+    slot_map: &SlotMap,
     name: &str,
 ) -> Result<Slots> {
-    let missing = || ClientError::NoKeyspace(name.to_owned());
-    let keyspace = known.map.keyspace(name).ok_or_else(missing)?;
-    let slots = known.slots_of(name).ok_or_else(missing)?;
-    let is_ready = READY_NAMES.contains(&keyspace.machine.as_str());
+    let no_keyspace = || ClientError::NoKeyspace(name.to_owned());
+    let keyspace = slot_map.map.keyspace(name).ok_or_else(no_keyspace)?;
+    let slots = slot_map.slots_of(name).ok_or_else(no_keyspace)?;
+    let is_built_in = READY_NAMES.contains(&keyspace.machine.as_str());
     let is_replaceable = REPLACEABLE_MACHINES.contains(&keyspace.machine.as_str());
-    if M::NAME.map_or(!is_ready, |own| own == keyspace.machine) && !is_replaceable {
+    if M::NAME.map_or(!is_built_in, |own| own == keyspace.machine) && !is_replaceable {
         return Ok(slots);
     }
     // The registered name does not settle the question, so ask the group which machine it runs.
-    let group = *keyspace.groups.first().ok_or_else(missing)?;
+    let group = *keyspace.groups.first().ok_or_else(no_keyspace)?;
     let reply = identify(queue, &[(group, Index::ZERO)]).await?.remove(0);
-    let is_other = match reply {
+    let is_other_machine = match reply {
         Err(ClientError::Refused(Refusal::VersionRefused)) => {
-            is_ready && M::NAME.is_some_and(|own| own != keyspace.machine)
+            is_built_in && M::NAME.is_some_and(|own| own != keyspace.machine)
         }
         reply => identity_of(&reply?)?.machine != M::NAME,
     };
-    match is_other {
-        true => Err(other_machine(name, &keyspace.machine)),
+    match is_other_machine {
+        true => Err(other_machine_error(name, &keyspace.machine)),
         false => Ok(slots),
     }
 }
@@ -167,13 +168,13 @@ pub(crate) async fn fetch_slots<M: Machine>(
 /// name under which the server has registered the machine, and the other is the name that the machine declares.
 pub(crate) async fn fetch_machine(
     queue: &impl RequestQueue,
-    known: &SlotMap,
+    slot_map: &SlotMap,
     name: &str,
 ) -> Result<(Slots, MachineNames)> {
-    let missing = || ClientError::NoKeyspace(name.to_owned());
-    let keyspace = known.map.keyspace(name).ok_or_else(missing)?;
-    let slots = known.slots_of(name).ok_or_else(missing)?;
-    let group = *keyspace.groups.first().ok_or_else(missing)?;
+    let no_keyspace = || ClientError::NoKeyspace(name.to_owned());
+    let keyspace = slot_map.map.keyspace(name).ok_or_else(no_keyspace)?;
+    let slots = slot_map.slots_of(name).ok_or_else(no_keyspace)?;
+    let group = *keyspace.groups.first().ok_or_else(no_keyspace)?;
     let registered = keyspace.machine.clone();
     let own = match identify(queue, &[(group, Index::ZERO)]).await?.remove(0) {
         // The nodes are too old to report the machine's own name, so use the registered name.
@@ -200,12 +201,12 @@ impl StampCache {
         // Until a session or a token has revealed a group's recovery number, `seen` holds only the count of its
         // recoveries. A token needs the number, so ask those groups, and also the groups whose stamp is not cached.
         let lacks_number = |recovery: u32| recovery > 0 && is_count(recovery);
-        let unknown: Vec<(GroupId, Index)> = seen
+        let to_identify: Vec<(GroupId, Index)> = seen
             .iter()
             .filter(|(group, it)| lacks_number(it.0) || !self.lock().contains_key(group))
             .map(|(group, _)| (*group, Index::ZERO))
             .collect();
-        for ((group, _), reply) in unknown.iter().zip(identify(queue, &unknown).await?) {
+        for ((group, _), reply) in to_identify.iter().zip(identify(queue, &to_identify).await?) {
             if reply != Err(ClientError::Refused(Refusal::NotFound)) {
                 let reply = reply?;
                 let identity = identity_of(&reply)?;
@@ -225,7 +226,7 @@ impl StampCache {
     /// Accepts a token: checks it against its groups, and makes the client's later queries wait for the token's
     /// indexes. An invalid token is rejected as a whole, because an index that is never reached would block all queries
     /// of its group.
-    pub(crate) async fn at_least(
+    pub(crate) async fn accept_token(
         &self,
         queue: &impl RequestQueue,
         token: &Token,
@@ -234,36 +235,40 @@ impl StampCache {
         if token.cluster() != cluster {
             return Err(TokenError::OtherCluster);
         }
-        let is_known = |it: &Position| {
+        let is_already_seen = |it: &Position| {
             let (recovery, index) = seen.get(&it.group).copied().unwrap_or_default();
             self.lock().get(&it.group) == Some(&it.stamp)
                 && it.recovery == recovery
                 && it.index <= index
         };
-        let mut new: Vec<&Position> = token
+        let mut to_check: Vec<&Position> = token
             .positions()
             .iter()
-            .filter(|it| !is_known(it))
+            .filter(|it| !is_already_seen(it))
             .collect();
-        let positions = |new: &[&Position]| -> Vec<(GroupId, Index)> {
-            new.iter().map(|it| (it.group, it.index)).collect()
+        let positions = |to_check: &[&Position]| -> Vec<(GroupId, Index)> {
+            to_check.iter().map(|it| (it.group, it.index)).collect()
         };
-        let unmapped = unmapped(queue, &positions(&new)).await?;
-        let mut gone: Vec<TokenError> = unmapped.iter().copied().map(TokenError::NoGroup).collect();
-        let unchecked: Vec<&Position> = new
+        let unmapped = unmapped(queue, &positions(&to_check)).await?;
+        let mut absent_errors: Vec<TokenError> =
+            unmapped.iter().copied().map(TokenError::NoGroup).collect();
+        let unchecked: Vec<&Position> = to_check
             .extract_if(.., |it| unmapped.contains(&it.group))
             .collect();
-        for (position, reply) in new.iter().zip(identify(queue, &positions(&new)).await?) {
+        for (position, reply) in to_check
+            .iter()
+            .zip(identify(queue, &positions(&to_check)).await?)
+        {
             match check_position(position, reply) {
                 Ok(()) => self.lock().extend([(position.group, position.stamp)]),
-                Err(deleted @ TokenError::Deleted(_)) => gone.push(deleted),
+                Err(deleted @ TokenError::Deleted(_)) => absent_errors.push(deleted),
                 Err(error) => return Err(error),
             }
         }
         // Tolerate groups that are deleted or unknown, unless the token has no others. Its creator may not have known
         // that one of its keyspaces was deleted.
-        if gone.len() == token.positions().len()
-            && let Some(error) = gone.pop()
+        if absent_errors.len() == token.positions().len()
+            && let Some(error) = absent_errors.pop()
         {
             return Err(error);
         }

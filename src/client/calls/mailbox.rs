@@ -47,9 +47,9 @@ pub(crate) struct EventReader {
     unread: Arc<Mutex<UnreadEvents>>,
     pub(crate) session: SessionId,
     /// The number of the last event that was read or reported as lost.
-    last: u64,
+    last_number: u64,
     /// Whether the reader has reported the end of the session.
-    is_over: bool,
+    has_reported_end: bool,
     /// The status of the session, or `None` if the reader does not report suspensions. A session is *suspended* if its
     /// Raft group has not confirmed it recently, so that it may expire at any moment.
     pub(crate) status: Option<SessionStatus>,
@@ -57,10 +57,10 @@ pub(crate) struct EventReader {
     is_suspended: bool,
 }
 
-/// Creates both ends of a queue for the events of `session` whose numbers are greater than `last`.
+/// Creates both ends of a queue for the events of `session` whose numbers are greater than `last_number`.
 pub(crate) fn mailbox(
     session: SessionId,
-    last: u64,
+    last_number: u64,
     status: Option<SessionStatus>,
 ) -> (Mailbox, EventReader) {
     let unread = Arc::default();
@@ -69,8 +69,8 @@ pub(crate) fn mailbox(
         EventReader {
             unread,
             session,
-            last,
-            is_over: false,
+            last_number,
+            has_reported_end: false,
             status,
             is_suspended: false,
         },
@@ -105,11 +105,11 @@ impl Mailbox {
         self.change(|unread| {
             unread.bytes += OVERHEAD_BYTES + payload.len();
             unread.events.push_back((number, index, payload));
-            let own = unread
+            let custom_max = unread
                 .bytes_max
                 .as_ref()
                 .map(|it| it.load(Ordering::Relaxed));
-            unread.trim(own.unwrap_or(usize::MAX).min(UNREAD_EVENT_BYTES_MAX));
+            unread.trim(custom_max.unwrap_or(usize::MAX).min(UNREAD_EVENT_BYTES_MAX));
         });
     }
 
@@ -183,18 +183,18 @@ impl EventReader {
                 unread.waker = Some(context.waker().clone());
                 return Poll::Pending;
             };
-            let is_first_report = !core::mem::replace(&mut self.is_over, true);
+            let is_first_report = !core::mem::replace(&mut self.has_reported_end, true);
             return Poll::Ready(is_first_report.then_some(Err(EventError::SessionEnded(why))));
         };
-        if number > self.last + 1 {
+        if number > self.last_number + 1 {
             let lost = EventsLost {
-                from: self.last + 1,
+                from: self.last_number + 1,
                 to: number - 1,
             };
-            self.last = lost.to;
+            self.last_number = lost.to;
             return Poll::Ready(Some(Err(lost.into())));
         }
-        self.last = number;
+        self.last_number = number;
         let payload = unread.pop();
         drop(unread);
         Poll::Ready(Some(

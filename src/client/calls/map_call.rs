@@ -19,7 +19,7 @@ use margay_wire::admin::SlotMap;
 pub(super) struct MapCall {
     /// The number that the protocol gave to this call's map request. The reply to that request, or to a later one,
     /// answers the call.
-    number: u64,
+    request_number: u64,
     /// The time from which the call accepts an unconfirmed map. `None` once that time has passed.
     accept_unconfirmed_ns: Option<u64>,
     deadline_ns: u64,
@@ -34,7 +34,7 @@ impl MapCall {
         answer: AnswerSender<Result<SlotMap>>,
     ) -> Self {
         Self {
-            number: protocol.request_fresh_map(),
+            request_number: protocol.request_fresh_map(),
             accept_unconfirmed_ns: Some(now_ns().midpoint(deadline_ns).min(deadline_ns)),
             deadline_ns,
             answer,
@@ -54,7 +54,7 @@ impl MapCall {
 
     /// Returns whether the call can be answered: an acceptable map has arrived, or the addresses belong to another
     /// cluster.
-    pub(super) fn is_settled(&self, protocol: &Protocol) -> bool {
+    pub(super) fn can_be_answered(&self, protocol: &Protocol) -> bool {
         self.has_map(protocol) || is_wrong_cluster(protocol)
     }
 
@@ -62,8 +62,8 @@ impl MapCall {
     /// `has_any_map` does not.
     fn has_map(&self, protocol: &Protocol) -> bool {
         match self.accept_unconfirmed_ns {
-            Some(_) => protocol.has_map(self.number),
-            None => protocol.has_any_map(self.number),
+            Some(_) => protocol.has_accepted_map(self.request_number),
+            None => protocol.has_any_map(self.request_number),
         }
     }
 

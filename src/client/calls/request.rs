@@ -91,11 +91,11 @@ pub(crate) enum Request {
         command: Command,
     },
     /// Cancels the command that `call` identifies.
-    GiveUp {
+    Cancel {
         session: SessionKey,
         call: Ticket<Fate>,
     },
-    Ask {
+    Query {
         question: Question,
         strategy: Strategy,
         bytes: Vec<u8>,
@@ -117,7 +117,7 @@ pub(crate) enum Request {
     /// Makes later queries reflect at least these log positions.
     AtLeast(Vec<Position>),
     /// Submits a command without a session (consistency level `None`).
-    Loose { group: GroupId, command: Command },
+    SubmitSessionless { group: GroupId, command: Command },
     /// Asks for a new reader of a session's events.
     Events {
         session: SessionKey,
@@ -130,12 +130,12 @@ pub(crate) enum Request {
     },
     /// Asks why a session was lost, meaning that it ended without being closed by this client. The answer is `None` if
     /// no loss is recorded for it.
-    Ended {
+    WhyLost {
         session: SessionKey,
         answer: AnswerSender<Option<Refusal>>,
     },
     /// Asks for the recovery number of an open session's group, which changes with each forced recovery.
-    Recoveries {
+    RecoveryNumber {
         session: SessionKey,
         answer: AnswerSender<Option<u32>>,
     },
@@ -145,7 +145,7 @@ pub(crate) enum Request {
     /// Closes a session whose last handle was dropped.
     Release(SessionKey),
     /// Closes all sessions and shuts the client down.
-    End {
+    Shutdown {
         deadline_ns: u64,
         answer: AnswerSender<Result<()>>,
     },
@@ -197,7 +197,7 @@ pub(crate) struct SessionGuard {
     pub(crate) status: Option<SessionStatus>,
     /// Only for a session that was opened to run one command under an idempotency key: whether that command had already
     /// been applied when the session opened.
-    pub(crate) was_used: bool,
+    pub(crate) was_key_applied: bool,
     release: ReleaseHook,
 }
 
@@ -210,7 +210,7 @@ impl SessionGuard {
         Self {
             key,
             status,
-            was_used: false,
+            was_key_applied: false,
             release,
         }
     }

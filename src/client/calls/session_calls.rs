@@ -20,7 +20,7 @@ use super::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};
 use super::request::{Command, ReleaseHook, Result, SessionGuard};
 use crate::calls::answer::{AnswerSender, Permit, Ticket, answer_channel};
 use crate::calls::event_subscribers::EventSubscribers;
-use crate::calls::fate::{Fate, LOST};
+use crate::calls::fate::{Fate, SESSION_LOST_TEXT};
 use crate::calls::request::ExtraAnswer;
 use crate::calls::status::{SessionFacts, SessionStatus};
 use crate::clock::now_ns;
@@ -80,8 +80,8 @@ pub(super) struct SessionCalls {
     /// The readers of the session's events. `None` until the session has opened.
     pub(super) subscribers: Option<EventSubscribers>,
     /// Whether the program wants to observe the session's state (open, suspended or ended).
-    is_watched: bool,
-    /// The status that the program observes. `None` until the session has opened, or if `is_watched` is false.
+    wants_status: bool,
+    /// The status that the program observes. `None` until the session has opened, or if `wants_status` is false.
     status: Option<SessionStatus>,
     /// Counts the session against the client's limit on sessions, until this value is dropped.
     _permit: Permit,
@@ -109,7 +109,7 @@ impl SessionCalls {
             unknown_outcomes: Vec::new(),
             close_waiters: Vec::new(),
             subscribers: None,
-            is_watched: strategy.renewal.is_some(),
+            wants_status: strategy.renewal.is_some(),
             status: None,
         }
     }
@@ -121,12 +121,12 @@ impl SessionCalls {
     /// Called when the session has opened. Passes a `SessionGuard` to the call that requested the session. If that call
     /// was dropped, the guard is dropped too, which runs the session's `ReleaseHook`.
     pub(super) fn on_opened(&mut self, key: SessionKey, id: SessionId, protocol: &Protocol) {
-        self.status = self.is_watched.then(|| {
+        self.status = self.wants_status.then(|| {
             // If the protocol has already lost the session, the values fall back to 0. A later completion reports that
             // loss.
             SessionStatus::new(SessionFacts {
                 id,
-                recoveries: protocol.recoveries(key).unwrap_or(0),
+                recovery_number: protocol.recoveries(key).unwrap_or(0),
                 timeout_ms: protocol.session_timeout_ms(),
                 confirmed_ns: protocol.confirmed_ns(key).unwrap_or(0),
                 end: None,
@@ -140,7 +140,7 @@ impl SessionCalls {
                 release, answer, ..
             } => {
                 let mut guard = SessionGuard::new(key, self.status.clone(), release);
-                guard.was_used = protocol.was_used(key);
+                guard.was_key_applied = protocol.was_already_applied(key);
                 answer.send(Ok(guard));
             }
             // The session opened too late, and is already being closed.
@@ -153,7 +153,7 @@ impl SessionCalls {
     /// passed.
     pub(super) fn on_changed(&mut self, key: SessionKey, protocol: &mut Protocol) {
         if let Some((status, confirmed_ns)) = self.status.as_ref().zip(protocol.confirmed_ns(key)) {
-            status.change(|known| known.confirmed_ns = confirmed_ns);
+            status.change(|facts| facts.confirmed_ns = confirmed_ns);
             self.subscribers.iter().for_each(EventSubscribers::wake);
             if status.value().close_after_ns <= now_ns() {
                 self.close(ClientError::TimedOut);
@@ -170,7 +170,7 @@ impl SessionCalls {
     pub(super) fn submit(&mut self, command: Command) {
         self.subscribers
             .iter_mut()
-            .for_each(EventSubscribers::on_call);
+            .for_each(EventSubscribers::stop_buffering);
         let bytes = self.waiting_bytes + command.bytes.len();
         let is_full = self.waiting.len() >= WAITING_COMMANDS_MAX || bytes > WAITING_BYTES_MAX;
         let refusal = match self.stage {
@@ -208,7 +208,7 @@ impl SessionCalls {
                 ExtraAnswer::Receipt(_) => Level::Linearizable,
                 ExtraAnswer::Nothing | ExtraAnswer::Events(_) => Level::Sequential,
             };
-            let result = protocol.submit_at(key, operation, level, deadline_ns, |out| {
+            let result = protocol.submit_at_level(key, operation, level, deadline_ns, |out| {
                 out.extend_from_slice(&command.bytes);
             });
             match result {
@@ -275,13 +275,13 @@ impl SessionCalls {
         refusal: Option<Refusal>,
     ) {
         let mut in_flight = self.in_flight.iter_mut();
-        let Some(late) = in_flight.find(|command| command.sequence == sequence) else {
+        let Some(overdue) = in_flight.find(|command| command.sequence == sequence) else {
             return;
         };
         match refusal {
-            Some(refusal) => core::mem::replace(&mut late.answer, answer_channel().0)
+            Some(refusal) => core::mem::replace(&mut overdue.answer, answer_channel().0)
                 .send(Fate::NotSent(ClientError::Refused(refusal))),
-            None => late
+            None => overdue
                 .answer
                 .send_interim(Fate::UnderWay(ClientError::OutcomeUnknown(why))),
         }
@@ -290,19 +290,14 @@ impl SessionCalls {
     /// Cancels a command. A command that is still waiting is never sent. For a command in flight, the group is asked to
     /// skip its sequence number. The call then gets `Refused(Skipped)`, or the output if the command was applied first.
     /// Call `submit_waiting` afterwards.
-    pub(super) fn give_up(
-        &mut self,
-        key: SessionKey,
-        protocol: &mut Protocol,
-        call: &Ticket<Fate>,
-    ) {
+    pub(super) fn cancel(&mut self, key: SessionKey, protocol: &mut Protocol, call: &Ticket<Fate>) {
         let is_target = |command: &Command| command.answer.has_ticket(call);
         if let Some(position) = self.waiting.iter().position(is_target)
             && let Some(command) = self.waiting.remove(position)
         {
             self.waiting_bytes -= command.bytes.len();
-            let given_up = ClientError::Refused(Refusal::Skipped);
-            command.answer.send(Fate::NotSent(given_up));
+            let cancelled = ClientError::Refused(Refusal::Skipped);
+            command.answer.send(Fate::NotSent(cancelled));
             return;
         }
         let mut in_flight = self.in_flight.iter();
@@ -347,7 +342,10 @@ impl SessionCalls {
         if let Some((subscribers, why)) = self.subscribers.as_ref().zip(refusal) {
             subscribers.end(why);
         }
-        let why = refusal.map_or_else(|| LOST.to_owned(), |refusal| refusal.to_string());
+        let why = refusal.map_or_else(
+            || SESSION_LOST_TEXT.to_owned(),
+            |refusal| refusal.to_string(),
+        );
         for answer in self.unknown_outcomes.drain(..) {
             answer.send(Fate::Unknown(ClientError::OutcomeUnknown(why.clone())));
         }
@@ -369,21 +367,21 @@ impl SessionCalls {
         {
             self.close(why.clone());
         }
-        let is_late = |command: &Command| command.deadline_ns <= now_ns;
-        if self.waiting.iter().any(is_late) {
+        let is_overdue = |command: &Command| command.deadline_ns <= now_ns;
+        if self.waiting.iter().any(is_overdue) {
             let waiting = core::mem::take(&mut self.waiting);
-            let (late, rest): (Vec<_>, VecDeque<_>) = split(waiting, is_late);
+            let (overdue, rest): (Vec<_>, VecDeque<_>) = partition(waiting, is_overdue);
             self.waiting_bytes = rest.iter().map(|command| command.bytes.len()).sum();
             self.waiting = rest;
-            for command in late {
+            for command in overdue {
                 command.answer.send(Fate::NotSent(why.clone()));
             }
         }
         let close_waiters = core::mem::take(&mut self.close_waiters);
-        let (late, rest): (Vec<_>, Vec<_>) =
-            split(close_waiters, |waiter| waiter.deadline_ns <= now_ns);
+        let (overdue, rest): (Vec<_>, Vec<_>) =
+            partition(close_waiters, |waiter| waiter.deadline_ns <= now_ns);
         self.close_waiters = rest;
-        for waiter in late {
+        for waiter in overdue {
             waiter.answer.send(Err(ClientError::TimedOut));
         }
         self.earliest_ns()
@@ -413,18 +411,18 @@ impl Drop for SessionCalls {
     }
 }
 
-/// Splits the items into those for which `is_late` holds and the rest, preserving their order.
-fn split<T, Late: Default + Extend<T>, Rest: Default + Extend<T>>(
-    all: impl IntoIterator<Item = T>,
-    is_late: impl Fn(&T) -> bool,
+/// Splits the items into those for which `is_overdue` holds and the rest, preserving their order.
+fn partition<T, Late: Default + Extend<T>, Rest: Default + Extend<T>>(
+    items: impl IntoIterator<Item = T>,
+    is_overdue: impl Fn(&T) -> bool,
 ) -> (Late, Rest) {
-    let (mut late, mut rest) = (Late::default(), Rest::default());
-    for one in all {
-        if is_late(&one) {
-            late.extend([one]);
+    let (mut overdue, mut rest) = (Late::default(), Rest::default());
+    for item in items {
+        if is_overdue(&item) {
+            overdue.extend([item]);
         } else {
-            rest.extend([one]);
+            rest.extend([item]);
         }
     }
-    (late, rest)
+    (overdue, rest)
 }

@@ -50,7 +50,7 @@ pub(crate) struct SessionFacts {
     pub(crate) id: SessionId,
     /// The recovery number of the group when the session opened. It is an identifier rather than a count, and changes
     /// whenever an operator recovers the group by force.
-    pub(crate) recoveries: u32,
+    pub(crate) recovery_number: u32,
     pub(crate) timeout_ms: u32,
     /// When the client sent the last request that the group has confirmed. The session timeout counts from this time.
     pub(crate) confirmed_ns: u64,
@@ -88,8 +88,8 @@ impl SessionStatus {
 
     /// Waits until the state differs from `from`, and returns the new state.
     pub(crate) async fn changed(&self, from: SessionState) -> SessionState {
-        let other = |facts: SessionFacts| Some(facts.state()).filter(|state| *state != from);
-        self.until(other).await
+        let if_changed = |facts: SessionFacts| Some(facts.state()).filter(|state| *state != from);
+        self.until(if_changed).await
     }
 
     /// Waits until the session has ended, and returns the reason.

@@ -64,12 +64,12 @@ impl<T: Copy> WatchCell<T> {
         let waiter = Waiter(self, shared.last_waiter_id);
         drop(shared);
         poll_fn(move |context| {
-            let Waiter(cell, number) = &waiter;
+            let Waiter(cell, waiter_id) = &waiter;
             let mut shared = cell.lock();
             if let Some(found) = find(shared.value) {
                 return Poll::Ready(found);
             }
-            shared.wakers.insert(*number, context.waker().clone());
+            shared.wakers.insert(*waiter_id, context.waker().clone());
             Poll::Pending
         })
     }
@@ -89,13 +89,13 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_wait_that_is_given_up_leaves_nothing_and_another_one_is_woken() {
+    fn a_cancelled_wait_removes_its_waker_and_a_later_wait_is_woken() {
         let cell = WatchCell::new(1);
-        let two = |value| (value == 2).then_some(());
-        assert_eq!(wait_within(Duration::ZERO, cell.until(two)), None);
+        let if_two = |value| (value == 2).then_some(());
+        assert_eq!(wait_within(Duration::ZERO, cell.until(if_two)), None);
         assert!(cell.lock().wakers.is_empty());
         std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| wait_within(Duration::MAX, cell.until(two)));
+            let waiting = scope.spawn(|| wait_within(Duration::MAX, cell.until(if_two)));
             while cell.lock().wakers.is_empty() {
                 std::thread::yield_now();
             }

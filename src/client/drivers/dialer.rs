@@ -27,7 +27,7 @@ pub(crate) type Resolver = fn(&str) -> io::Result<Vec<SocketAddr>>;
 /// driver.
 #[derive(Debug, Default)]
 struct LookupResults {
-    names: Vec<(String, io::Result<Vec<SocketAddr>>)>,
+    finished: Vec<(String, io::Result<Vec<SocketAddr>>)>,
     waker: Option<Waker>,
 }
 
@@ -36,7 +36,7 @@ struct LookupResults {
 pub(crate) struct Dialer {
     resolver: Resolver,
     /// The last known addresses of each name.
-    known: BTreeMap<String, Vec<SocketAddr>>,
+    cache: BTreeMap<String, Vec<SocketAddr>>,
     /// The names for which a lookup is in progress.
     resolving: BTreeSet<String>,
     results: Arc<Mutex<LookupResults>>,
@@ -53,7 +53,7 @@ impl Dialer {
     pub(crate) fn new(resolver: Resolver) -> Self {
         Self {
             resolver,
-            known: BTreeMap::new(),
+            cache: BTreeMap::new(),
             resolving: BTreeSet::new(),
             results: Arc::default(),
             waiting: Vec::new(),
@@ -68,9 +68,9 @@ impl Dialer {
             return;
         }
         self.start_lookup(&dial.address);
-        match self.known.get(&dial.address) {
+        match self.cache.get(&dial.address) {
             Some(addresses) => {
-                let address = pick(dial.connection, addresses);
+                let address = pick_address(dial.connection, addresses);
                 self.ready.push((dial.connection, address));
             }
             None => self.waiting.push(dial),
@@ -93,12 +93,12 @@ impl Dialer {
     /// Collects the finished lookups, completes the dials that waited for them, and updates the cache. Registers
     /// `waker` for the next lookup that finishes.
     fn take_results(&mut self, waker: &Waker) {
-        let names = {
+        let finished = {
             let mut results = self.results.lock().unwrap_or_else(PoisonError::into_inner);
             results.waker = Some(waker.clone());
-            core::mem::take(&mut results.names)
+            core::mem::take(&mut results.finished)
         };
-        for (name, result) in names {
+        for (name, result) in finished {
             self.resolving.remove(&name);
             let outcome = match result {
                 Ok(addresses) if addresses.is_empty() => Err("the name has no address".to_owned()),
@@ -108,12 +108,13 @@ impl Dialer {
             let is_for_name = |dial: &mut Dial| dial.address == name;
             for dial in self.waiting.extract_if(.., is_for_name) {
                 let addresses = outcome.as_ref().map_err(Clone::clone);
-                let address = addresses.and_then(|addresses| pick(dial.connection, addresses));
+                let address =
+                    addresses.and_then(|addresses| pick_address(dial.connection, addresses));
                 self.ready.push((dial.connection, address));
             }
             // After a failed lookup, keep the last known addresses, which are better than none.
             if let Ok(addresses) = outcome {
-                self.known.insert(name, addresses);
+                self.cache.insert(name, addresses);
             }
         }
     }
@@ -124,13 +125,13 @@ impl Dialer {
         }
         let (resolver, results) = (self.resolver, Arc::clone(&self.results));
         let owned_name = name.to_owned();
-        let started = thread::Builder::new()
+        let spawned = thread::Builder::new()
             .name("resolver".to_owned())
             .spawn(move || {
                 let result = resolver(&owned_name);
                 publish_result(&results, owned_name, result);
             });
-        if let Err(error) = started {
+        if let Err(error) = spawned {
             publish_result(&self.results, name.to_owned(), Err(error));
         }
     }
@@ -142,7 +143,7 @@ fn publish_result(
     result: io::Result<Vec<SocketAddr>>,
 ) {
     let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
-    results.names.push((name, result));
+    results.finished.push((name, result));
     if let Some(waker) = results.waker.take() {
         waker.wake();
     }
@@ -150,9 +151,9 @@ fn publish_result(
 
 /// Picks one of a name's addresses, round-robin. `connection.life` counts the attempts to connect, so each attempt
 /// tries the next address.
-fn pick(connection: ConnectionId, addresses: &[SocketAddr]) -> Result<SocketAddr, String> {
-    let turn = usize::try_from(connection.life).unwrap_or_default();
-    let position = turn.checked_rem(addresses.len());
+fn pick_address(connection: ConnectionId, addresses: &[SocketAddr]) -> Result<SocketAddr, String> {
+    let attempt = usize::try_from(connection.life).unwrap_or_default();
+    let position = attempt.checked_rem(addresses.len());
     let address = position
         .and_then(|position| addresses.get(position))
         .copied();
@@ -188,9 +189,9 @@ mod tests {
     }
 
     /// Only the first lookup returns. Later ones block.
-    fn silent_from_the_second_on(_: &str) -> io::Result<Vec<SocketAddr>> {
-        static ASKED: AtomicU32 = AtomicU32::new(0);
-        if ASKED.fetch_add(1, Ordering::Relaxed) > 0 {
+    fn resolve_once_then_hang(_: &str) -> io::Result<Vec<SocketAddr>> {
+        static LOOKUPS: AtomicU32 = AtomicU32::new(0);
+        if LOOKUPS.fetch_add(1, Ordering::Relaxed) > 0 {
             loop {
                 thread::park();
             }
@@ -199,20 +200,23 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_dialed_where_it_was_last_while_the_name_service_is_silent() {
-        let mut dialer = Dialer::new(silent_from_the_second_on);
+    fn dials_use_cached_addresses_while_a_lookup_hangs() {
+        let mut dialer = Dialer::new(resolve_once_then_hang);
         dialer.dial(dial(0, "n1:7400"));
         assert_eq!(wait(&mut dialer).1, Ok(address("127.0.0.1:1")));
         for life in 1..4 {
             dialer.dial(dial(life, "n1:7400"));
             let port = 1 + life % 2;
-            let last = address(&format!("127.0.0.1:{port}"));
-            assert_eq!(dialer.next(Waker::noop()).map(|it| it.1), Some(Ok(last)));
+            let expected = address(&format!("127.0.0.1:{port}"));
+            assert_eq!(
+                dialer.next(Waker::noop()).map(|it| it.1),
+                Some(Ok(expected))
+            );
         }
     }
 
     #[test]
-    fn a_name_without_an_address_fails_its_dial_and_an_address_needs_nobody() {
+    fn an_ip_address_needs_no_lookup_and_a_name_without_addresses_fails() {
         let mut dialer = Dialer::new(|_| Ok(Vec::new()));
         dialer.dial(dial(0, "[::1]:7400"));
         assert_eq!(
@@ -220,12 +224,12 @@ mod tests {
             Some(Ok(address("[::1]:7400")))
         );
         dialer.dial(dial(1, "nowhere:7400"));
-        let refused = wait(&mut dialer).1.expect_err("there is none");
-        assert_eq!(refused, "the name has no address");
+        let error = wait(&mut dialer).1.expect_err("there is none");
+        assert_eq!(error, "the name has no address");
     }
 
     #[test]
-    fn a_dial_that_nobody_wants_any_more_is_not_made() {
+    fn a_forgotten_dial_is_not_returned() {
         let mut dialer = Dialer::new(|_| Ok(vec![address("127.0.0.1:1")]));
         dialer.dial(dial(0, "n1:7400"));
         dialer.forget(ConnectionId { link: 0, life: 0 });

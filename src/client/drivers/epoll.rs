@@ -156,10 +156,10 @@ impl Driver {
     /// fires too early and there is no other event, the wait continues.
     fn wait(&mut self, events: &mut Events, until_ns: u64) -> io::Result<()> {
         loop {
-            let began_ns = now_ns();
-            let timeout = match until_ns.saturating_sub(began_ns) {
+            let start_ns = now_ns();
+            let timeout = match until_ns.saturating_sub(start_ns) {
                 #[cfg(target_os = "linux")]
-                1.. => self.alarm.arm(until_ns, began_ns).map(|()| None)?,
+                1.. => self.alarm.arm(until_ns, start_ns).map(|()| None)?,
                 // On Linux, this arm is reached only if no time is left. On macOS, wait at most a second: kqueue
                 // rejects very long timeouts, and may not count the time during which the host is suspended.
                 left_ns => Some(Duration::from_nanos(left_ns).min(Duration::from_secs(1))),
@@ -187,11 +187,11 @@ impl Driver {
             let Some((connection, address)) = self.dialer.next(&self.waker) else {
                 break;
             };
-            let made = address.and_then(|address| {
-                let made = self.connect(connection, address);
-                made.map_err(|error| error.to_string())
+            let connected = address.and_then(|address| {
+                let connected = self.connect(connection, address);
+                connected.map_err(|error| error.to_string())
             });
-            if let Err(reason) = made {
+            if let Err(reason) = connected {
                 self.fail(connection, &reason);
             }
         }
@@ -337,7 +337,7 @@ mod tests {
         Driver::new(Protocol::new(Options::default(), vec![address], client, 1)).unwrap()
     }
 
-    fn dialing() -> (Driver, TcpListener) {
+    fn connecting_driver() -> (Driver, TcpListener) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut driver = driver(listener.local_addr().unwrap().to_string());
         driver.protocol.refresh_map();
@@ -346,13 +346,13 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_asks_whether_the_server_is_still_there() {
-        let (driver, _listener) = dialing();
+    fn a_connection_has_keep_alive_enabled() {
+        let (driver, _listener) = connecting_driver();
         assert_prepared(&driver.sockets.values().next().expect("it dials").stream);
     }
 
     #[test]
-    fn bytes_beyond_one_receive_are_read_without_a_new_edge() {
+    fn data_larger_than_the_receive_buffer_is_read_completely() {
         let mut driver = driver(crate::fake_server::serve(None));
         driver.received.truncate(3);
         driver.protocol.refresh_map();
@@ -364,8 +364,8 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_comes_with_the_last_bytes_is_noticed() {
-        let (mut driver, listener) = dialing();
+    fn a_close_that_arrives_with_the_last_bytes_is_noticed() {
+        let (mut driver, listener) = connecting_driver();
         let (mut server, _) = listener.accept().unwrap();
         server.write_all(b"M").unwrap();
         server.shutdown(std::net::Shutdown::Write).unwrap();

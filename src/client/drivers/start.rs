@@ -10,13 +10,13 @@ use crate::tls::Tls;
 use getrandom::fill_random;
 use margay_types::ClientId;
 
-/// Creates the protocol for a client of the cluster at `endpoints`. If `name` is given, the client accepts only a
-/// cluster with that name.
+/// Creates the protocol for a client of the cluster at `endpoints`. If `cluster_name` is given, the client accepts only
+/// a cluster with that name.
 ///
 /// # Errors
 /// Returns `NotReached` if the list is empty, an address is invalid, or the kernel returns no random bytes.
 pub(crate) fn new_protocol(
-    name: Option<&str>,
+    cluster_name: Option<&str>,
     tls: Option<&Tls>,
     endpoints: &[String],
     options: Options,
@@ -24,17 +24,18 @@ pub(crate) fn new_protocol(
     if endpoints.is_empty() {
         return Err(not_reached(endpoints, "no address was given"));
     }
-    let names = endpoints.iter().map(|endpoint| {
-        let read = endpoint.parse::<Endpoint>();
-        read.map(|read| read.to_string())
+    let addresses = endpoints.iter().map(|endpoint| {
+        let parsed = endpoint.parse::<Endpoint>();
+        parsed
+            .map(|parsed| parsed.to_string())
             .map_err(|reason| not_reached(endpoints, &format!("`{endpoint}`: {reason}")))
     });
-    let names = names.collect::<Result<Vec<String>, ClientError>>()?;
+    let addresses = addresses.collect::<Result<Vec<String>, ClientError>>()?;
     let (client, seed) = random_id_and_seed().map_err(|error| not_reached(endpoints, &error))?;
-    let mut protocol = Protocol::new(options, names, client, seed);
+    let mut protocol = Protocol::new(options, addresses, client, seed);
     protocol.choose_tls(tls);
-    if let Some(name) = name {
-        protocol.expect_cluster(name);
+    if let Some(cluster_name) = cluster_name {
+        protocol.expect_cluster(cluster_name);
     }
     Ok(protocol)
 }

@@ -93,42 +93,52 @@ impl Crowd {
         }
     }
 
-    /// Submits a command without a deadline, in the session with the index `at`.
-    fn submit<M: Machine, C: Command<M>>(&mut self, at: usize, command: &C) -> Result<()> {
-        self.driver
-            .protocol
-            .submit(self.sessions[at], C::OPERATION, u64::MAX, |out| {
-                command.encode(out)
-            })?;
+    /// Submits a command without a deadline, in the session with the index `session_index`.
+    fn submit<M: Machine, C: Command<M>>(
+        &mut self,
+        session_index: usize,
+        command: &C,
+    ) -> Result<()> {
+        self.driver.protocol.submit(
+            self.sessions[session_index],
+            C::OPERATION,
+            u64::MAX,
+            |out| command.encode(out),
+        )?;
         Ok(())
     }
 }
 
 /// Runs the load `puts` or `events`, and returns the number of puts or events per second.
 ///
-/// Each session writes an even key `k`, and watches the key `k + beside`:
+/// Each session writes an even key `k`, and watches the key `k + watch_offset`:
 ///
-/// * If `beside` is 0, each put causes an event.
-/// * If `beside` is 1, no put causes an event, but the map still has the same number of watches to search.
-fn run_puts(group: GroupId, seconds: u64, beside: usize) -> Result<u64> {
+/// * If `watch_offset` is 0, each put causes an event.
+/// * If `watch_offset` is 1, no put causes an event, but the map still has the same number of watches to search.
+fn run_puts(group: GroupId, seconds: u64, watch_offset: usize) -> Result<u64> {
     let mut crowd = Crowd::open(group, 64)?;
-    for at in 0..64_usize {
+    for session_index in 0..64_usize {
         crowd.submit::<Map, _>(
-            at,
+            session_index,
             &Watch {
-                key: &(2 * at + beside).to_be_bytes(),
+                key: &(2 * session_index + watch_offset).to_be_bytes(),
                 reach: Reach::Key,
             },
         )?;
     }
     let end_ns = now_ns() + seconds * SECOND_NS;
     while now_ns() < end_ns {
-        for at in 0..64 {
-            while crowd.driver.protocol.in_flight(crowd.sessions[at]) < 16 {
+        for session_index in 0..64 {
+            while crowd
+                .driver
+                .protocol
+                .in_flight(crowd.sessions[session_index])
+                < 16
+            {
                 crowd.submit::<Map, _>(
-                    at,
+                    session_index,
                     &Put {
-                        key: &(2 * at).to_be_bytes(),
+                        key: &(2 * session_index).to_be_bytes(),
                         value: &[7; 256],
                     },
                 )?;
@@ -136,17 +146,17 @@ fn run_puts(group: GroupId, seconds: u64, beside: usize) -> Result<u64> {
         }
         crowd.turn()?;
     }
-    let per_second = if beside == 0 {
+    let per_second = if watch_offset == 0 {
         crowd.events
     } else {
         crowd.answers
     } / seconds;
     // The watches must not outlive this run.
-    for at in 0..64_usize {
+    for session_index in 0..64_usize {
         crowd.submit::<Map, _>(
-            at,
+            session_index,
             &Unwatch(Watch {
-                key: &(2 * at + beside).to_be_bytes(),
+                key: &(2 * session_index + watch_offset).to_be_bytes(),
                 reach: Reach::Key,
             }),
         )?;
@@ -168,12 +178,12 @@ fn run_puts(group: GroupId, seconds: u64, beside: usize) -> Result<u64> {
 /// most 500 requests, and about 500 are in flight at a time.
 fn run_timers(group: GroupId, count: u64) -> Result<u64> {
     let mut crowd = Crowd::open(group, count / 500 + 1)?;
-    let (name, due_ns) = (&now_ns().to_string(), now_ns() + 10 * SECOND_NS);
-    for (submitted, at) in (0..=count).zip((0..crowd.sessions.len()).cycle()) {
+    let (name, deadline_ns) = (&now_ns().to_string(), now_ns() + 10 * SECOND_NS);
+    for (submitted, session_index) in (0..=count).zip((0..crowd.sessions.len()).cycle()) {
         let wait = Some(Duration::from_nanos(
-            due_ns.checked_sub(now_ns()).ok_or("too slow")?,
+            deadline_ns.checked_sub(now_ns()).ok_or("too slow")?,
         ));
-        crowd.submit::<Locks, _>(at, &Acquire { name, wait })?;
+        crowd.submit::<Locks, _>(session_index, &Acquire { name, wait })?;
         while crowd.answers + 500 < submitted {
             crowd.turn()?;
         }
@@ -181,26 +191,26 @@ fn run_timers(group: GroupId, count: u64) -> Result<u64> {
     while crowd.events <= count {
         crowd.turn()?;
     }
-    Ok(now_ns().saturating_sub(due_ns) / 1_000_000)
+    Ok(now_ns().saturating_sub(deadline_ns) / 1_000_000)
 }
 
 #[expect(clippy::print_stdout, reason = "a program for people")]
 fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [what, group, number] = &arguments[..] else {
+    let [load, group, number] = &arguments[..] else {
         return Err("usage: crowd puts|events|timers|sessions GROUP NUMBER".into());
     };
     let (group, number) = (
         GroupId::new(group.parse()?),
         number.parse::<std::num::NonZeroU64>()?.get(),
     );
-    let figure = match what.as_str() {
+    let measurement = match load.as_str() {
         "puts" => run_puts(group, number, 1)?,
         "events" => run_puts(group, number, 0)?,
         "timers" => run_timers(group, number)?,
         "sessions" => Crowd::open(group, number)?.sessions.len() as u64,
         other => return Err(format!("there is no load called {other}").into()),
     };
-    println!("{figure}");
+    println!("{measurement}");
     Ok(())
 }

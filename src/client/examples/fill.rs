@@ -19,11 +19,11 @@ use std::time::{Duration, Instant};
 const TIMEOUT: Duration = Duration::from_secs(60);
 const KEY_BYTES: usize = 16;
 /// The multiplier that scatters the keys. It is odd, so different numbers give different products modulo 2^64.
-const STEP: u64 = 0x9E37_79B9_7F4A_7C15;
+const SCATTER_MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
 
-/// Parses the command line argument at position `at` as a number. `name` is for error messages.
-fn argument(at: usize, name: &str) -> Result<u64, Box<dyn Error>> {
-    let text = std::env::args().nth(at);
+/// Parses the command line argument at position `position` as a number. `name` is for error messages.
+fn argument(position: usize, name: &str) -> Result<u64, Box<dyn Error>> {
+    let text = std::env::args().nth(position);
     let text = text.ok_or_else(|| format!("{name} is missing"))?;
     text.parse()
         .map_err(|_| format!("{name}: {text} is no number").into())
@@ -32,7 +32,7 @@ fn argument(at: usize, name: &str) -> Result<u64, Box<dyn Error>> {
 /// Returns the key of the put with this number. The first half scatters the keys, and the second half is the number.
 fn key(number: u64) -> [u8; KEY_BYTES] {
     let mut key = [0; KEY_BYTES];
-    key[..8].copy_from_slice(&number.wrapping_mul(STEP).to_be_bytes());
+    key[..8].copy_from_slice(&number.wrapping_mul(SCATTER_MULTIPLIER).to_be_bytes());
     key[8..].copy_from_slice(&number.to_be_bytes());
     key
 }
@@ -42,8 +42,8 @@ fn key(number: u64) -> [u8; KEY_BYTES] {
 #[expect(clippy::disallowed_methods, reason = "it measures")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let keyspace = std::env::args().nth(1).ok_or("which keyspace?")?;
-    let (wanted, value_bytes) = (argument(2, "mebibytes")? << 20, argument(3, "value bytes")?);
-    let under_way_max = argument(4, "puts under way").unwrap_or(128);
+    let (total_bytes, value_bytes) = (argument(2, "mebibytes")? << 20, argument(3, "value bytes")?);
+    let in_flight_max = argument(4, "puts under way").unwrap_or(128);
     let endpoints: Vec<String> = std::env::var("MARGAY_ENDPOINTS")
         .unwrap_or_else(|_| "127.0.0.1:7400".to_owned())
         .split(',')
@@ -52,34 +52,34 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::connect(&endpoints, Options::default(), TIMEOUT).await?;
     let session = Session::<Map>::open(&client, &keyspace).await?;
     let value = vec![7; usize::try_from(value_bytes)?];
-    let puts = wanted / (value_bytes + KEY_BYTES as u64);
-    let (begin, mut under_way) = (Instant::now(), VecDeque::new());
-    let (mut longest, mut reported) = (Duration::ZERO, Instant::now());
-    for number in 0..=puts + under_way_max {
+    let puts = total_bytes / (value_bytes + KEY_BYTES as u64);
+    let (start, mut in_flight) = (Instant::now(), VecDeque::new());
+    let (mut longest_put, mut last_report) = (Duration::ZERO, Instant::now());
+    for number in 0..=puts + in_flight_max {
         if number < puts {
             let put = Put {
                 key: &key(number),
                 value: &value,
             };
-            under_way.push_back((Instant::now(), session.call(&put)));
+            in_flight.push_back((Instant::now(), session.call(&put)));
         }
-        if under_way.len() as u64 >= under_way_max || number >= puts {
-            let Some((since, call)) = under_way.pop_front() else {
+        if in_flight.len() as u64 >= in_flight_max || number >= puts {
+            let Some((sent_at, call)) = in_flight.pop_front() else {
                 break;
             };
             call.await?.map_err(|full| format!("no room: {full:?}"))?;
-            longest = longest.max(since.elapsed());
+            longest_put = longest_put.max(sent_at.elapsed());
         }
-        if reported.elapsed() > Duration::from_secs(5) {
-            println!("{number} of {puts} puts after {:.1?}", begin.elapsed());
-            reported = Instant::now();
+        if last_report.elapsed() > Duration::from_secs(5) {
+            println!("{number} of {puts} puts after {:.1?}", start.elapsed());
+            last_report = Instant::now();
         }
     }
-    let seconds = begin.elapsed().as_secs_f64();
+    let seconds = start.elapsed().as_secs_f64();
     println!(
-        "{puts} puts in {seconds:.1} s: {:.0} a second, {:.1} MB/s; the longest took {longest:.1?}",
+        "{puts} puts in {seconds:.1} s: {:.0} a second, {:.1} MB/s; the longest took {longest_put:.1?}",
         puts as f64 / seconds,
-        wanted as f64 / 1e6 / seconds,
+        total_bytes as f64 / 1e6 / seconds,
     );
     session.close().await?;
     client.close().await?;

@@ -39,17 +39,17 @@ async fn put(session: &Session<Map>) -> Result<u64> {
 
 /// Reads `KEY`, and returns the latency in nanoseconds. Fails unless the key has the expected `version`.
 async fn read(session: &Session<Map>, level: QueryLevel, version: u64) -> Result<u64> {
-    let begun_ns = now_ns();
+    let start_ns = now_ns();
     let answer = session.ask(&Get { key: KEY }, level).await?;
-    let took_ns = now_ns() - begun_ns;
+    let latency_ns = now_ns() - start_ns;
     match answer.value()?.map(|found| found.version) == Some(version) {
-        true => Ok(took_ns),
+        true => Ok(latency_ns),
         false => Err("a read has missed the last put".into()),
     }
 }
 
 /// Repeats a measurement of this `kind` in a new session, `count` times, and returns the median.
-async fn median_ns(kv: &Session<Map>, kind: &str, count: u64) -> Result<u64> {
+async fn measure_median_ns(kv: &Session<Map>, kind: &str, count: u64) -> Result<u64> {
     let session = kv.open().await?;
     let (version, mut events) = (put(&session).await?, session.events().await?);
     if kind == "event" {
@@ -75,8 +75,8 @@ async fn median_ns(kv: &Session<Map>, kind: &str, count: u64) -> Result<u64> {
 }
 
 /// Runs the kind `many`: spreads `count` reads over `SESSIONS` concurrent sessions, and returns the total time.
-async fn many_ns(kv: &Session<Map>, count: u64) -> Result<u64> {
-    let (version, begun_ns) = (put(kv).await?, now_ns());
+async fn measure_concurrent_ns(kv: &Session<Map>, count: u64) -> Result<u64> {
+    let (version, start_ns) = (put(kv).await?, now_ns());
     let mut readers = JoinSet::<Result<()>>::new();
     for _ in 0..SESSIONS {
         let kv = kv.clone();
@@ -88,10 +88,10 @@ async fn many_ns(kv: &Session<Map>, count: u64) -> Result<u64> {
             Ok(())
         });
     }
-    while let Some(ended) = readers.join_next().await {
-        ended??;
+    while let Some(joined) = readers.join_next().await {
+        joined??;
     }
-    Ok(now_ns() - begun_ns)
+    Ok(now_ns() - start_ns)
 }
 
 /// Returns the total number of requests received so far by the nodes that do not lead `group`.
@@ -115,21 +115,21 @@ fn requests_at_followers(endpoints: &str, group: GroupId) -> Result<u64> {
 #[expect(clippy::print_stdout, reason = "a program for people")]
 async fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [kind, label, count] = &arguments[..] else {
+    let [kind, location, count] = &arguments[..] else {
         return Err("usage: reads KIND leader|follower COUNT".into());
     };
-    let read_at = match label.as_str() {
+    let read_at = match location.as_str() {
         "leader" => ReadAt::Leader,
         "follower" => ReadAt::Follower,
-        _ => return Err(format!("no such place: {label}").into()),
+        _ => return Err(format!("no such place: {location}").into()),
     };
     let (count, endpoints) = (count.parse()?, std::env::var("MARGAY_ENDPOINTS")?);
     let client = Client::connect(&endpoints).await?.within(TIMEOUT);
     let kv = client.read_at(read_at).session::<Map>("kv").await?;
     let before = requests_at_followers(&endpoints, kv.group())?;
     let time_ns = match kind.as_str() {
-        "many" => many_ns(&kv, count).await?,
-        kind => median_ns(&kv, kind, count).await?,
+        "many" => measure_concurrent_ns(&kv, count).await?,
+        kind => measure_median_ns(&kv, kind, count).await?,
     };
     // A session that should read at a follower may silently fall back to the leader. Detect that by counting the
     // followers' requests. Otherwise the leader's latency would be reported as a follower's.

@@ -14,10 +14,10 @@ use super::session::Session;
 use super::sessions::OwnSessionGuard;
 use super::waits::{awaitable, public_calls};
 use crate::calls::answered::Answered;
-use crate::calls::fate::{Delivered, Fate, Reply, loose_output};
+use crate::calls::fate::{Delivered, Fate, Reply, sessionless_output};
 use crate::calls::request::ExtraAnswer;
-use crate::clock::{left, now_ns};
-use crate::encoded::{AnyMachine, Until, delivered, encoded};
+use crate::clock::{now_ns, time_left};
+use crate::encoded::{AnyMachine, Until, encoded, with_delivery_status};
 use crate::error::{ClientError, EventError, SubmitError};
 use crate::protocol::SessionKey;
 use margay_machine::{Command, Machine, Query};
@@ -91,7 +91,7 @@ public_calls!(
             &self,
             command: &C,
         ) -> Result<C::Output, ClientError> {
-            loose_output(self.send_loose(C::OPERATION, encoded(command)?).await?)
+            sessionless_output(self.send_loose(C::OPERATION, encoded(command)?).await?)
         }
 
         /// Runs a command, and returns its output together with a reader of events. The reader yields the events that
@@ -132,7 +132,7 @@ public_calls!(
         ) -> Result<(C::Output, M::Event), EventError> {
             let until_ns = self.client.driver().deadline_ns();
             let (output, mut events) = awaitable(self.call_and_listen(command)).await?;
-            let event = awaitable(events.until(left(until_ns), is_wanted)).await?;
+            let event = awaitable(events.until(time_left(until_ns), is_wanted)).await?;
             Ok((output, event))
         }
 
@@ -198,7 +198,7 @@ public_calls!(
             query: &Q,
             level: QueryLevel,
         ) -> Result<Answered<M, Q>, ClientError> {
-            let reply = self.query_in(None, Q::OPERATION, level, encoded(query)?);
+            let reply = self.query_once(None, Q::OPERATION, level, encoded(query)?);
             reply.await.map(Answered::new)
         }
 
@@ -244,7 +244,7 @@ public_calls!(
             let extra_answer = || until.extra_answer(&mut receipt);
             let fate = self.run_encoded(operation, || Ok(bytes.to_vec()), extra_answer);
             let fate = fate.await;
-            delivered(fate, receipt)
+            with_delivery_status(fate, receipt)
         }
     }
 );
@@ -302,7 +302,7 @@ impl<M: Machine> Session<M> {
     }
 
     /// Sends a query in `session`, or without a session if that is `None`. Does not retry in a new session.
-    pub(super) async fn query_in(
+    pub(super) async fn query_once(
         &self,
         session: Option<SessionKey>,
         operation: OperationId,

@@ -79,7 +79,7 @@ public_calls!(
         /// # Panics
         /// The Tokio client panics outside of a Tokio runtime, or if the runtime has I/O or timers disabled.
         pub async fn connect(addresses: &str) -> Result<Self, ClientError> {
-            Self::begin(None, None, addresses, Options::default(), TIMEOUT).await
+            Self::start_client(None, None, addresses, Options::default(), TIMEOUT).await
         }
 
         /// Connects to a cluster with the given options. Each call of the client waits for at most `timeout`.
@@ -94,7 +94,7 @@ public_calls!(
             options: Options,
             timeout: Duration,
         ) -> Result<Self, ClientError> {
-            Self::begin(None, None, addresses, options, timeout).await
+            Self::start_client(None, None, addresses, options, timeout).await
         }
 
         /// Connects like [`Self::connect_with`], but uses the given TLS configuration instead of the process-wide
@@ -113,7 +113,7 @@ public_calls!(
             options: Options,
             timeout: Duration,
         ) -> Result<Self, ClientError> {
-            Self::begin(None, Some(tls), addresses, options, timeout).await
+            Self::start_client(None, Some(tls), addresses, options, timeout).await
         }
 
         /// Connects like [`Self::connect_with`], but only to a cluster with the name `cluster`. Addresses that belong
@@ -130,7 +130,7 @@ public_calls!(
             options: Options,
             timeout: Duration,
         ) -> Result<Self, ClientError> {
-            Self::begin(Some(cluster), None, addresses, options, timeout).await
+            Self::start_client(Some(cluster), None, addresses, options, timeout).await
         }
 
         /// Returns a token that records how far this client has seen the log of each group. Another client can pass the
@@ -151,7 +151,7 @@ public_calls!(
         /// # Errors
         /// Returns a [`TokenError`] if the token is not valid for this cluster, or cannot be checked.
         pub async fn at_least(&self, token: &Token) -> Result<(), TokenError> {
-            self.stamps().at_least(&self.driver, token).await
+            self.stamps().accept_token(&self.driver, token).await
         }
 
         /// Finds a keyspace whose groups run the state machine `M`.
@@ -160,8 +160,8 @@ public_calls!(
         /// Returns `NoKeyspace` if there is no keyspace with this name, or if it runs another state machine (see
         /// [`Machine::NAME`]). Returns `NotReached` if no node answered in time.
         pub async fn keyspace<M: Machine>(&self, name: &str) -> Result<Keyspace<M>, ClientError> {
-            let known = awaitable(self.driver.slot_map(name)).await?;
-            let slots = fetch_slots::<M>(&self.driver, &known, name).await?;
+            let cluster_map = awaitable(self.driver.slot_map(name)).await?;
+            let slots = fetch_slots::<M>(&self.driver, &cluster_map, name).await?;
             Ok(Keyspace::new(self.clone(), slots))
         }
 
@@ -183,8 +183,8 @@ public_calls!(
             &self,
             name: &str,
         ) -> Result<(Keyspace<AnyMachine>, MachineNames), ClientError> {
-            let known = awaitable(self.driver.slot_map(name)).await?;
-            let (slots, names) = fetch_machine(self.driver(), &known, name).await?;
+            let cluster_map = awaitable(self.driver.slot_map(name)).await?;
+            let (slots, names) = fetch_machine(self.driver(), &cluster_map, name).await?;
             Ok((Keyspace::new(self.clone(), slots), names))
         }
     }
@@ -192,7 +192,7 @@ public_calls!(
 
 impl Client {
     /// Starts the driver and connects. `cluster` is the expected cluster name, if any.
-    async fn begin(
+    async fn start_client(
         cluster: Option<&str>,
         tls: Option<&Tls>,
         addresses: &str,
@@ -200,7 +200,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<Self, ClientError> {
         let endpoints = split_addresses(addresses);
-        let driver = DriverClient::begin(cluster, tls, &endpoints, options, timeout);
+        let driver = DriverClient::connect_with(cluster, tls, &endpoints, options, timeout);
         Ok(Self {
             driver: awaitable(driver).await?,
             shared: Arc::default(),
@@ -241,7 +241,7 @@ impl Client {
     /// [`Session::read`], new sessions from [`Session::open`] and new watches always use the choice of their handle.
     #[must_use]
     pub fn read_at(&self, read_at: ReadAt) -> Self {
-        self.with(|strategy| strategy.read_at = read_at)
+        self.with_strategy(|strategy| strategy.read_at = read_at)
     }
 
     /// Returns a handle to the same client with a bound on staleness. Its `Causal` and `Sequential` queries reflect
@@ -249,7 +249,7 @@ impl Client {
     /// leader once per `age`.
     #[must_use]
     pub fn no_staler_than(&self, age: Duration) -> Self {
-        self.with(|strategy| strategy.staleness_max = Some(age))
+        self.with_strategy(|strategy| strategy.staleness_max = Some(age))
     }
 
     /// Returns a handle to the same client that renews sessions at another rate. A renewal is a request by which the
@@ -257,13 +257,13 @@ impl Client {
     /// through the new handle.
     #[must_use]
     pub fn renewing(&self, renewal: Renewal) -> Self {
-        self.with(|strategy| strategy.renewal = Some(renewal))
+        self.with_strategy(|strategy| strategy.renewal = Some(renewal))
     }
 
     /// Returns a handle to the same client whose options for sessions and queries are modified by `change`.
-    pub(super) fn with(&self, change: impl FnOnce(&mut Strategy)) -> Self {
+    pub(super) fn with_strategy(&self, change: impl FnOnce(&mut Strategy)) -> Self {
         Self {
-            driver: self.driver.with(change),
+            driver: self.driver.with_strategy(change),
             ..self.clone()
         }
     }

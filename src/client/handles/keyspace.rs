@@ -50,8 +50,8 @@ pub struct Keyspace<M> {
 
 impl<M> fmt::Debug for Keyspace<M> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut shown = formatter.debug_struct("Keyspace");
-        shown.field("slots", &self.slots).finish_non_exhaustive()
+        let mut debug = formatter.debug_struct("Keyspace");
+        debug.field("slots", &self.slots).finish_non_exhaustive()
     }
 }
 

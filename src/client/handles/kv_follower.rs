@@ -58,7 +58,7 @@ struct Listener {
 impl KvWatchTask {
     /// Subscribes to the store's events, validates `start`, and spawns the task. Returns the receiver of the task's
     /// updates.
-    pub(super) async fn begin(
+    pub(super) async fn start_watch(
         shared: Session<Kv>,
         keys: Keys<'_>,
         start: Start,
@@ -70,17 +70,13 @@ impl KvWatchTask {
             Start::After(revision) => Some(listener.validate_start(revision).await?),
         };
         let (updates, sender) = UpdateReceiver::channel_after(sent_revision.unwrap_or(0));
-        let follower = Self {
+        let task = Self {
             shared,
             keys,
             sender,
             sent_revision,
         };
-        spawn(
-            "margay-watch",
-            follower.shared.group,
-            follower.run(listener),
-        )?;
+        spawn("margay-watch", task.shared.group, task.run(listener))?;
         Ok(updates)
     }
 
@@ -89,12 +85,12 @@ impl KvWatchTask {
     async fn run(mut self, first: Listener) {
         let mut listener = Ok(first);
         let error = loop {
-            let stopped = match listener {
+            let outcome = match listener {
                 Ok(listener) => self.follow(listener).await,
                 Err(error) => Err(WatchError::Call(error)),
             };
-            let may_wait = self.shared.client.state() != ClientState::Closed;
-            match stopped.or_else(|error| classify_error(error, may_wait)) {
+            let may_retry = self.shared.client.state() != ClientState::Closed;
+            match outcome.or_else(|error| classify_error(error, may_retry)) {
                 Ok(why) => self.sender.on_interrupted(why),
                 Err(error) => break error,
             }
@@ -187,13 +183,15 @@ impl KvWatchTask {
                 changes.push(listener.fetch_full_value(&change.pair).await?);
             }
             // A page may end in the middle of a revision. Hold that revision's changes back until all are read.
-            let through = page.next.revision - 1;
-            let rest = changes.split_off(changes.partition_point(|it| it.revision <= through));
+            let complete_revision = page.next.revision - 1;
+            let rest =
+                changes.split_off(changes.partition_point(|it| it.revision <= complete_revision));
             send_by_revision(&self.sender, core::mem::replace(&mut changes, rest));
-            self.sender.advance(through, None);
-            self.sent_revision = Some(through);
-            if through >= *goal.get_or_insert(page.revision.max(listener.store_revision)) {
-                return Ok(through);
+            self.sender.advance(complete_revision, None);
+            self.sent_revision = Some(complete_revision);
+            if complete_revision >= *goal.get_or_insert(page.revision.max(listener.store_revision))
+            {
+                return Ok(complete_revision);
             }
             if page.revision < listener.store_revision {
                 // The replica that answered lags behind the replica that sent the event, so require a fresh read.
@@ -206,7 +204,7 @@ impl KvWatchTask {
     /// Waits until the program has taken all queued updates. Fails if the watcher was dropped.
     async fn await_capacity(&self) -> Result<(), WatchError> {
         loop {
-            let capacity = poll_within(Duration::MAX, |context| self.sender.poll_capacity(context));
+            let capacity = poll_within(Duration::MAX, |context| self.sender.poll_drained(context));
             if let Some(capacity) = capacity.await {
                 return capacity;
             }
@@ -254,8 +252,8 @@ impl Listener {
     where
         As<'static, Q>: Query<Kv>,
     {
-        let time = until_suspension(self.session.confirmed_ns(), self.session.timeout());
-        let session = self.session.within(time);
+        let timeout = until_suspension(self.session.confirmed_ns(), self.session.timeout());
+        let session = self.session.within(timeout);
         // The store may have users with access rights, so wrap the query in `As` to ask as the store's owner. Older
         // nodes reject `As`. They have no users either, so the plain query gives the same answer.
         match awaitable(session.ask(&As(Caller::Owner, *query), level)).await {
@@ -290,8 +288,8 @@ impl Listener {
 fn send_by_revision(sender: &UpdateSender, changes: Vec<Change>) {
     let mut changes = changes.into_iter().peekable();
     while let Some(revision) = changes.peek().map(|it| it.revision) {
-        let same = core::iter::from_fn(|| changes.next_if(|it| it.revision == revision));
-        sender.advance(revision, Some(Update::Changed(same.collect())));
+        let same_revision = core::iter::from_fn(|| changes.next_if(|it| it.revision == revision));
+        sender.advance(revision, Some(Update::Changed(same_revision.collect())));
     }
 }
 

@@ -61,7 +61,7 @@ public_calls!(
             keys: Keys<'_>,
             start: Start,
         ) -> Result<KvWatcher, WatchError> {
-            let updates = KvWatchTask::begin(self.store_session()?, keys, start).await?;
+            let updates = KvWatchTask::start_watch(self.store_session()?, keys, start).await?;
             Ok(KvWatcher { updates })
         }
     }

@@ -13,7 +13,7 @@ use super::session::Session;
 use super::waits::{self, awaitable, public_calls, spawn};
 use crate::calls::status::{ClientState, SessionState};
 use crate::calls::watch_cell::WatchCell;
-use crate::clock::{left, now_ns};
+use crate::clock::{now_ns, time_left};
 use crate::error::ClientError;
 use crate::kv::{LeaseError, LeaseLoss, LeaseValidity};
 use crate::strategy::ReadAt;
@@ -102,7 +102,7 @@ public_calls!(
             let seconds = ttl.as_secs().saturating_add((ttl.subsec_nanos() > 0).into());
             let session = open_renewal_session(&shared, shared.client.driver().deadline_ns()).await?;
             let sent_ns = now_ns();
-            let lease = call(&session, Grant::new(seconds)).await??;
+            let lease = call_with_owner_fallback(&session, Grant::new(seconds)).await??;
             let held = HeldLease {
                 shared,
                 id: lease.id,
@@ -165,8 +165,9 @@ impl LeaseGuard {
     pub(super) async fn until_loss(&self, timeout: Duration) -> Option<LeaseLoss> {
         let (until_ns, validity) = (deadline_after(timeout), &self.held.validity);
         while self.held.loss().is_none() && now_ns() < until_ns {
-            let time = left(validity.value().loss_ns().min(until_ns)).min(CLOCK_POLL_INTERVAL);
-            waits::within(time, validity.until(|it| it.loss(now_ns()))).await;
+            let sleep_time =
+                time_left(validity.value().loss_ns().min(until_ns)).min(CLOCK_POLL_INTERVAL);
+            waits::within(sleep_time, validity.until(|it| it.loss(now_ns()))).await;
         }
         self.held.loss()
     }
@@ -198,9 +199,9 @@ impl HeldLease {
     /// `release`. Even a lease that counts as lost is not revoked before that, because its holder needs time to stop
     /// working.
     async fn run(self, mut session: OwnSession<Kv>) {
-        let other = |action| (action != RenewerAction::Renew).then_some(action);
+        let unless_renew = |action| (action != RenewerAction::Renew).then_some(action);
         let mut due_ns = self.validity.value().renewal_ns();
-        while (waits::within(left(due_ns), self.action.until(other)).await).is_none()
+        while (waits::within(time_left(due_ns), self.action.until(unless_renew)).await).is_none()
             && self.loss().is_none()
             && self.shared.client.state() != ClientState::Closed
         {
@@ -218,7 +219,7 @@ impl HeldLease {
             due_ns = self.validity.value().renewal_ns();
         }
         drop(session);
-        if self.action.until(other).await == RenewerAction::Revoke {
+        if self.action.until(unless_renew).await == RenewerAction::Revoke {
             // If the revocation fails, the lease expires after its TTL.
             let _ = self.revoke().await;
         }
@@ -234,7 +235,7 @@ impl HeldLease {
         if matches!(session.state(), SessionState::Ended(_)) {
             *session = open_renewal_session(&self.shared, until_ns).await?;
         }
-        let (timed_session, renew) = (session.within(left(until_ns)), Renew(vec![self.id]));
+        let (timed_session, renew) = (session.within(time_left(until_ns)), Renew(vec![self.id]));
         let renewed = awaitable(timed_session.call(&renew)).await?;
         if let Err(Refused::Denied(_)) = renewed {
             let renewed =
@@ -245,13 +246,16 @@ impl HeldLease {
     }
 
     async fn revoke(&self) -> Result<Result<u64, Refused>, ClientError> {
-        call(&self.shared, Revoke(self.id)).await
+        call_with_owner_fallback(&self.shared, Revoke(self.id)).await
     }
 }
 
 /// Runs a command. If the store's access rights deny the command, repeats it as the store's owner by wrapping it in
 /// `As`. The plain command is tried first, because older stores do not know `As`.
-async fn call<C, T>(session: &Session<Kv>, command: C) -> Result<Result<T, Refused>, ClientError>
+async fn call_with_owner_fallback<C, T>(
+    session: &Session<Kv>,
+    command: C,
+) -> Result<Result<T, Refused>, ClientError>
 where
     C: Command<Kv, Output = Result<T, Refused>>,
     As<'static, C>: Command<Kv, Output = Result<T, Refused>>,
@@ -268,6 +272,9 @@ async fn open_renewal_session(
     shared: &Session<Kv>,
     until_ns: u64,
 ) -> Result<OwnSession<Kv>, ClientError> {
-    let client = shared.client.read_at(ReadAt::Leader).within(left(until_ns));
+    let client = shared
+        .client
+        .read_at(ReadAt::Leader)
+        .within(time_left(until_ns));
     awaitable(Session::new(client, shared.group).open()).await
 }

@@ -15,7 +15,7 @@ use super::own_session::OwnSession;
 use super::sending::Events;
 use super::session::Session;
 use super::waits::{self, awaitable, public_calls};
-use crate::clock::{left, nanoseconds, now_ns, reliable_until_ns};
+use crate::clock::{nanoseconds, now_ns, reliable_until_ns, time_left};
 use crate::error::{ClientError, EventError};
 use crate::lock_state::{LockError, LockLoss, LockState, evaluate_lock};
 use crate::strategy::{ReadAt, Renewal};
@@ -164,8 +164,8 @@ impl LockRequest {
         let session = awaitable(Session::new(client, shared.group).open()).await?;
         // Send the remaining wait to the group, which enforces it too. Otherwise a paused process could be granted a
         // lock that it no longer wants.
-        let wait = wait.map(|_| left(until_ns));
-        let timed_session = session.within(left(answer_deadline_ns));
+        let wait = wait.map(|_| time_left(until_ns));
+        let timed_session = session.within(time_left(answer_deadline_ns));
         let (acquired, events) =
             awaitable(timed_session.call_and_listen(&Acquire { name, wait })).await?;
         let (fence, events) = match acquired {
@@ -199,7 +199,7 @@ public_calls!(
         /// ended, or if the group does not confirm in time that the session is still open.
         pub async fn granted(mut self) -> Result<LockGuard, LockError> {
             while let Some(events) = &mut self.events {
-                match awaitable(events.next_within(left(self.until_ns))).await {
+                match awaitable(events.next_within(time_left(self.until_ns))).await {
                     Ok(outcome) if outcome.is_granted => break,
                     Ok(_) | Err(EventError::TimedOut) => return Err(LockError::Taken),
                     Err(EventError::SessionEnded(why)) => return Err(session_ended_error(why)),
@@ -218,7 +218,7 @@ public_calls!(
                 (_, Some(why)) => Some(Err(session_ended_error(why))),
                 (state, None) => (state == LockState::Held).then_some(Ok(())),
             });
-            let known = waits::within(left(self.until_ns.max(self.answer_deadline_ns)), known).await;
+            let known = waits::within(time_left(self.until_ns.max(self.answer_deadline_ns)), known).await;
             known.unwrap_or(Err(LockLoss::Unconfirmed.into()))?;
             Ok(LockGuard {
                 session: self.session,
@@ -281,8 +281,8 @@ impl LockGuard {
     /// Waits until the lock is `Doubtful` (still held, but its renewals are overdue) or `Lost`, and returns that state.
     /// Returns `None` after `timeout`.
     pub(super) async fn until_doubt(&self, timeout: Duration) -> Option<LockState> {
-        let doubt = |state| (state != LockState::Held).then_some(state);
-        self.until(timeout, doubt).await
+        let unless_held = |state| (state != LockState::Held).then_some(state);
+        self.until(timeout, unless_held).await
     }
 
     /// Waits until the lock is lost, and returns the reason. Returns `None` after `timeout`.
@@ -290,16 +290,16 @@ impl LockGuard {
         self.until(timeout, loss_of).await
     }
 
-    /// Waits until `find` returns `Some` for the state of the lock, and returns that value. Returns `None` after
+    /// Waits until `select` returns `Some` for the state of the lock, and returns that value. Returns `None` after
     /// `timeout`.
-    async fn until<T>(&self, timeout: Duration, find: fn(LockState) -> Option<T>) -> Option<T> {
+    async fn until<T>(&self, timeout: Duration, select: fn(LockState) -> Option<T>) -> Option<T> {
         let until_ns = deadline_after(timeout);
         loop {
-            let (state, lasts_ns) = self.evaluate();
-            if find(state).is_some() || now_ns() >= until_ns {
-                return find(state);
+            let (state, next_change_ns) = self.evaluate();
+            if select(state).is_some() || now_ns() >= until_ns {
+                return select(state);
             }
-            let time = left(lasts_ns.min(until_ns)).min(CLOCK_POLL_INTERVAL);
+            let time = time_left(next_change_ns.min(until_ns)).min(CLOCK_POLL_INTERVAL);
             waits::within(time, self.session.own.status.ended()).await;
         }
     }
@@ -307,13 +307,13 @@ impl LockGuard {
     /// Returns the state of the lock, and the time at which that state changes unless a renewal is confirmed. The first
     /// time that this finds the lock lost, it records the loss and schedules the close of the session.
     fn evaluate(&self) -> (LockState, u64) {
-        let (state, lasts_ns) = evaluate_lock(self.session.own.status.value(), now_ns());
+        let (state, next_change_ns) = evaluate_lock(self.session.own.status.value(), now_ns());
         match loss_of(state).or(self.loss.get().copied()) {
             Some(loss) => (
                 LockState::Lost(*self.loss.get_or_init(|| self.schedule_close(loss))),
                 u64::MAX,
             ),
-            None => (state, lasts_ns),
+            None => (state, next_change_ns),
         }
     }
 

@@ -54,12 +54,12 @@ pub struct OwnSession<M> {
 
 impl<M> fmt::Debug for OwnSession<M> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let facts = self.own.status.value();
-        let mut shown = formatter.debug_struct("OwnSession");
-        shown
+        let status = self.own.status.value();
+        let mut debug = formatter.debug_struct("OwnSession");
+        debug
             .field("group", &self.session.group)
-            .field("id", &facts.id);
-        shown.field("state", &facts.state()).finish()
+            .field("id", &status.id);
+        debug.field("state", &status.state()).finish()
     }
 }
 
@@ -99,7 +99,7 @@ impl<M: Machine> OwnSession<M> {
     /// compared only if their recovery numbers are equal.
     #[must_use]
     pub fn recoveries(&self) -> u32 {
-        self.own.status.value().recoveries
+        self.own.status.value().recovery_number
     }
 
     /// Returns the current state of the session. The state depends on the time since the group's last confirmation.

@@ -93,8 +93,8 @@ public_calls!(
                     let page = fetch_page(&group, List::new(&from, u32::MAX)).await?;
                     // More queues may follow a full page. Appending NUL to the last name gives the
                     // smallest name after it.
-                    let last_of_full = page.get(BATCH_ITEMS_MAX - 1);
-                    let next = last_of_full.map(|last| format!("{}\0", last.name));
+                    let last_if_full = page.get(BATCH_ITEMS_MAX - 1);
+                    let next = last_if_full.map(|last| format!("{}\0", last.name));
                     all.extend(page);
                     let Some(next) = next else { break };
                     from = next;
@@ -151,14 +151,14 @@ impl Queue {
 
     /// Returns leased items to the queue. With a `delay`, this counts as a failed try of each item. With `None`, no try
     /// is counted and the items are not delayed.
-    async fn send_back(
+    async fn return_items(
         &self,
         receipts: Vec<Receipt>,
         delay: Option<Duration>,
     ) -> Result<(), QueueError> {
-        let mut back = GiveBack::new(receipts);
-        (back.delay, back.was_tried) = (delay.unwrap_or_default(), delay.is_some());
-        self.end_leases(&back, &back.receipts).await
+        let mut command = GiveBack::new(receipts);
+        (command.delay, command.was_tried) = (delay.unwrap_or_default(), delay.is_some());
+        self.end_leases(&command, &command.receipts).await
     }
 
     /// Removes the dead items if `dead` is set, and otherwise the waiting and delayed items.
@@ -216,7 +216,7 @@ public_calls!(
             receipts: impl IntoIterator<Item = Receipt>,
             delay: Duration,
         ) -> Result<(), QueueError> {
-            self.send_back(receipts.into_iter().collect(), Some(delay))
+            self.return_items(receipts.into_iter().collect(), Some(delay))
                 .await
         }
 
@@ -229,7 +229,7 @@ public_calls!(
             &self,
             receipts: impl IntoIterator<Item = Receipt>,
         ) -> Result<(), QueueError> {
-            self.send_back(receipts.into_iter().collect(), None).await
+            self.return_items(receipts.into_iter().collect(), None).await
         }
 
         /// Makes a lease end after the duration `lease`, counted from now. `fence` is the number that identifies the
@@ -282,8 +282,8 @@ public_calls!(
                 let Some(page) = answer.value()? else {
                     return Ok(None);
                 };
-                let got = u32::try_from(page.items.len()).unwrap_or(u32::MAX);
-                query.count = page.next.map_or(0, |_| query.count.saturating_sub(got));
+                let page_len = u32::try_from(page.items.len()).unwrap_or(u32::MAX);
+                query.count = page.next.map_or(0, |_| query.count.saturating_sub(page_len));
                 query.after = page.next;
                 items.extend(page.items);
             }

@@ -60,8 +60,8 @@ pub struct Session<M> {
 
 impl<M> fmt::Debug for Session<M> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut shown = formatter.debug_struct("Session");
-        shown.field("group", &self.group).finish_non_exhaustive()
+        let mut debug = formatter.debug_struct("Session");
+        debug.field("group", &self.group).finish_non_exhaustive()
     }
 }
 
@@ -117,7 +117,10 @@ impl<M: Machine> Session<M> {
     /// avoid a busy loop in these cases, sleep whenever an answer arrives quickly and its index has not advanced.
     #[must_use]
     pub fn after(&self, index: Index) -> Self {
-        self.with_client(self.client.with(|strategy| strategy.after = Some(index)))
+        self.with_client(
+            self.client
+                .with_strategy(|strategy| strategy.after = Some(index)),
+        )
     }
 
     fn with_client(&self, client: Client) -> Self {
@@ -133,9 +136,9 @@ impl<M: Machine> Session<M> {
     /// Returns the error for a call that has found its session ended. For an `OwnSession`, that is `Refused` with the
     /// reason for the end. For the shared session, returns `None`, because the call can open a new session.
     pub(super) fn own_session_error(&self) -> Option<ClientError> {
-        let facts = self.own.as_ref()?.status.value();
+        let status = self.own.as_ref()?.status.value();
         Some(ClientError::Refused(
-            facts.end.unwrap_or(Refusal::SessionClosed),
+            status.end.unwrap_or(Refusal::SessionClosed),
         ))
     }
 }

@@ -55,8 +55,8 @@ struct AttemptResult {
 
 impl fmt::Debug for Taker {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut shown = formatter.debug_struct("Taker");
-        shown
+        let mut debug = formatter.debug_struct("Taker");
+        debug
             .field("queue", &self.queue)
             .field("session", &self.session)
             .finish_non_exhaustive()
@@ -89,7 +89,7 @@ public_calls!(
             wait: Duration,
         ) -> Result<Option<Taken>, QueueError> {
             let until = Deadline::after(wait);
-            if let Some(taken) = self.resume().await? {
+            if let Some(taken) = self.finish_dropped_take().await? {
                 return Ok(Some(taken));
             }
             loop {
@@ -130,7 +130,7 @@ public_calls!(
         /// Returns `TimedOut` if the group does not confirm in time. The leases then end when the taker's session
         /// expires.
         pub async fn close(mut self) -> Result<(), ClientError> {
-            if let Ok(Some(taken)) = self.resume().await {
+            if let Ok(Some(taken)) = self.finish_dropped_take().await {
                 // If this fails, the items return to the queue when the session ends.
                 let _ = awaitable(self.queue.put_back(taken.receipts())).await;
             }
@@ -207,7 +207,7 @@ impl Taker {
 
     /// Finishes the request of a dropped future, if there is one. Returns its items, unless their lease may have run
     /// out meanwhile.
-    async fn resume(&mut self) -> Result<Option<Taken>, QueueError> {
+    async fn finish_dropped_take(&mut self) -> Result<Option<Taken>, QueueError> {
         if self.attempt().is_none() {
             return Ok(None);
         }
@@ -217,9 +217,9 @@ impl Taker {
             answer,
             ..
         } = self.await_attempt().await;
-        let is_leased = now_ns() < reliable_until_ns(asked_ns, lease);
+        let is_lease_valid = now_ns() < reliable_until_ns(asked_ns, lease);
         match answer {
-            Ok((taken, _)) => Ok(Some(taken).filter(|it| is_leased && !it.items.is_empty())),
+            Ok((taken, _)) => Ok(Some(taken).filter(|it| is_lease_valid && !it.items.is_empty())),
             // The request's deadline may have passed while no future polled it. That is not an error of the current
             // call.
             Err(QueueError::Call(ClientError::TimedOut)) => Ok(None),
@@ -240,7 +240,7 @@ impl Taker {
             let mut take = Take::new(&queue.name, count, lease);
             (take.dead, take.waits) = (takes_dead, waits);
             let asked_ns = now_ns();
-            let answer = ask(&queue, &mut session, &take).await;
+            let answer = send_take(&queue, &mut session, &take).await;
             AttemptResult {
                 session,
                 asked_ns,
@@ -253,7 +253,7 @@ impl Taker {
 
 /// Sends `take`, and returns the taken items and a reader of the later events. First opens a new session if `session`
 /// is `None` or has ended.
-async fn ask(
+async fn send_take(
     queue: &Queue,
     session: &mut Option<OwnSession<Queues>>,
     take: &Take<'_>,
@@ -289,12 +289,12 @@ async fn fetch_large_items(
     mut taken: Taken,
 ) -> Result<Taken, QueueError> {
     let receipt = |id: u64| Receipt::new(taken.fence, id);
-    let all: Vec<Receipt> = taken.items.iter().map(|it| receipt(it.id)).collect();
+    let all_receipts: Vec<Receipt> = taken.items.iter().map(|it| receipt(it.id)).collect();
     for item in taken.items.iter_mut().filter(|it| it.is_left_out) {
         let read = Read::new(Receipt::new(taken.fence, item.id));
         let answer = awaitable(session.read(&read, QueryLevel::Linearizable)).await?;
         let Some(content) = answer.value()? else {
-            return Err(QueueError::LeaseEnded(all));
+            return Err(QueueError::LeaseEnded(all_receipts));
         };
         (item.bytes, item.is_left_out) = (content.bytes.to_vec(), false);
     }

@@ -32,7 +32,7 @@ impl FromStr for Endpoint {
             return Err("a number is no address: write HOST:PORT, such as n1:7400".to_owned());
         }
         if text.matches(':').count() > 1 && !text.starts_with('[') {
-            return bare_ipv6(text)
+            return parse_bare_ipv6(text)
                 .ok_or_else(|| format!("write an IPv6 address in brackets: [::1]:{PORT}"));
         }
         let has_port = !text.ends_with(']') && text.contains(':');
@@ -65,9 +65,9 @@ impl FromStr for Endpoint {
 ///
 /// `::1:7400` is accepted as port 7400 of `::1`. The other reading would be an address that begins with twelve zero
 /// bytes. Nodes have no such address apart from `::1`, so such a reading is ignored.
-fn bare_ipv6(text: &str) -> Option<Endpoint> {
-    let is_address = |whole: Ipv6Addr| whole.segments()[..6] != [0; 6];
-    if text.parse().is_ok_and(is_address) {
+fn parse_bare_ipv6(text: &str) -> Option<Endpoint> {
+    let is_plausible = |whole: Ipv6Addr| whole.segments()[..6] != [0; 6];
+    if text.parse().is_ok_and(is_plausible) {
         return None;
     }
     let (host, port) = text.rsplit_once(':')?;
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_may_be_left_out_and_brackets_hold_an_ipv6_address() {
+    fn parses_default_ports_and_ipv6_addresses() {
         for (text, name) in [
             ("n1:7401", "n1:7401"),
             ("n1", "n1:7400"),
@@ -105,8 +105,8 @@ mod tests {
     }
 
     #[test]
-    fn what_names_no_node_is_refused_with_what_would() {
-        for (text, response) in [
+    fn invalid_addresses_are_rejected_with_a_hint() {
+        for (text, expected_hint) in [
             ("", "HOST:PORT"),
             (":7400", "HOST:PORT"),
             ("2", "a number is no address"),
@@ -122,8 +122,8 @@ mod tests {
             ("n1 n2", "with commas"),
             ("n1:7400 n2:7400", "with commas"),
         ] {
-            let refused = text.parse::<Endpoint>().expect_err("it names none");
-            assert!(refused.contains(response), "{text}: {refused}");
+            let error = text.parse::<Endpoint>().expect_err("it names none");
+            assert!(error.contains(expected_hint), "{text}: {error}");
         }
     }
 }

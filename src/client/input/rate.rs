@@ -6,7 +6,7 @@ use super::size::scale_exactly;
 const UNITS: [(&str, u64); 4] = [("k", 1_000), ("K", 1_000), ("M", 1_000_000), ("", 1)];
 
 /// The error message for an invalid rate.
-const EXAMPLE: &str = "a rate is operations per second: 5000, 200k or 1.5M";
+const INVALID_RATE: &str = "a rate is operations per second: 5000, 200k or 1.5M";
 
 /// Parses a rate such as `5000`, `200k` or `1.5M/s`, and returns it in operations per second.
 ///
@@ -19,7 +19,7 @@ pub fn rate(text: &str) -> Result<u64, String> {
         .iter()
         .find_map(|(unit, factor)| Some((text.strip_suffix(*unit)?, *factor)));
     let (number, factor) = unit.unwrap_or((text, 1));
-    scale_exactly(number.trim_end(), factor).ok_or_else(|| EXAMPLE.to_owned())
+    scale_exactly(number.trim_end(), factor).ok_or_else(|| INVALID_RATE.to_owned())
 }
 
 #[cfg(test)]
@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_written_as_people_say_them() {
+    fn parses_rates_with_and_without_a_unit() {
         for (text, per_s) in [
             ("5000", 5_000),
             ("10_000", 10_000),
@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_rate_is_answered_by_one() {
+    fn invalid_rates_are_rejected_with_an_example() {
         for text in [
             "",
             "k",
@@ -54,7 +54,7 @@ mod tests {
             "fast",
             "99999999999999999M",
         ] {
-            assert_eq!(rate(text), Err(EXAMPLE.to_owned()), "{text}");
+            assert_eq!(rate(text), Err(INVALID_RATE.to_owned()), "{text}");
         }
     }
 }

@@ -16,7 +16,7 @@ const UNITS: [(&str, u64); 6] = [
 ];
 
 /// The error message for an invalid size.
-const EXAMPLE: &str = "it must be a size in bytes, such as 67108864 or 64MiB";
+const INVALID_SIZE: &str = "it must be a size in bytes, such as 67108864 or 64MiB";
 
 /// Parses a size such as `4096` or `1.5GiB`, and returns it in bytes.
 ///
@@ -24,16 +24,16 @@ const EXAMPLE: &str = "it must be a size in bytes, such as 67108864 or 64MiB";
 /// Fails if `text` is not a valid size or has an ambiguous unit such as `kB`. The message shows a valid form.
 pub fn size(text: &str) -> Result<u64, String> {
     let text = text.trim();
-    let is_digit = |character: char| character.is_ascii_digit() || "._".contains(character);
+    let is_number_char = |character: char| character.is_ascii_digit() || "._".contains(character);
     let end = text
-        .find(|character| !is_digit(character))
+        .find(|character| !is_number_char(character))
         .unwrap_or(text.len());
     let (number, unit) = text.split_at(end);
     let unit = unit.trim_start();
-    let known = UNITS
+    let matched_unit = UNITS
         .iter()
         .find(|(name, _)| name.eq_ignore_ascii_case(unit));
-    let Some((_, factor)) = known else {
+    let Some((_, factor)) = matched_unit else {
         return Err(match unit.trim_end_matches(['b', 'B']) {
             "k" | "K" | "m" | "M" | "g" | "G" | "t" | "T" if !number.is_empty() => {
                 let character = unit.chars().next().unwrap_or('K').to_ascii_uppercase();
@@ -41,10 +41,10 @@ pub fn size(text: &str) -> Result<u64, String> {
                     "`{unit}` may mean thousands or {character}iB: write {number}{character}iB, or the bytes"
                 )
             }
-            _ => EXAMPLE.to_owned(),
+            _ => INVALID_SIZE.to_owned(),
         });
     };
-    scale_exactly(number, *factor).ok_or_else(|| EXAMPLE.to_owned())
+    scale_exactly(number, *factor).ok_or_else(|| INVALID_SIZE.to_owned())
 }
 
 /// Multiplies the decimal `number` by `factor`. Returns `None` if `number` is malformed, or if the product overflows or
@@ -57,16 +57,18 @@ pub(super) fn scale_exactly(number: &str, factor: u64) -> Option<u64> {
         return None;
     }
     let fraction = fraction.trim_end_matches('0');
-    let scale = 10_u64.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    let part = match fraction {
+    let denominator = 10_u64.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    let scaled_fraction = match fraction {
         "" => 0,
         digits => digits.parse::<u64>().ok()?.checked_mul(factor)?,
     };
-    if !part.is_multiple_of(scale) {
+    if !scaled_fraction.is_multiple_of(denominator) {
         return None;
     }
     let whole: u64 = whole.parse().ok()?;
-    whole.checked_mul(factor)?.checked_add(part / scale)
+    whole
+        .checked_mul(factor)?
+        .checked_add(scaled_fraction / denominator)
 }
 
 #[cfg(test)]
@@ -74,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_written_with_and_without_a_unit() {
+    fn parses_sizes_with_and_without_a_unit() {
         for (text, bytes) in [
             ("8388608", 8 << 20),
             ("8MiB", 8 << 20),
@@ -90,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_size_is_answered_by_one() {
+    fn invalid_sizes_are_rejected_with_an_example() {
         for text in [
             "",
             "MiB",
@@ -104,16 +106,16 @@ mod tests {
             ".5KiB",
             "5.",
         ] {
-            assert_eq!(size(text), Err(EXAMPLE.to_owned()), "{text}");
+            assert_eq!(size(text), Err(INVALID_SIZE.to_owned()), "{text}");
         }
     }
 
     /// `MB` could mean 10^6 or 2^20 bytes, and a wrong guess would set a limit that the user did not intend.
     #[test]
-    fn a_unit_with_two_meanings_is_asked_about() {
-        for (text, wanted) in [("1k", "1KiB"), ("64MB", "64MiB"), ("2 G", "2GiB")] {
-            let refused = size(text).expect_err("it may be either");
-            assert!(refused.contains(wanted), "{text}: {refused}");
+    fn ambiguous_units_are_rejected_with_a_suggestion() {
+        for (text, suggestion) in [("1k", "1KiB"), ("64MB", "64MiB"), ("2 G", "2GiB")] {
+            let error = size(text).expect_err("it may be either");
+            assert!(error.contains(suggestion), "{text}: {error}");
         }
     }
 }

@@ -21,7 +21,7 @@ const DAY_NS: u64 = 24 * 3_600 * SECOND_NS;
 const DAYS_MAX: u64 = 36_500;
 
 /// The error message for an invalid duration.
-const EXAMPLE: &str = "a time has a number and a unit, such as 500ms, 5s or 1m";
+const INVALID_DURATION: &str = "a time has a number and a unit, such as 500ms, 5s or 1m";
 
 /// Parses a duration such as `500ms`, `1.5s` or `1m30s`.
 ///
@@ -31,20 +31,21 @@ const EXAMPLE: &str = "a time has a number and a unit, such as 500ms, 5s or 1m";
 pub fn time(text: &str) -> Result<Duration, String> {
     let mut rest = text.trim();
     let mut sum_ns: u64 = 0;
-    let example = || EXAMPLE.to_owned();
+    let invalid = || INVALID_DURATION.to_owned();
     loop {
-        let is_digit = |character: char| character.is_ascii_digit() || "._".contains(character);
+        let is_number_char =
+            |character: char| character.is_ascii_digit() || "._".contains(character);
         let end = rest
-            .find(|character| !is_digit(character))
-            .ok_or_else(example)?;
-        let (number, behind) = rest.split_at(end);
-        let behind = behind.trim_start();
-        let end = behind.find(|character: char| !character.is_ascii_alphabetic());
-        let (unit, behind) = behind.split_at(end.unwrap_or(behind.len()));
-        let factor_ns = unit_ns(unit).ok_or_else(example)?;
-        let part_ns = nanoseconds(number, factor_ns).ok_or_else(example)?;
+            .find(|character| !is_number_char(character))
+            .ok_or_else(invalid)?;
+        let (number, tail) = rest.split_at(end);
+        let tail = tail.trim_start();
+        let end = tail.find(|character: char| !character.is_ascii_alphabetic());
+        let (unit, tail) = tail.split_at(end.unwrap_or(tail.len()));
+        let factor_ns = unit_ns(unit).ok_or_else(invalid)?;
+        let part_ns = nanoseconds(number, factor_ns).ok_or_else(invalid)?;
         sum_ns = sum_ns.saturating_add(part_ns);
-        rest = behind.trim_start();
+        rest = tail.trim_start();
         if rest.is_empty() {
             break;
         }
@@ -59,9 +60,9 @@ pub fn time(text: &str) -> Result<Duration, String> {
 /// it for months.
 fn unit_ns(unit: &str) -> Option<u64> {
     let mut units = UNITS.iter();
-    let is_meant = |name: &&str| name.eq_ignore_ascii_case(unit) && unit != "M";
-    let known = units.find(|(names, _)| names.iter().any(&is_meant));
-    known.map(|(_, factor_ns)| *factor_ns)
+    let matches_unit = |name: &&str| name.eq_ignore_ascii_case(unit) && unit != "M";
+    let matched_unit = units.find(|(names, _)| names.iter().any(&matches_unit));
+    matched_unit.map(|(_, factor_ns)| *factor_ns)
 }
 
 /// Converts a decimal `number` of units, each `factor_ns` long, to nanoseconds. Fractions of a nanosecond are dropped,
@@ -92,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_people_write_them() {
+    fn parses_common_forms_of_durations() {
         for (text, milliseconds) in [
             ("500ms", 500),
             ("5s", 5_000),
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_is_answered_by_one() {
+    fn invalid_durations_are_rejected_with_an_example() {
         for text in [
             "",
             "soon",
@@ -126,16 +127,16 @@ mod tests {
             "1.2.3s",
             "5s and more",
         ] {
-            assert_eq!(time(text), Err(EXAMPLE.to_owned()), "{text}");
+            assert_eq!(time(text), Err(INVALID_DURATION.to_owned()), "{text}");
         }
     }
 
     /// A huge timeout could overflow the computation of its deadline, and would then expire at once.
     #[test]
-    fn a_time_that_no_clock_counts_is_refused() {
+    fn durations_above_the_limit_are_rejected() {
         for text in ["1000000d", "99999999999999999999h"] {
-            let refused = time(text).expect_err("nobody lives so long");
-            assert!(refused.contains("36500 days"), "{refused}");
+            let error = time(text).expect_err("nobody lives so long");
+            assert!(error.contains("36500 days"), "{error}");
         }
     }
 }

@@ -97,13 +97,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_counts_from_the_sending_and_a_late_answer_takes_no_loss_back() {
+    fn ttl_counts_from_the_send_time_and_a_late_answer_does_not_undo_a_loss() {
         const MS: u64 = 1_000_000;
-        let mut tenure = LeaseValidity::new(2, 0);
-        tenure.on_answer(true, 400 * MS, 1_799 * MS);
-        assert_eq!(tenure.loss_ns(), 2_200 * MS);
-        assert_eq!(tenure.loss(2_199 * MS), None);
-        tenure.on_answer(true, 1_800 * MS, 2_200 * MS);
-        assert_eq!(tenure.loss(2_200 * MS), Some(LeaseLoss::Unconfirmed));
+        let mut validity = LeaseValidity::new(2, 0);
+        validity.on_answer(true, 400 * MS, 1_799 * MS);
+        assert_eq!(validity.loss_ns(), 2_200 * MS);
+        assert_eq!(validity.loss(2_199 * MS), None);
+        validity.on_answer(true, 1_800 * MS, 2_200 * MS);
+        assert_eq!(validity.loss(2_200 * MS), Some(LeaseLoss::Unconfirmed));
     }
 }

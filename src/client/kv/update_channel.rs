@@ -18,12 +18,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 #[derive(Debug, Default)]
 struct State {
-    /// The queued items, each with the value of `sent` at the time when it was queued.
+    /// The queued items, each with the value of `sent_revision` at the time when it was queued.
     items: VecDeque<(Result<Update, WatchError>, u64)>,
     /// The revision up to which the program has taken all changes.
-    taken: u64,
+    taken_revision: u64,
     /// The revision up to which all changes are either taken or queued in `items`.
-    sent: u64,
+    sent_revision: u64,
     /// The status of the client session that the watch task used when it last caught up with the store. `None` if the
     /// task has not caught up yet, or was interrupted since.
     session: Option<SessionStatus>,
@@ -33,7 +33,7 @@ struct State {
     /// Whether the watch has failed, or either end of the channel was dropped.
     has_ended: bool,
     program_waker: Option<Waker>,
-    follower_waker: Option<Waker>,
+    task_waker: Option<Waker>,
 }
 
 /// The program's end of the channel. Dropping it stops the watch task.
@@ -53,8 +53,8 @@ impl UpdateReceiver {
     /// Creates the channel of a watch that starts after `revision`.
     pub(crate) fn channel_after(revision: u64) -> (Self, UpdateSender) {
         let state = Arc::new(Mutex::new(State {
-            taken: revision,
-            sent: revision,
+            taken_revision: revision,
+            sent_revision: revision,
             ..State::default()
         }));
         (Self(Arc::clone(&state)), UpdateSender(state))
@@ -73,14 +73,10 @@ impl UpdateReceiver {
                 false => Poll::Pending,
             };
         };
-        state.taken = revision;
+        state.taken_revision = revision;
         if state.items.is_empty() {
-            state.taken = state.sent;
-            state
-                .follower_waker
-                .take()
-                .into_iter()
-                .for_each(Waker::wake);
+            state.taken_revision = state.sent_revision;
+            state.task_waker.take().into_iter().for_each(Waker::wake);
         }
         Poll::Ready(Some(item))
     }
@@ -98,7 +94,7 @@ impl UpdateReceiver {
 
     /// Returns the revision up to which the program has taken all changes.
     pub(crate) fn revision(&self) -> u64 {
-        lock(&self.0).taken
+        lock(&self.0).taken_revision
     }
 }
 
@@ -106,17 +102,13 @@ impl Drop for UpdateReceiver {
     fn drop(&mut self) {
         let mut state = lock(&self.0);
         state.has_ended = true;
-        state
-            .follower_waker
-            .take()
-            .into_iter()
-            .for_each(Waker::wake);
+        state.task_waker.take().into_iter().for_each(Waker::wake);
     }
 }
 
 impl State {
     fn push(&mut self, item: Result<Update, WatchError>) {
-        self.items.push_back((item, self.sent));
+        self.items.push_back((item, self.sent_revision));
         self.program_waker.take().into_iter().for_each(Waker::wake);
     }
 }
@@ -126,10 +118,10 @@ impl UpdateSender {
     /// caller must already have sent the updates of all earlier revisions.
     pub(crate) fn advance(&self, revision: u64, update: Option<Update>) {
         let mut state = lock(&self.0);
-        state.sent = revision;
+        state.sent_revision = revision;
         match update {
             Some(update) => state.push(Ok(update)),
-            None if state.items.is_empty() => state.taken = revision,
+            None if state.items.is_empty() => state.taken_revision = revision,
             None => {}
         }
     }
@@ -157,7 +149,7 @@ impl UpdateSender {
     }
 
     /// Returns `Ready(Ok)` once the program has taken all queued items, or `Ready(Err)` if the watch has ended.
-    pub(crate) fn poll_capacity(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
+    pub(crate) fn poll_drained(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
         // Call `poll_end` first, because it registers the waker. Otherwise the program could empty the queue just after
         // the check below, and the wakeup would be missed.
         let end = self.poll_end(context);
@@ -170,7 +162,7 @@ impl UpdateSender {
     /// Returns `Ready` once the watch has ended, for example because the program has dropped its watcher.
     pub(crate) fn poll_end(&self, context: &Context<'_>) -> Poll<WatchError> {
         let mut state = lock(&self.0);
-        state.follower_waker = Some(context.waker().clone());
+        state.task_waker = Some(context.waker().clone());
         match state.has_ended {
             true => Poll::Ready(closed_error()),
             false => Poll::Pending,
@@ -204,11 +196,11 @@ mod tests {
         sender.advance(9, None);
         for revision in [2, 4] {
             assert_eq!(updates.revision(), revision);
-            assert!(sender.poll_capacity(&context).is_pending());
+            assert!(sender.poll_drained(&context).is_pending());
             assert!(updates.poll_next(&context).is_ready());
         }
         assert_eq!(updates.revision(), 9);
-        assert_eq!(sender.poll_capacity(&context), Poll::Ready(Ok(())));
+        assert_eq!(sender.poll_drained(&context), Poll::Ready(Ok(())));
         drop(sender);
         assert_eq!(
             updates.poll_next(&context),

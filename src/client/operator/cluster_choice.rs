@@ -95,21 +95,22 @@ pub fn choose_cluster(
     timeout: Duration,
 ) -> Result<ChosenCluster, ChoiceError> {
     let deadline = Deadline::after(timeout);
-    let asked = match (expected, endpoints) {
+    let to_probe = match (expected, endpoints) {
         (None, [_]) => &[],
         _ => endpoints,
     };
-    let (mut seen, mut failure) = identify_clusters(asked, expected, deadline);
-    while expected.is_some() && seen.is_empty() {
+    let (mut answers, mut failure) = identify_clusters(to_probe, expected, deadline);
+    while expected.is_some() && answers.is_empty() {
         if !deadline.pause(PAUSE) {
             return Err(ChoiceError::Unanswered(failure));
         }
-        (seen, failure) = identify_clusters(asked, expected, deadline);
+        (answers, failure) = identify_clusters(to_probe, expected, deadline);
     }
-    let is_unknown = |address: &&String| seen.iter().all(|it| it.address != **address);
+    let is_unknown = |address: &&String| answers.iter().all(|it| it.address != **address);
     let unknown = endpoints.iter().filter(is_unknown).cloned().collect();
-    let (members, strangers): (Vec<_>, Vec<_>) =
-        seen.into_iter().partition(|it| it.has_name(expected));
+    let (members, strangers): (Vec<_>, Vec<_>) = answers
+        .into_iter()
+        .partition(|it| it.matches_name(expected));
     if members.iter().any(|it| it.cluster != members[0].cluster) {
         return Err(ChoiceError::Several(members));
     }
@@ -144,28 +145,28 @@ fn identify_clusters(
     }
     drop(sender);
     let address = endpoints.join(",");
-    let (mut seen, mut failure) = (Vec::new(), OperatorError::TimedOut { address });
+    let (mut answers, mut failure) = (Vec::new(), OperatorError::TimedOut { address });
     let mut silent_deadline = deadline.share(4).at_most(SILENT_TIMEOUT_MAX);
     loop {
-        let members = seen
+        let members = answers
             .iter()
-            .filter(|it: &&Sighting| it.has_name(expected))
+            .filter(|it: &&Sighting| it.matches_name(expected))
             .count();
         if members * 2 > endpoints.len() {
             silent_deadline = silent_deadline.at_most(MAJORITY_GRACE);
         }
-        let wait = match expected.is_some() && members == 0 {
+        let wait_until = match expected.is_some() && members == 0 {
             true => deadline,
             false => silent_deadline,
         };
-        match receiver.recv_timeout(wait.left().unwrap_or_default()) {
-            Ok(Ok(sighting)) => seen.push(sighting),
+        match receiver.recv_timeout(wait_until.left().unwrap_or_default()) {
+            Ok(Ok(sighting)) => answers.push(sighting),
             Ok(Err(error)) => failure = error,
             Err(_) => break,
         }
     }
-    seen.sort_by_key(|it| endpoints.iter().position(|address| *address == it.address));
-    (seen, failure)
+    answers.sort_by_key(|it| endpoints.iter().position(|address| *address == it.address));
+    (answers, failure)
 }
 
 impl Sighting {
@@ -185,7 +186,7 @@ impl Sighting {
     }
 
     /// Returns whether the cluster has the `expected` name. Any cluster matches if no name is expected.
-    fn has_name(&self, expected: Option<&str>) -> bool {
+    fn matches_name(&self, expected: Option<&str>) -> bool {
         expected.is_none_or(|name| name == self.name)
     }
 }
@@ -200,12 +201,12 @@ mod tests {
         let (prod, staging) = (serve_cluster("prod", 1), serve_cluster("staging", 2));
         for endpoints in [[prod.clone(), staging.clone()], [staging, prod]] {
             let refused = choose_cluster(&endpoints, None, TIMEOUT);
-            assert!(matches!(refused, Err(ChoiceError::Several(seen)) if seen.len() == 2));
+            assert!(matches!(refused, Err(ChoiceError::Several(answers)) if answers.len() == 2));
         }
     }
 
     #[test]
-    fn a_name_chooses_among_clusters_unless_none_or_several_have_it() {
+    fn an_expected_name_must_match_exactly_one_cluster() {
         let (prod, staging) = (serve_cluster("prod", 1), serve_cluster("staging", 2));
         let endpoints = [staging.clone(), dead_address(), serve(None), prod.clone()];
         let chosen = choose_cluster(&endpoints, Some("prod"), TIMEOUT).expect("it answers");
@@ -220,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_an_error_only_if_a_name_must_be_checked() {
+    fn no_answer_is_an_error_only_if_a_name_is_expected() {
         let (endpoints, short) = ([dead_address(), dead_address()], PAUSE * 2);
         let chosen = choose_cluster(&endpoints, None, short).expect("nothing speaks against it");
         assert_eq!(chosen.unknown, endpoints);

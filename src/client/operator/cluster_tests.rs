@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::error::Conclusion;
-use crate::fake_server::{ServerState, TIMEOUT, dead_address, keyspace, serve, serve_from};
+use crate::fake_server::{ServerState, TIMEOUT, dead_address, keyspace, serve, serve_with_state};
 use std::net::TcpListener;
 
 fn create(endpoints: &[String], timeout: Duration) -> Result<KeyspaceCreated, OperatorError> {
@@ -37,7 +37,7 @@ fn a_blank_node_does_not_speak_for_the_cluster() {
         is_blank: true,
         ..ServerState::default()
     };
-    let blank = serve_from(blank).0;
+    let blank = serve_with_state(blank).0;
     let endpoints = [blank.clone(), serve(None)];
     assert_eq!(
         create(&endpoints, TIMEOUT),
@@ -55,7 +55,7 @@ fn while_a_leader_is_elected_the_cluster_is_asked_until_the_deadline() {
         redirects_left: 5,
         ..ServerState::default()
     };
-    let (address, memory) = serve_from(follower);
+    let (address, memory) = serve_with_state(follower);
     assert_eq!(
         create(&[address], TIMEOUT),
         Ok(KeyspaceCreated::Existed(keyspace()))
@@ -86,7 +86,7 @@ fn what_a_leader_took_with_it_stays_unknown() {
         redirects_left: u32::MAX,
         ..ServerState::default()
     };
-    let endpoints = [serve_from(stepping_down).0];
+    let endpoints = [serve_with_state(stepping_down).0];
     let error = create(&endpoints, Duration::from_secs(2)).expect_err("nobody leads");
     assert_eq!(error.conclusion(), Conclusion::Unknown, "{error:?}");
 }
@@ -117,7 +117,7 @@ fn an_order_that_was_not_confirmed_stays_unknown() {
             redirects_left: u32::MAX,
             ..ServerState::default()
         };
-        serve_from(memory).0
+        serve_with_state(memory).0
     });
     for endpoints in [&endpoints[..], &endpoints[..1]] {
         let deadline = Deadline::after(TIMEOUT);
@@ -136,7 +136,7 @@ fn a_cluster_without_a_leader_ends_as_not_applied() {
         redirects_left: u32::MAX,
         ..ServerState::default()
     };
-    let endpoints = [serve_from(leaderless).0];
+    let endpoints = [serve_with_state(leaderless).0];
     let fail = |ms| create(&endpoints, Duration::from_millis(ms)).expect_err("nobody leads");
     // On a busy machine the last answer may come too late, and then the outcome is unknown.
     let mut errors = [200, 400, 800, 1_600].into_iter().map(fail);

@@ -30,9 +30,9 @@ impl Deadline {
     /// Returns the deadline for the next attempt, given the number of attempts that remain. Each attempt gets an equal
     /// share of the remaining time, so that one silent node does not use up the time of the other nodes.
     #[must_use]
-    pub fn share(&self, askings: usize) -> Self {
-        let askings = u32::try_from(askings).unwrap_or(u32::MAX).max(1);
-        Self::after(self.left().unwrap_or_default() / askings)
+    pub fn share(&self, attempts: usize) -> Self {
+        let attempts = u32::try_from(attempts).unwrap_or(u32::MAX).max(1);
+        Self::after(self.left().unwrap_or_default() / attempts)
     }
 
     /// Returns the earlier of this deadline and a deadline that is `time` from now.
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_passed_leaves_nothing_and_allows_no_pause() {
+    fn an_expired_deadline_has_no_time_left_and_allows_no_pause() {
         let deadline = Deadline::after(Duration::ZERO);
         assert_eq!(deadline.left(), None);
         assert!(!deadline.pause(Duration::ZERO));
@@ -81,14 +81,14 @@ mod tests {
     }
 
     #[test]
-    fn no_attempt_follows_a_pause_that_has_used_the_time_up() {
+    fn pause_returns_false_if_too_little_time_remains() {
         let pause = Duration::from_millis(30);
         assert!(!Deadline::after(pause + ATTEMPT_MIN / 2).pause(pause));
         assert!(Deadline::after(Duration::from_secs(3_600)).pause(pause));
     }
 
     #[test]
-    fn a_share_leaves_time_for_the_others() {
+    fn share_divides_the_remaining_time_among_attempts() {
         let deadline = Deadline::after(Duration::from_secs(90));
         let share = deadline.share(3).left().expect("it has just begun");
         assert!(share <= Duration::from_secs(30), "{share:?}");

@@ -43,18 +43,22 @@ pub fn locate(
         .ok()?;
         nodes.iter().find(|it| it.incarnation == info.incarnation)
     };
-    let fallback = |endpoint: &String| {
+    let find_fallback = |endpoint: &String| {
         let node = node_at(endpoint, ENDPOINT_TIMEOUT)?;
         (node_at(&node.address, OWN_ADDRESS_TIMEOUT) != Some(node))
             .then(|| (node.node, endpoint.clone()))
     };
     let is_unmapped = |endpoint: &&String| nodes.iter().all(|it| it.address != **endpoint);
-    let own = nodes.iter().map(|it| (it.node, it.address.clone()));
+    let own_addresses = nodes.iter().map(|it| (it.node, it.address.clone()));
     thread::scope(|scope| {
         let unmapped = endpoints.iter().filter(is_unmapped);
-        let asked: Vec<_> = unmapped.map(|it| scope.spawn(|| fallback(it))).collect();
-        let fallbacks = asked.into_iter().filter_map(|it| it.join().ok().flatten());
-        own.chain(fallbacks).collect()
+        let threads: Vec<_> = unmapped
+            .map(|it| scope.spawn(|| find_fallback(it)))
+            .collect();
+        let fallbacks = threads
+            .into_iter()
+            .filter_map(|it| it.join().ok().flatten());
+        own_addresses.chain(fallbacks).collect()
     })
 }
 
@@ -65,7 +69,7 @@ mod tests {
     use crate::operator::map;
 
     #[test]
-    fn an_endpoint_is_used_only_for_the_node_that_answers_there_and_not_at_its_own_address() {
+    fn an_endpoint_replaces_a_dead_address_only_if_the_same_node_answers() {
         let endpoints = [serve(None)];
         let mut nodes = map(&endpoints, TIMEOUT).expect("it answers").nodes;
         let found = |nodes: &[MapNode]| {

@@ -85,8 +85,8 @@ pub fn full_nodes(endpoints: &[String], timeout: Duration) -> Result<Vec<FullNod
                 .spawn_scoped(scope, move || check_node(node))
                 .ok()
         };
-        let asked: Vec<_> = map.nodes.iter().filter_map(spawn).collect();
-        asked
+        let threads: Vec<_> = map.nodes.iter().filter_map(spawn).collect();
+        threads
             .into_iter()
             .filter_map(|it| it.join().ok().flatten())
             .collect()

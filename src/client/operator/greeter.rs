@@ -39,7 +39,7 @@ pub(super) struct Round<'a, 'b> {
     next: usize,
     /// Whether a greeting has succeeded in this round. If so, the round waits only `NEXT_NODE_DELAY` for each further
     /// result, instead of until the deadline.
-    has_answer: bool,
+    has_succeeded: bool,
 }
 
 impl<'a> Greeter<'a> {
@@ -59,7 +59,7 @@ impl<'a> Greeter<'a> {
         Round {
             greeter: self,
             next: 0,
-            has_answer: false,
+            has_succeeded: false,
         }
     }
 
@@ -74,14 +74,14 @@ impl<'a> Greeter<'a> {
             // The `Greeter` may have been dropped by now.
             let _ = sender.send((position, Link::open(&address, deadline)));
         };
-        let started = thread::Builder::new()
+        let spawned = thread::Builder::new()
             .name("greeting".to_owned())
             .spawn(greeting);
-        if let Err(error) = started {
+        if let Err(error) = spawned {
             let address = self.endpoints[position].clone();
             let reason = error.to_string();
-            let refused = OperatorError::NotReached { address, reason };
-            let _ = self.sender.send((position, Err(refused)));
+            let failure = OperatorError::NotReached { address, reason };
+            let _ = self.sender.send((position, Err(failure)));
         }
     }
 
@@ -102,20 +102,20 @@ impl Iterator for Round<'_, '_> {
             self.greeter.greet(self.next);
             self.next += 1;
             if let Some(result) = self.greeter.await_result(NEXT_NODE_DELAY) {
-                self.has_answer |= result.1.is_ok();
+                self.has_succeeded |= result.1.is_ok();
                 return Some(result);
             }
         }
         let position = self.greeter.is_pending.iter().position(|it| *it)?;
         let left = self.greeter.deadline.left().unwrap_or_default();
-        let timeout = if self.has_answer {
+        let timeout = if self.has_succeeded {
             left.min(NEXT_NODE_DELAY)
         } else {
             // Wait a little beyond the deadline, so that the greeting's thread can report its own timeout.
             left + NEXT_NODE_DELAY
         };
         let result = self.greeter.await_result(timeout);
-        if result.is_none() && !self.has_answer {
+        if result.is_none() && !self.has_succeeded {
             // Even the extra wait brought no result, which can happen because the kernel rounds long socket timeouts
             // up. Stop waiting for the threads, and report the timeout here.
             self.greeter.is_pending.fill(false);
@@ -123,7 +123,7 @@ impl Iterator for Round<'_, '_> {
             return Some((position, Err(OperatorError::TimedOut { address })));
         }
         let result = result?;
-        self.has_answer |= result.1.is_ok();
+        self.has_succeeded |= result.1.is_ok();
         Some(result)
     }
 }

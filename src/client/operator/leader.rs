@@ -33,23 +33,24 @@ pub fn ask_leader<Q: Question>(
         let others = endpoints.iter().filter(|it| !known.contains(it));
         let addresses: Vec<String> = known.iter().chain(others).cloned().collect();
         let mut greeter = Greeter::new(&addresses, deadline);
-        let mut fresh = Deadline::after(MAP_AGE_MAX);
+        let mut refresh_at = Deadline::after(MAP_AGE_MAX);
         while members.as_ref() == Some(&known) {
             let error = match ask_each_once(&mut greeter, question, deadline) {
                 Ok(answer) => return Ok(Some(answer)),
                 Err(error) => error,
             };
-            let is_settled = attempts.record_and_is_final(question.effect(), &error);
-            if is_settled || !deadline.pause(PAUSE) {
+            let is_final = attempts.record_and_is_final(question.effect(), &error);
+            if is_final || !deadline.pause(PAUSE) {
                 return Err(attempts.into_error(error));
             }
-            if fresh.left().is_none() {
-                let read = ask_cluster(&addresses, &MapRequest, deadline.at_most(MAP_AGE_MAX));
-                let is_newer = |it: &Map| it.cluster == map.cluster && it.version >= map.version;
-                if let Some(newer) = read.ok().filter(is_newer) {
-                    members = members_of(&newer, group);
+            if refresh_at.left().is_none() {
+                let fetched = ask_cluster(&addresses, &MapRequest, deadline.at_most(MAP_AGE_MAX));
+                let is_not_older =
+                    |it: &Map| it.cluster == map.cluster && it.version >= map.version;
+                if let Some(latest_map) = fetched.ok().filter(is_not_older) {
+                    members = members_of(&latest_map, group);
                 }
-                fresh = Deadline::after(MAP_AGE_MAX);
+                refresh_at = Deadline::after(MAP_AGE_MAX);
             }
         }
     }

@@ -21,7 +21,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 /// The request id in every frame. A constant is enough, because only one request is in flight per connection.
-pub(super) const REQUEST: u64 = 1;
+pub(super) const REQUEST_ID: u64 = 1;
 /// The maximum number of bytes that one read takes from the socket.
 const READ_BUFFER_BYTES: usize = 64 << 10;
 
@@ -52,7 +52,7 @@ impl Link {
         socket_addresses: &[SocketAddr],
         deadline: Deadline,
     ) -> Result<Self, OperatorError> {
-        let mut last = io::Error::from(ErrorKind::TimedOut);
+        let mut last_error = io::Error::from(ErrorKind::TimedOut);
         for (tried, socket_address) in socket_addresses.iter().enumerate() {
             let share = deadline.share(socket_addresses.len() - tried);
             // Make a short attempt even if the deadline has passed. If nothing listens at the address, the caller then
@@ -69,16 +69,16 @@ impl Link {
                         newest_rules: Rules::FIRST,
                         has_checksums: false,
                     };
-                    link.greet()?;
+                    link.exchange_hellos()?;
                     return Ok(link);
                 }
                 // TLS errors have the kind `Other`. Keep an earlier TLS error, because it is more informative than a
                 // failure to connect to a later address.
-                Err(_) if last.kind() == ErrorKind::Other => {}
-                Err(error) => last = error,
+                Err(_) if last_error.kind() == ErrorKind::Other => {}
+                Err(error) => last_error = error,
             }
         }
-        Err(connection_error(address, Effect::Reads, &last))
+        Err(connection_error(address, Effect::Reads, &last_error))
     }
 
     /// Returns the `host:port` with which the link was opened.
@@ -116,7 +116,7 @@ impl Link {
     }
 
     /// Exchanges hellos with the node. Fails if the node is incompatible or refuses the connection.
-    fn greet(&mut self) -> Result<(), OperatorError> {
+    fn exchange_hellos(&mut self) -> Result<(), OperatorError> {
         self.send(&Hello::of_client(HelloKind::Admin, ClusterId::ZERO).encode())?;
         let mut bytes = [0; HELLO_BYTES];
         let mut filled = 0;
@@ -177,18 +177,18 @@ impl Link {
 
     fn await_response<Q: Question>(&mut self) -> Result<Q::Answer, OperatorError> {
         let mut splitter = Splitter::default();
-        let mut piece = vec![0; READ_BUFFER_BYTES];
+        let mut buffer = vec![0; READ_BUFFER_BYTES];
         loop {
             self.set_timeouts()?;
-            let count = match self.stream.read(&mut piece) {
+            let count = match self.stream.read(&mut buffer) {
                 Ok(0) => return Err(self.connection_error(&ErrorKind::UnexpectedEof.into())),
                 Ok(count) => count,
                 Err(error) => return Err(self.connection_error(&error)),
             };
-            for frame in splitter.split_any(piece.get(..count).unwrap_or_default()) {
+            for frame in splitter.split_any(buffer.get(..count).unwrap_or_default()) {
                 let frame =
                     frame.map_err(|error| self.connection_error(&io::Error::other(error)))?;
-                if frame.kind == AnyKind::Response && frame.request == REQUEST {
+                if frame.kind == AnyKind::Response && frame.request == REQUEST_ID {
                     return self.decode_response::<Q>(frame);
                 }
             }
@@ -254,15 +254,15 @@ impl Link {
 fn connection_error(address: &str, effect: Effect, error: &io::Error) -> OperatorError {
     let address = address.to_owned();
     // A read or write that times out reports `WouldBlock`.
-    let is_late = matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock);
-    let reason = if is_late {
+    let is_timeout = matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock);
+    let reason = if is_timeout {
         "no answer in time".to_owned()
     } else {
         error.to_string()
     };
     match effect {
         Effect::Changes => OperatorError::OutcomeUnknown { address, reason },
-        Effect::Reads if is_late => OperatorError::TimedOut { address },
+        Effect::Reads if is_timeout => OperatorError::TimedOut { address },
         Effect::Reads => OperatorError::NotReached { address, reason },
     }
 }
@@ -274,7 +274,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_port_without_a_listener_is_not_called_slow_when_the_time_is_up() {
+    fn a_closed_port_is_reported_as_not_reached_even_after_the_deadline() {
         // Use the local port of a connected socket: no other test can bind it, and nothing listens on it.
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();

@@ -20,26 +20,26 @@ pub fn resolve(name: &str, deadline: Deadline) -> Result<Vec<SocketAddr>, Operat
     if let Some(address) = fixed_address(name) {
         return Ok(vec![address]);
     }
-    let refused = |reason: String| OperatorError::NameNotResolved {
+    let unresolved = |reason: String| OperatorError::NameNotResolved {
         address: name.to_owned(),
         reason,
     };
     let (sender, receiver) = channel();
-    let asked = name.to_owned();
+    let owned_name = name.to_owned();
     thread::Builder::new()
         .name("resolver".to_owned())
         .spawn(move || {
-            let found = look_up(&asked);
+            let found = look_up(&owned_name);
             // The caller may have timed out and dropped the receiver.
             let _ = sender.send(found);
         })
-        .map_err(|error| refused(error.to_string()))?;
+        .map_err(|error| unresolved(error.to_string()))?;
     match receiver.recv_timeout(deadline.left().unwrap_or_default()) {
-        Ok(Ok(found)) if found.is_empty() => Err(refused("the name has no address".to_owned())),
+        Ok(Ok(found)) if found.is_empty() => Err(unresolved("the name has no address".to_owned())),
         Ok(Ok(found)) => Ok(found),
-        Ok(Err(error)) => Err(refused(error.to_string())),
+        Ok(Err(error)) => Err(unresolved(error.to_string())),
         Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
-            Err(refused("the resolver did not answer in time".to_owned()))
+            Err(unresolved("the resolver did not answer in time".to_owned()))
         }
     }
 }
@@ -50,16 +50,16 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn an_address_resolves_to_itself_and_needs_no_time() {
+    fn an_ip_address_resolves_even_after_the_deadline() {
         let found = resolve("[::1]:7401", Deadline::after(Duration::ZERO));
         let itself = "[::1]:7401".parse().expect("an address");
         assert_eq!(found, Ok(vec![itself]));
     }
 
     #[test]
-    fn a_name_that_has_no_time_is_not_resolved() {
-        let refused = resolve("nowhere.invalid:7400", Deadline::after(Duration::ZERO));
-        let error = refused.expect_err("nobody waits");
+    fn a_host_name_does_not_resolve_after_the_deadline() {
+        let unresolved = resolve("nowhere.invalid:7400", Deadline::after(Duration::ZERO));
+        let error = unresolved.expect_err("nobody waits");
         assert!(
             matches!(&error, OperatorError::NameNotResolved { address, .. }
                 if address == "nowhere.invalid:7400"),

@@ -2,12 +2,12 @@
 //!
 //! Some nodes of a list may be down or hang, and most are not the leader. `ask_cluster` therefore works in rounds. Each
 //! round tries the nodes in turn and follows their redirects to the leader. If the whole round fails, its errors are
-//! ranked by `weight`, and the highest decides whether to start another round.
+//! ranked by `error_rank`, and the highest decides whether to start another round.
 
 use super::deadline::Deadline;
 use super::error::OperatorError;
 use super::greeter::Greeter;
-use super::link::{Link, REQUEST};
+use super::link::{Link, REQUEST_ID};
 use super::question::{Effect, Question};
 use crate::error::Conclusion;
 use margay_types::NodeId;
@@ -28,7 +28,7 @@ pub fn ask<Q: Question>(
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    ask_within(address, question, deadline, deadline)
+    ask_with_deadlines(address, question, deadline, deadline)
 }
 
 /// Sends a request to `socket_address`, without retrying. `address` is the node's `host:port` name, which the caller
@@ -42,7 +42,7 @@ pub fn ask_at<Q: Question>(
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    let frame = frame_of(question)?;
+    let frame = encode_request(question)?;
     Link::open_at(address, &[socket_address], deadline)?.ask(question, &frame, deadline)
 }
 
@@ -78,7 +78,7 @@ impl Line {
         question: &Q,
         deadline: Deadline,
     ) -> Result<Q::Answer, OperatorError> {
-        let frame = frame_of(question)?;
+        let frame = encode_request(question)?;
         let mut link = match self.link.take() {
             Some(link) => link,
             None => Link::open(&self.address, deadline)?,
@@ -118,8 +118,8 @@ pub fn ask_cluster<Q: Question>(
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        let is_settled = attempts.record_and_is_final(question.effect(), &error);
-        if is_settled || !deadline.pause(PAUSE) {
+        let should_stop = attempts.record_and_is_final(question.effect(), &error);
+        if should_stop || !deadline.pause(PAUSE) {
             return Err(attempts.into_error(error));
         }
     }
@@ -129,7 +129,7 @@ pub fn ask_cluster<Q: Question>(
 #[derive(Default)]
 pub(super) struct FailedAttempts {
     /// The first failure after which the request may have been carried out.
-    unknown: Option<OperatorError>,
+    unknown_outcome: Option<OperatorError>,
 }
 
 impl FailedAttempts {
@@ -137,7 +137,7 @@ impl FailedAttempts {
     /// errors are retried too, because a later answer would settle the outcome.
     pub(super) fn record_and_is_final(&mut self, effect: Effect, error: &OperatorError) -> bool {
         if effect == Effect::Changes && error.conclusion() == Conclusion::Unknown {
-            self.unknown.get_or_insert(error.clone());
+            self.unknown_outcome.get_or_insert(error.clone());
         }
         match error {
             OperatorError::Refused { refusal, .. } => !refusal.is_transient(),
@@ -149,33 +149,34 @@ impl FailedAttempts {
             | OperatorError::NotMargay { .. }
             | OperatorError::OtherProtocol { .. }
             | OperatorError::OtherCluster { .. }
-            | OperatorError::TooLarge { .. } => self.unknown.is_none(),
+            | OperatorError::TooLarge { .. } => self.unknown_outcome.is_none(),
         }
     }
 
     /// Returns the error to report: the first failure that left the outcome unknown, or else `last`.
     pub(super) fn into_error(self, last: OperatorError) -> OperatorError {
-        self.unknown.unwrap_or(last)
+        self.unknown_outcome.unwrap_or(last)
     }
 }
 
 /// Runs one round: tries each node once, and stops early at an answer or at a final refusal (see `is_final_refusal`).
-/// If no node answers, returns the error that `weight` ranks highest. In a tie, the later error wins.
+/// If no node answers, returns the error that `error_rank` ranks highest. In a tie, the later error wins.
 pub(super) fn ask_each_once<Q: Question>(
     greeter: &mut Greeter<'_>,
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    let frame = frame_of(question)?;
+    let frame = encode_request(question)?;
     let mut best_error = OperatorError::NoAddress;
     for (_, result) in greeter.start_round() {
-        let error = match result.and_then(|link| ask_on(link, question, &frame, deadline)) {
-            Ok(answer) => return Ok(answer),
-            Err(error) if question.acts_while_not_ready() => as_unknown_outcome(error),
-            Err(error) => error,
-        };
+        let error =
+            match result.and_then(|link| ask_with_redirect(link, question, &frame, deadline)) {
+                Ok(answer) => return Ok(answer),
+                Err(error) if question.acts_while_not_ready() => as_unknown_outcome(error),
+                Err(error) => error,
+            };
         let is_final = is_final_refusal(&error);
-        if weight(&error) >= weight(&best_error) {
+        if error_rank(&error) >= error_rank(&best_error) {
             best_error = error;
         }
         if is_final {
@@ -201,10 +202,10 @@ fn as_unknown_outcome(error: OperatorError) -> OperatorError {
 
 /// Sends the request on `link`. If the node refuses and names the leader, sends the request to that leader.
 ///
-/// If both attempts fail, returns the error that `weight` ranks higher. For example, if the leader is unreachable, the
-/// first node's refusal is returned. That refusal makes the caller retry, which gives the group time to elect a new
+/// If both attempts fail, returns the error that `error_rank` ranks higher. For example, if the leader is unreachable,
+/// the first node's refusal is returned. That refusal makes the caller retry, which gives the group time to elect a new
 /// leader.
-fn ask_on<Q: Question>(
+fn ask_with_redirect<Q: Question>(
     mut link: Link,
     question: &Q,
     frame: &[u8],
@@ -216,15 +217,15 @@ fn ask_on<Q: Question>(
         return outcome;
     };
     let connect_deadline = deadline.at_most(LEADER_CONNECT_TIMEOUT);
-    match ask_within(&leader, question, connect_deadline, deadline) {
+    match ask_with_deadlines(&leader, question, connect_deadline, deadline) {
         Err(error)
             if outcome
                 .as_ref()
-                .is_err_and(|first_error| weight(first_error) > weight(&error)) =>
+                .is_err_and(|first_error| error_rank(first_error) > error_rank(&error)) =>
         {
             outcome
         }
-        asked => asked,
+        leader_outcome => leader_outcome,
     }
 }
 
@@ -240,7 +241,7 @@ fn is_final_refusal(error: &OperatorError) -> bool {
 
 /// Ranks an error by how much it says about the cluster. A higher value is more informative: an unknown outcome ranks
 /// above a refusal by the cluster, which ranks above a timeout.
-fn weight(error: &OperatorError) -> u8 {
+fn error_rank(error: &OperatorError) -> u8 {
     match error {
         _ if error.conclusion() == Conclusion::Unknown => 4,
         OperatorError::OutcomeUnknown { .. } => 4,
@@ -276,19 +277,19 @@ fn hinted_leader_address<T>(
 
 /// Sends a request to one node. The connection must be ready by `connect_deadline`, and the response must arrive by
 /// `deadline`.
-fn ask_within<Q: Question>(
+fn ask_with_deadlines<Q: Question>(
     address: &str,
     question: &Q,
     connect_deadline: Deadline,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    let frame = frame_of(question)?;
+    let frame = encode_request(question)?;
     Link::open(address, connect_deadline)?.ask(question, &frame, deadline)
 }
 
-fn frame_of<Q: Question>(question: &Q) -> Result<Vec<u8>, OperatorError> {
+fn encode_request<Q: Question>(question: &Q) -> Result<Vec<u8>, OperatorError> {
     let mut frame = Vec::new();
-    match write_request(&mut frame, REQUEST, question) {
+    match write_request(&mut frame, REQUEST_ID, question) {
         Ok(()) => Ok(frame),
         Err(error) => Err(OperatorError::TooLarge {
             reason: error.to_string(),

@@ -18,7 +18,7 @@ pub struct Socket {
     /// The TLS state. `None` if the connection is not encrypted.
     channel: Option<Channel>,
     /// The decrypted bytes that have not been read yet.
-    plain: VecDeque<u8>,
+    plaintext: VecDeque<u8>,
 }
 
 impl Socket {
@@ -34,23 +34,24 @@ impl Socket {
     pub fn new(stream: TcpStream, address: &str, deadline: Deadline) -> io::Result<Self> {
         let peer_address = stream.peer_addr()?;
         let channel = Tls::default_of_process().map(|tls| tls.channel(address));
-        let mut socket = Self::of(stream, channel.transpose().map_err(io::Error::other)?)?;
+        let mut socket =
+            Self::with_channel(stream, channel.transpose().map_err(io::Error::other)?)?;
         match socket.shake_hands(deadline) {
             Ok(()) => Ok(socket),
             Err(error) => {
                 let may_fall_back = socket.channel.as_ref().is_some_and(Channel::may_fall_back);
                 let left = deadline.left().filter(|_| may_fall_back).ok_or(error)?;
-                Self::of(TcpStream::connect_timeout(&peer_address, left)?, None)
+                Self::with_channel(TcpStream::connect_timeout(&peer_address, left)?, None)
             }
         }
     }
 
-    fn of(stream: TcpStream, channel: Option<Channel>) -> io::Result<Self> {
+    fn with_channel(stream: TcpStream, channel: Option<Channel>) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         Ok(Self {
             stream,
             channel,
-            plain: VecDeque::new(),
+            plaintext: VecDeque::new(),
         })
     }
 
@@ -80,27 +81,27 @@ impl Socket {
 
     /// Writes the given bytes, encrypted if the connection uses TLS. Also writes pending TLS handshake messages and
     /// alerts, so a call with an empty slice flushes those.
-    fn send(&mut self, plain: &[u8]) -> io::Result<()> {
+    fn send(&mut self, plaintext: &[u8]) -> io::Result<()> {
         let Some(channel) = &mut self.channel else {
-            return self.stream.write_all(plain);
+            return self.stream.write_all(plaintext);
         };
         let mut records = Vec::new();
-        channel.send(plain, &mut records);
+        channel.send(plaintext, &mut records);
         self.stream.write_all(&records)
     }
 
-    /// Reads from the socket once, and appends the decrypted bytes to `plain`. Returns the number of encrypted bytes
-    /// that were read.
+    /// Reads from the socket once, and appends the decrypted bytes to `plaintext`. Returns the number of encrypted
+    /// bytes that were read.
     fn receive(&mut self) -> io::Result<usize> {
-        let (mut records, mut plain) = ([0; RECORD_BYTES], Vec::new());
+        let (mut records, mut plaintext) = ([0; RECORD_BYTES], Vec::new());
         let count = self.stream.read(&mut records)?;
         let channel = self.channel.as_mut();
-        if let Some(Err(reason)) = channel.map(|it| it.receive(&records[..count], &mut plain)) {
+        if let Some(Err(reason)) = channel.map(|it| it.receive(&records[..count], &mut plaintext)) {
             // Send the pending TLS alert, so that the node can log the cause.
             let _ = self.send(&[]);
             return Err(io::Error::other(reason));
         }
-        self.plain.extend(plain);
+        self.plaintext.extend(plaintext);
         Ok(count)
     }
 }
@@ -110,8 +111,8 @@ impl Read for Socket {
         if self.channel.is_none() {
             return self.stream.read(buffer);
         }
-        while self.plain.is_empty() && self.receive()? > 0 {}
-        self.plain.read(buffer)
+        while self.plaintext.is_empty() && self.receive()? > 0 {}
+        self.plaintext.read(buffer)
     }
 }
 

@@ -66,7 +66,7 @@ impl Protocol {
         match number.kind {
             RequestKind::Command => {
                 if client::is_unreceived(body) {
-                    self.note_unreceived(number);
+                    self.note_unreceived_events(number);
                 }
                 self.on_command_answer(number, response);
             }
@@ -99,7 +99,7 @@ impl Protocol {
 
     /// Records that the leader answered this command before all recipients had received the command's events. The
     /// application learns this from `take_unreceived`.
-    fn note_unreceived(&mut self, number: RequestNumber) {
+    fn note_unreceived_events(&mut self, number: RequestNumber) {
         let command = self.session_of(number).and_then(|key| {
             let sequencer = &self.sessions.get(key)?.sequencer;
             Some((
@@ -139,10 +139,10 @@ impl Protocol {
                 self.refused_count += 1;
                 // `NotReady` does not prove that the command was rejected. The command may have been applied, and its
                 // output may just not be ready yet.
-                let is_not_taken =
+                let is_rejected =
                     refusal.is_known_not_applied() && refusal.code() != Code::NotReady;
-                if is_not_taken || refusal.ends_session() {
-                    session.sequencer.on_not_taken(sequence);
+                if is_rejected || refusal.ends_session() {
+                    session.sequencer.on_send_refused(sequence);
                 }
                 // A refusal that decides the command's outcome is final, whatever the epoch. Any other refusal is
                 // ignored unless it belongs to the latest transmission of the command.
@@ -186,36 +186,36 @@ impl Protocol {
             session.sequencer.on_done(sequence, head.index, output);
             session.sequencer.order_after_events(sequence, head.events);
             self.expect_events(key, head.events);
-            return self.complete_due(key);
+            return self.deliver_due(key);
         }
         session.sequencer.complete_oldest();
         self.completions
             .push_output(key, sequence, head.index, output);
-        self.complete_due(key);
+        self.deliver_due(key);
     }
 
     /// Delivers the session's answers and events whose predecessors have all been delivered. Then sends the close
     /// request if the session is closing and has no commands left.
-    pub(super) fn complete_due(&mut self, key: SessionKey) {
+    pub(super) fn deliver_due(&mut self, key: SessionKey) {
         self.deliver(key, StreamState::Open);
         let Some(session) = self.sessions.get(key) else {
             return;
         };
-        if session.can_close() {
+        if session.is_close_due() {
             self.transmit(key);
         }
     }
 
     fn on_command_refused(&mut self, key: SessionKey, sequence: SequenceNumber, refusal: Refusal) {
-        let least_ns = u64::from(refusal.retry_after_ms().unwrap_or(0)) * 1_000_000;
+        let min_delay_ns = u64::from(refusal.retry_after_ms().unwrap_or(0)) * 1_000_000;
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        // `obstacle` is shown to the application as the reason for the delay. Do not overwrite `StoppedMachine` with a
-        // later "not the leader" from another node, which explains less.
-        let is_stopped = session.obstacle == Some(Refusal::StoppedMachine);
+        // `last_refusal` is shown to the application as the reason for the delay. Do not overwrite `StoppedMachine`
+        // with a later "not the leader" from another node, which explains less.
+        let is_stopped = session.last_refusal == Some(Refusal::StoppedMachine);
         if !is_stopped || refusal.leader_hint().is_none() {
-            session.obstacle = Some(refusal);
+            session.last_refusal = Some(refusal);
         }
         let lacks_space = refusal.code() == Code::NoSpace;
         if lacks_space {
@@ -240,7 +240,7 @@ impl Protocol {
                     session.congestion.on_refused(session.sequencer.on_wire());
                 }
                 let group = session.group;
-                self.pause(key, least_ns);
+                self.pause(key, min_delay_ns);
                 if refusal.code() == Code::Overloaded {
                     self.on_overloaded(group);
                 }
@@ -250,9 +250,9 @@ impl Protocol {
             Reaction::Complete => {
                 session.on_progress();
                 session.congestion.on_answered(session.window);
-                session.sequencer.on_decided(sequence, refusal);
+                session.sequencer.on_final_refusal(sequence, refusal);
                 let group = session.group;
-                self.complete_due(key);
+                self.deliver_due(key);
                 self.on_leader_capacity_freed(group);
             }
             Reaction::Rebind => self.on_session_refused(key, refusal),
@@ -312,8 +312,8 @@ impl Protocol {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
-        let (group, asked) = (session.group, session.connection());
-        let node = asked.and_then(|connection| self.node_of(connection));
+        let (group, connection_used) = (session.group, session.connection());
+        let node = connection_used.and_then(|connection| self.node_of(connection));
         if refusal.ends_session() {
             self.end_session(key, refusal);
             return;
@@ -326,8 +326,8 @@ impl Protocol {
         if refusal.code() == Code::UnknownGroup {
             self.on_group_absent(group, node);
         }
-        let least_ns = u64::from(refusal.retry_after_ms().unwrap_or(0)) * 1_000_000;
-        self.unbind_and_retry(key, least_ns);
+        let min_delay_ns = u64::from(refusal.retry_after_ms().unwrap_or(0)) * 1_000_000;
+        self.unbind_and_retry(key, min_delay_ns);
     }
 
     fn on_bind_answer(
@@ -343,7 +343,7 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return Ok(());
         };
-        if session.epoch != number.epoch || session.binding != Binding::Asked(connection) {
+        if session.epoch != number.epoch || session.binding != Binding::Requested(connection) {
             return Ok(());
         }
         let output = match response.answer {
@@ -369,14 +369,14 @@ impl Protocol {
             incarnation: attached.incarnation,
         });
         let group = session.group;
-        let known = session.sequencer.acknowledged_below()..=session.sequencer.next();
+        let valid_numbers = session.sequencer.acknowledged_below()..=session.sequencer.next();
         let is_keyed = session.is_keyed();
         if is_new {
             self.note_recovery(group, attached.incarnation);
         }
         // The leader must expect a sequence number that this client has in flight or would use next. A keyed session is
         // exempt, because another client may already have sent its command.
-        if !known.contains(&attached.next) && !is_keyed {
+        if !valid_numbers.contains(&attached.next) && !is_keyed {
             self.end_session(key, Refusal::UnknownSession);
             return Ok(());
         }

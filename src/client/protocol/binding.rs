@@ -23,7 +23,7 @@ use crate::protocol::ConnectionId;
 use crate::protocol::SessionKey;
 use crate::protocol::events::StreamState;
 use crate::protocol::state::link::{Link, Target};
-use crate::protocol::state::sequencer::Delivery;
+use crate::protocol::state::sequencer::AbandonedOutcome;
 use crate::protocol::state::session::{Binding, CloseStage};
 use margay_types::{GroupId, Index, NodeId, Rules, SequenceNumber, ShardId, Term};
 use margay_wire::Refusal;
@@ -55,7 +55,7 @@ impl Protocol {
             self.close_unopened(key);
             return;
         }
-        let (group, moves) = (session.group, session.lane_offset);
+        let (group, lane_offset) = (session.group, session.lane_offset);
         if self.router.is_deleted(group) {
             self.end_session(key, Refusal::NotFound);
             return;
@@ -68,10 +68,10 @@ impl Protocol {
             return;
         };
         let shard = self.router.shard(node, group);
-        let lane = key.slot.wrapping_add(moves);
+        let lane = key.slot.wrapping_add(lane_offset);
         let number = self.shard_link(node, shard, lane);
         if let Some(connection) = self.ready_connection(number) {
-            self.ask_to_bind(key, connection);
+            self.send_bind_request(key, connection);
             return;
         }
         if let (Some(session), Some(link)) = (
@@ -84,19 +84,19 @@ impl Protocol {
         self.ensure_dialed(number);
     }
 
-    fn ask_to_bind(&mut self, key: SessionKey, connection: ConnectionId) {
+    fn send_bind_request(&mut self, key: SessionKey, connection: ConnectionId) {
         // `Rules::TRUST` is the protocol version that idempotency keys require.
-        let knows_keys = self.supports(connection, Rules::TRUST);
+        let supports_keyed = self.supports(connection, Rules::TRUST);
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        if session.is_keyed() && !knows_keys {
+        if session.is_keyed() && !supports_keyed {
             // This session serves an idempotency key, which needs a newer node. An older node would replace the session
             // if a different command arrived with the same key.
             return self.end_session(key, Refusal::BadRequest);
         }
         session.begin_epoch();
-        session.binding = Binding::Asked(connection);
+        session.binding = Binding::Requested(connection);
         let number =
             RequestNumber::of_session(key, session, RequestKind::Bind, SequenceNumber::new(0))
                 .pack();
@@ -119,11 +119,11 @@ impl Protocol {
         });
     }
 
-    /// Unbinds a session, and binds it again, either immediately or after a backoff delay of at least `least_ns`.
+    /// Unbinds a session, and binds it again, either immediately or after a backoff delay of at least `min_delay_ns`.
     ///
-    /// The retry is immediate if `least_ns` is zero, the client has a map, and the session has not exceeded
+    /// The retry is immediate if `min_delay_ns` is zero, the client has a map, and the session has not exceeded
     /// `IMMEDIATE_REDIRECTS_MAX`.
-    pub(super) fn unbind_and_retry(&mut self, key: SessionKey, least_ns: u64) {
+    pub(super) fn unbind_and_retry(&mut self, key: SessionKey, min_delay_ns: u64) {
         let bounds = self.retry_bounds();
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -143,7 +143,7 @@ impl Protocol {
         session.sequencer.rewind_all();
         session.redirects += 1;
         if session.redirects <= IMMEDIATE_REDIRECTS_MAX
-            && least_ns == 0
+            && min_delay_ns == 0
             && self.router.map().is_some()
         {
             self.bind(key);
@@ -151,7 +151,7 @@ impl Protocol {
         }
         let delay_ns = session
             .backoff
-            .next_delay_ns(&mut self.random, bounds, least_ns);
+            .next_delay_ns(&mut self.random, bounds, min_delay_ns);
         let due_ns = self.now_ns + delay_ns;
         session.paused_until_ns = Some(due_ns);
         self.timers.insert((due_ns, Timer::Session(key)));
@@ -185,8 +185,8 @@ impl Protocol {
         }
     }
 
-    /// Handles a leader hint that came from the node `asked`. Records the hinted leader, and requests a new map if its
-    /// address is unknown.
+    /// Handles a leader hint that came from the node `responder`. Records the hinted leader, and requests a new map if
+    /// its address is unknown.
     ///
     /// If a link to the hinted leader is backing off after a failure, an election may soon replace that leader. The
     /// client then asks the other members instead of waiting.
@@ -194,9 +194,9 @@ impl Protocol {
         &mut self,
         group: GroupId,
         (leader, term): (Option<NodeId>, Term),
-        asked: Option<NodeId>,
+        responder: Option<NodeId>,
     ) {
-        self.router.on_hint(group, leader, term, asked);
+        self.router.on_hint(group, leader, term, responder);
         match leader {
             Some(leader) if self.router.address(leader, ShardId::ANY).is_none() => self.want_map(),
             Some(leader) if self.is_backing_off(leader, group) => {
@@ -206,38 +206,40 @@ impl Protocol {
         }
     }
 
-    /// Called when the node `asked` has answered that it has no replica of the group. Makes the client try another
+    /// Called when the node `responder` has answered that it has no replica of the group. Makes the client try another
     /// member, and requests a new map.
-    pub(super) fn on_group_absent(&mut self, group: GroupId, asked: Option<NodeId>) {
-        self.router.on_hint(group, None, Term::default(), asked);
+    pub(super) fn on_group_absent(&mut self, group: GroupId, responder: Option<NodeId>) {
+        self.router.on_hint(group, None, Term::default(), responder);
         self.want_map();
     }
 
     /// Returns whether some link to the group's shard on `node` is waiting out its backoff delay.
     fn is_backing_off(&self, node: NodeId, group: GroupId) -> bool {
-        self.has_link(node, group, |link| link.is_failing(self.now_ns))
+        self.any_link(node, group, |link| link.is_backing_off(self.now_ns))
     }
 
     /// Returns whether some link to the group's shard on `node` has failed, and has not become ready again.
-    pub(super) fn has_failed(&self, node: NodeId, group: GroupId) -> bool {
-        self.has_link(node, group, |link| {
+    pub(super) fn has_failed_link(&self, node: NodeId, group: GroupId) -> bool {
+        self.any_link(node, group, |link| {
             !link.is_ready() && link.backoff.failures() > 0
         })
     }
 
     /// Returns whether any link to the group's shard on this node satisfies `predicate`.
-    fn has_link(&self, node: NodeId, group: GroupId, predicate: impl Fn(&Link) -> bool) -> bool {
+    fn any_link(&self, node: NodeId, group: GroupId, predicate: impl Fn(&Link) -> bool) -> bool {
         let shard = self.router.shard(node, group);
         (0..self.options.connections_per_shard.max(1)).any(|lane| {
-            let number = self.link_of.get(&Target::Shard { node, shard, lane });
+            let number = self
+                .link_by_target
+                .get(&Target::Shard { node, shard, lane });
             let link = number.and_then(|number| self.links.get(*number as usize));
             link.is_some_and(&predicate)
         })
     }
 
-    /// Pauses a session, which stays bound, for a backoff delay of at least `least_ns`. The session continues sending
-    /// when the pause ends.
-    pub(super) fn pause(&mut self, key: SessionKey, least_ns: u64) {
+    /// Pauses a session, which stays bound, for a backoff delay of at least `min_delay_ns`. The session continues
+    /// sending when the pause ends.
+    pub(super) fn pause(&mut self, key: SessionKey, min_delay_ns: u64) {
         let bounds = self.retry_bounds();
         let Some(session) = self.sessions.get_mut(key) else {
             return;
@@ -245,7 +247,7 @@ impl Protocol {
         session.begin_epoch();
         let delay_ns = session
             .backoff
-            .next_delay_ns(&mut self.random, bounds, least_ns);
+            .next_delay_ns(&mut self.random, bounds, min_delay_ns);
         let due_ns = self.now_ns + delay_ns;
         session.paused_until_ns = Some(due_ns);
         self.timers.insert((due_ns, Timer::Session(key)));
@@ -263,7 +265,7 @@ impl Protocol {
         match session.binding {
             Binding::Unbound => self.bind(key),
             Binding::Bound(..) => self.transmit(key),
-            Binding::Waiting | Binding::Asked(_) => {}
+            Binding::Waiting | Binding::Requested(_) => {}
         }
     }
 
@@ -306,8 +308,8 @@ impl Protocol {
             .write(&mut link.out, number);
             sent += 1;
         }
-        if session.can_close() {
-            session.closing = CloseStage::Asked;
+        if session.is_close_due() {
+            session.closing = CloseStage::Requested;
             let number = RequestNumber {
                 kind: RequestKind::Close,
                 ..template
@@ -328,8 +330,8 @@ impl Protocol {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
-        let is_unknown = session.identity.is_none() && session.connection().is_none();
-        if session.closing == CloseStage::Wanted && is_unknown {
+        let is_unknown_to_group = session.identity.is_none() && session.connection().is_none();
+        if session.closing == CloseStage::Wanted && is_unknown_to_group {
             self.sessions.remove(key);
             self.completions.push(Completion::Closed { session: key });
         }
@@ -351,7 +353,7 @@ impl Protocol {
         session.bound_ns = self.now_ns;
         // A session subscribes to events whenever it binds, so a count of zero indicates its first binding. The
         // session of an idempotency key is an exception: it never subscribes, so its count stays zero.
-        let is_new = session.listen_count == 0;
+        let is_first_binding = session.listen_count == 0;
         session.sequencer.rewind_all();
         session
             .sequencer
@@ -361,8 +363,8 @@ impl Protocol {
         }
         self.begin_keep_alives(connection);
         self.on_bound_to_leader(key, connection);
-        self.listen_anew(key);
-        match is_new {
+        self.resubscribe(key);
+        match is_first_binding {
             true => self.begin_renewing(key),
             false => self.renew(key),
         }
@@ -388,11 +390,11 @@ impl Protocol {
             link.readers.remove(&reader.attachment.0);
         }
         self.keep_position(&session);
-        self.changed.remove(&key);
+        self.renewal_changed.remove(&key);
         while let Some((sequence, delivery)) = session.sequencer.abandon_oldest() {
             let outcome = match delivery {
-                Delivery::NotApplied => Outcome::Refused(refusal),
-                Delivery::MaybeApplied => Outcome::Unknown,
+                AbandonedOutcome::NotApplied => Outcome::Refused(refusal),
+                AbandonedOutcome::MaybeApplied => Outcome::Unknown,
             };
             self.completions.push(Completion::Command {
                 session: key,
@@ -403,12 +405,14 @@ impl Protocol {
         }
         self.completions
             .push(match (session.identity, session.closing) {
-                (_, CloseStage::Asked | CloseStage::Wanted) => Completion::Closed { session: key },
-                (None, CloseStage::No) => Completion::NotOpened {
+                (_, CloseStage::Requested | CloseStage::Wanted) => {
+                    Completion::Closed { session: key }
+                }
+                (None, CloseStage::NotClosing) => Completion::NotOpened {
                     session: key,
                     refusal,
                 },
-                (Some(_), CloseStage::No) => Completion::Lost {
+                (Some(_), CloseStage::NotClosing) => Completion::Lost {
                     session: key,
                     refusal,
                 },
@@ -426,7 +430,7 @@ impl Protocol {
     }
 
     /// Called when a map has arrived. Resumes the sessions and queries that were waiting for a map.
-    pub(super) fn on_map(&mut self) {
+    pub(super) fn resume_after_map(&mut self) {
         let unbound: Vec<_> = self
             .sessions
             .keys()

@@ -165,7 +165,7 @@ impl Completions {
         });
     }
 
-    pub(crate) fn push_answer(&mut self, query: QueryKey, index: Index, output: &[u8]) {
+    pub(crate) fn push_query_output(&mut self, query: QueryKey, index: Index, output: &[u8]) {
         let bytes = self.copy_to_buffer(output);
         self.records.push_back(Record::Answer {
             query,
@@ -195,7 +195,7 @@ impl Completions {
             self.buffer.clear();
             return None;
         };
-        let lent = |bytes: BufferRange| &self.buffer[bytes.start..bytes.end];
+        let slice_at = |bytes: BufferRange| &self.buffer[bytes.start..bytes.end];
         Some(match record {
             Record::Inline(completion) => completion,
             Record::Output {
@@ -204,7 +204,7 @@ impl Completions {
                 index,
                 bytes,
             } => {
-                let outcome = Outcome::Done(lent(bytes));
+                let outcome = Outcome::Done(slice_at(bytes));
                 Completion::Command {
                     session,
                     sequence,
@@ -219,7 +219,7 @@ impl Completions {
             } => Completion::Query {
                 query,
                 index,
-                outcome: Outcome::Done(lent(bytes)),
+                outcome: Outcome::Done(slice_at(bytes)),
             },
             Record::Event {
                 session,
@@ -230,7 +230,7 @@ impl Completions {
                 session,
                 number,
                 index,
-                payload: lent(bytes),
+                payload: slice_at(bytes),
             },
         })
     }

@@ -39,7 +39,7 @@ const MAP_AGE_NS_MAX: u64 = 30_000_000_000;
 /// * The client is connected to fewer than `CONTACTS_MIN` nodes.
 /// * The map is unconfirmed.
 /// * A session finds no replica to read from.
-const DOUBTED_MAP_AGE_NS_MAX: u64 = 3_000_000_000;
+const SUSPECT_MAP_AGE_NS_MAX: u64 = 3_000_000_000;
 
 impl Protocol {
     /// Reports the state of the client's contact with the cluster: which nodes it has failed to reach, and whether its
@@ -82,16 +82,16 @@ impl Protocol {
         if self.is_connected() {
             return None;
         }
-        let has_left = |link: &Link| link.is_of_endpoint() && link.has_node_left;
+        let has_left = |link: &Link| link.targets_endpoint() && link.has_node_left;
         let refusing = self.nodes_with(|link| link.refused.is_some());
         if self.links.iter().any(has_left) && refusing.len() < self.router.nodes().len() {
             return None;
         }
-        let refused = |position| {
-            let link = self.link_of.get(&Target::Endpoint(position))?;
+        let refusal_at = |position| {
+            let link = self.link_by_target.get(&Target::Endpoint(position))?;
             self.links.get(*link as usize)?.refused
         };
-        let refusals = (0..self.endpoints.len()).map(refused);
+        let refusals = (0..self.endpoints.len()).map(refusal_at);
         refusals.reduce(Option::and).flatten()
     }
 
@@ -99,12 +99,12 @@ impl Protocol {
     pub(super) fn on_contacts_timer(&mut self) {
         self.timers
             .insert((self.now_ns + CHECK_INTERVAL_NS, Timer::Contacts));
-        let is_alone = self.nodes_with(Link::is_ready).len() < CONTACTS_MIN;
-        if is_alone {
+        let has_too_few = self.nodes_with(Link::is_ready).len() < CONTACTS_MIN;
+        if has_too_few {
             self.dial_another_node();
         }
-        let age_ns_max = match is_alone || self.maps.unconfirmed_since_ns.is_some() {
-            true => DOUBTED_MAP_AGE_NS_MAX,
+        let age_ns_max = match has_too_few || self.maps.unconfirmed_since_ns.is_some() {
+            true => SUSPECT_MAP_AGE_NS_MAX,
             false => MAP_AGE_NS_MAX,
         };
         if self.now_ns - self.maps.received_ns >= age_ns_max {
@@ -114,19 +114,19 @@ impl Protocol {
 
     /// Requests the map unless it is recent. Called when a session finds no replica to read from, because a newer map
     /// may list a new replica.
-    pub(super) fn refresh_stale_members(&mut self) {
-        if self.now_ns - self.maps.received_ns >= DOUBTED_MAP_AGE_NS_MAX {
+    pub(super) fn refresh_map_if_old(&mut self) {
+        if self.now_ns - self.maps.received_ns >= SUSPECT_MAP_AGE_NS_MAX {
             self.want_map();
         }
     }
 
     /// Dials the next node of the map that is neither connected nor being dialed.
     pub(super) fn dial_another_node(&mut self) {
-        let busy = self.nodes_with(|link| link.state != LinkState::Idle);
+        let active = self.nodes_with(|link| link.state != LinkState::Idle);
         let nodes = self.router.nodes();
         let positions = (1..=nodes.len()).map(|step| (self.maps.node_cursor + step) % nodes.len());
         let mut others = positions.map(|position| (position, nodes[position].node));
-        let Some((position, node)) = others.find(|(_, node)| !busy.contains(node)) else {
+        let Some((position, node)) = others.find(|(_, node)| !active.contains(node)) else {
             return;
         };
         self.maps.node_cursor = position;
@@ -147,21 +147,22 @@ impl Protocol {
         nodes.find(|node| link.leads_to(node)).map(|it| it.node)
     }
 
-    /// Resets the links to each node that has changed since the previous map. `known` lists the nodes of that previous
-    /// map.
+    /// Resets the links to each node that has changed since the previous map. `old_nodes` lists the nodes of that
+    /// previous map.
     ///
     /// The client disconnects from a node that was removed or replaced, because such a node may keep running without
     /// knowing any leader. If a node only has a new address, its ready connections are kept.
-    pub(super) fn on_nodes_changed(&mut self, known: &[MapNode]) {
-        for old in known {
+    pub(super) fn on_nodes_changed(&mut self, old_nodes: &[MapNode]) {
+        for old in old_nodes {
             let new = self.router.map().and_then(|map| map.node(old.node));
             if new == Some(old) {
                 continue;
             }
             // `incarnation` identifies the data directory of a node, so it changes when the node is replaced.
-            let is_same = new.is_some_and(|new| new.incarnation == old.incarnation);
+            let is_same_node = new.is_some_and(|new| new.incarnation == old.incarnation);
             let links = (0..).zip(&self.links);
-            let links = links.filter(|(_, it)| it.leads_to(old) && !(is_same && it.is_ready()));
+            let links =
+                links.filter(|(_, it)| it.leads_to(old) && !(is_same_node && it.is_ready()));
             for number in links.map(|(number, _)| number).collect::<Vec<u32>>() {
                 self.reset_link(number);
             }

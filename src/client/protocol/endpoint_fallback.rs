@@ -46,16 +46,20 @@ impl Protocol {
     fn endpoint_of(&self, node: NodeId) -> Option<&String> {
         let node = self.router.map()?.node(node)?;
         let mut links = self.links.iter();
-        let is_other = |address: &String| *address != node.address;
+        let is_not_own = |address: &String| *address != node.address;
         let found =
-            links.find(|it| it.is_of_endpoint() && it.leads_to(node) && is_other(&it.address));
+            links.find(|it| it.targets_endpoint() && it.leads_to(node) && is_not_own(&it.address));
         found.map(|link| &link.address)
     }
 
     /// Returns the indexes in `endpoints` of the endpoints that are not the address of any node in the map.
     fn unmapped_endpoints(&self) -> Vec<usize> {
         let nodes = self.router.nodes();
-        let is_unmapped = |at: &usize| nodes.iter().all(|it| it.address != self.endpoints[*at]);
+        let is_unmapped = |position: &usize| {
+            nodes
+                .iter()
+                .all(|it| it.address != self.endpoints[*position])
+        };
         (0..self.endpoints.len()).filter(is_unmapped).collect()
     }
 
@@ -72,7 +76,7 @@ impl Protocol {
 
     /// Starts the timer that detects a slow dial of a node's own address, so that an endpoint can be tried before the
     /// dial times out. Does nothing if the map lists all endpoints, because there is then no alternative address.
-    pub(super) fn watch_dial(&mut self, connection: ConnectionId) {
+    pub(super) fn arm_slow_dial_timer(&mut self, connection: ConnectionId) {
         if !self.unmapped_endpoints().is_empty() {
             let due_ns = self.now_ns + SLOW_DIAL_NS;
             self.timers.insert((due_ns, Timer::SlowDial(connection)));
@@ -90,7 +94,7 @@ impl Protocol {
             self.hang_up(connection, "no connection in time");
         } else {
             self.explore_endpoints();
-            self.watch_dial(connection);
+            self.arm_slow_dial_timer(connection);
         }
     }
 }

@@ -31,9 +31,9 @@ use super::Protocol;
 use crate::protocol::completion::{Completion, Outcome};
 use crate::protocol::keys::{ConnectionId, SessionKey};
 use crate::protocol::request_number::{RequestKind, RequestNumber, SEQUENCE_MASK};
-use crate::protocol::state::inbox::{HeldEvent, copy_in};
+use crate::protocol::state::inbox::{HeldEvent, copy_reusing};
 use crate::protocol::state::read_binding::ReadReplica;
-use crate::protocol::state::sequencer::DueOutcome;
+use crate::protocol::state::sequencer::FinalOutcome;
 use crate::protocol::state::session::{Binding, Session};
 use margay_types::mutant::{self, Mutant};
 use margay_types::{Index, NodeId, Rules, SequenceNumber};
@@ -66,7 +66,7 @@ impl Protocol {
 
     /// Subscribes to a session's events again, under a new subscription number. The new subscription continues after
     /// the last event that has arrived. Does nothing for the session of an idempotency key, which has no events.
-    pub(super) fn listen_anew(&mut self, key: SessionKey) {
+    pub(super) fn resubscribe(&mut self, key: SessionKey) {
         if let Some(session) = self.sessions.get_mut(key).filter(|it| !it.is_keyed()) {
             session.listen_count += 1;
             self.listen(key);
@@ -80,7 +80,7 @@ impl Protocol {
             return;
         };
         let (listen, number) = listen_request(key, session);
-        let (binding, reader, lost) = (session.binding, session.reader(), session.lost);
+        let (binding, reader, lost) = (session.binding, session.reader(), session.lost_up_to);
         if let Some(reader) = reader {
             let listen = listen(reader.attachment);
             self.write_one_way(reader.connection, |out| listen.write_as_reader(out, number));
@@ -91,8 +91,8 @@ impl Protocol {
             // events, or events were lost because the session fell too far behind. A new leader learns of such a loss
             // only from the client.
             let has_loss = lost > Index::ZERO && self.supports(connection, Rules::READERS);
-            let own = || self.node_of(connection).filter(|_| has_loss);
-            let node = reader.map(|it| it.node).or_else(own);
+            let leader_if_loss = || self.node_of(connection).filter(|_| has_loss);
+            let node = reader.map(|it| it.node).or_else(leader_if_loss);
             self.write_one_way(connection, |out| match node {
                 Some(node) => Receipt::new(listen, lost, node).write(out, number),
                 None => listen.write(out, number),
@@ -100,18 +100,22 @@ impl Protocol {
         }
     }
 
-    /// Tells `left`, the session's former read replica, to send no more events. To do so, sends it a `Receipt` that
+    /// Tells `former`, the session's former read replica, to send no more events. To do so, sends it a `Receipt` that
     /// names node 0, which stands for no node.
-    pub(super) fn stop_listening(&mut self, key: SessionKey, left: ReadReplica) {
+    pub(super) fn stop_listening(&mut self, key: SessionKey, former: ReadReplica) {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
         // Skip this if the replica has become the session's leader. The subscription at the leader has then already
         // replaced the old one.
-        if session.connection() != Some(left.connection) {
+        if session.connection() != Some(former.connection) {
             let (listen, number) = listen_request(key, session);
-            let receipt = Receipt::new(listen(left.attachment), session.lost, NodeId::new(0));
-            self.write_one_way(left.connection, |out| receipt.write(out, number));
+            let receipt = Receipt::new(
+                listen(former.attachment),
+                session.lost_up_to,
+                NodeId::new(0),
+            );
+            self.write_one_way(former.connection, |out| receipt.write(out, number));
         }
     }
 
@@ -124,7 +128,7 @@ impl Protocol {
         };
         let before_bytes = link.out.len();
         write(&mut link.out);
-        link.on_written(before_bytes);
+        link.add_checksums(before_bytes);
         if before_bytes == 0 {
             self.unsent.push_back(connection);
         }
@@ -190,15 +194,17 @@ impl Protocol {
         let is_next = is_next || mutant::is(Mutant::EventsTwice);
         if !is_next || event.number == u64::MAX {
             // A number that is too high means that an event went missing on the way. Only a new subscription makes the
-            // server resend it. `gap_at` prevents a second subscription for the same gap.
+            // server resend it. `resubscribed_at` prevents a second subscription for the same gap.
             let received = session.events_received;
-            if event.number > received && session.gap_at.replace(received) != Some(received) {
-                self.listen_anew(key);
+            if event.number > received
+                && session.resubscribed_at.replace(received) != Some(received)
+            {
+                self.resubscribe(key);
             }
             return Ok(());
         }
         if event.number > session.events_received + 1 {
-            session.lost = event.index;
+            session.lost_up_to = event.index;
         }
         session.events_received = event.number;
         session.seen = session.seen.max(event.index);
@@ -208,10 +214,10 @@ impl Protocol {
         session.inbox.push(HeldEvent {
             number: event.number,
             index: event.index,
-            payload: copy_in(&mut self.spare_payload, event.payload),
-            before: session.sequencer.next(),
+            payload: copy_reusing(&mut self.spare_payload, event.payload),
+            next_sequence: session.sequencer.next(),
         });
-        self.complete_due(key);
+        self.deliver_due(key);
         self.send_held_back(key);
         Ok(())
     }
@@ -227,19 +233,21 @@ impl Protocol {
                 NextDelivery::Query => {
                     let answer = session.inbox.answers.pop_front().expect("it is next");
                     if self.queries.get_mut(answer.query).is_some() {
-                        completions.push_answer(answer.query, answer.index, &answer.output);
+                        completions.push_query_output(answer.query, answer.index, &answer.output);
                         self.queries.remove(answer.query);
                     }
                 }
                 NextDelivery::Command => {
-                    session.sequencer.take_due(|sequence, due| match due {
-                        DueOutcome::Done { index, output } => {
-                            completions.push_output(key, sequence, index, output)
-                        }
-                        DueOutcome::Refused(refusal) => {
-                            completions.push(refused(key, sequence, refusal))
-                        }
-                    });
+                    session
+                        .sequencer
+                        .complete_if_answered(|sequence, due| match due {
+                            FinalOutcome::Done { index, output } => {
+                                completions.push_output(key, sequence, index, output)
+                            }
+                            FinalOutcome::Refused(refusal) => {
+                                completions.push(refused_completion(key, sequence, refusal))
+                            }
+                        });
                 }
                 NextDelivery::Event => {
                     let event = session.inbox.pop().expect("it is next");
@@ -260,8 +268,8 @@ fn listen_request(
 ) -> (impl Fn(Attachment) -> Listen + use<>, u64) {
     let (binding, received) = (session.listen_count, session.events_received);
     let received = received.saturating_sub(mutant::is(Mutant::EventsTwice).into());
-    let count = SequenceNumber::new(binding.into());
-    let number = RequestNumber::of_session(key, session, RequestKind::Listen, count).pack();
+    let subscription = SequenceNumber::new(binding.into());
+    let number = RequestNumber::of_session(key, session, RequestKind::Listen, subscription).pack();
     let listen = move |attachment| Listen {
         attachment,
         binding,
@@ -273,36 +281,41 @@ fn listen_request(
 /// Returns which kind of item to deliver next, or `None` if nothing can be delivered yet. The file's header describes
 /// the order.
 fn next_delivery(session: &Session, stream: StreamState) -> Option<NextDelivery> {
-    let (passed, has_ended) = (session.events_delivered(), stream == StreamState::Ended);
+    let (delivered, has_ended) = (session.events_delivered(), stream == StreamState::Ended);
     // `Some` if the oldest command is answered. It holds the number of the last event before that answer.
-    let answered = session.sequencer.events_before_oldest();
+    let events_before_answer = session.sequencer.events_before_oldest();
     // The oldest answer to a query, if all events and commands that precede it have been delivered.
     let query = session
         .inbox
         .answers
         .front()
-        .filter(|it| it.events <= passed)
-        .filter(|it| it.behind < session.sequencer.acknowledged_below());
+        .filter(|it| it.events <= delivered)
+        .filter(|it| it.after_command < session.sequencer.acknowledged_below());
     let is_before_query = || query.is_none_or(|it| session.sequencer.index_of_oldest() <= it.index);
-    if answered.is_some_and(|events| events <= passed) && is_before_query() {
+    if events_before_answer.is_some_and(|events| events <= delivered) && is_before_query() {
         return Some(NextDelivery::Command);
     }
     if query.is_some() {
         return Some(NextDelivery::Query);
     }
     let Some(event) = session.inbox.oldest() else {
-        return (has_ended && answered.is_some()).then_some(NextDelivery::Command);
+        return (has_ended && events_before_answer.is_some()).then_some(NextDelivery::Command);
     };
     // The event may be delivered if an answer is waiting for it, or if all commands that were in flight at its arrival
     // have completed.
-    let is_free = answered.is_some() || event.before <= session.sequencer.acknowledged_below();
-    let is_free = is_free || mutant::is(Mutant::EventBeforeAnswer);
-    (is_free || has_ended).then_some(NextDelivery::Event)
+    let is_deliverable = events_before_answer.is_some()
+        || event.next_sequence <= session.sequencer.acknowledged_below();
+    let is_deliverable = is_deliverable || mutant::is(Mutant::EventBeforeAnswer);
+    (is_deliverable || has_ended).then_some(NextDelivery::Event)
 }
 
 /// Returns the completion for a command that ended with `refusal`. Some refusals mean that the command was applied, and
 /// only its output is missing.
-fn refused(session: SessionKey, sequence: SequenceNumber, refusal: Refusal) -> Completion<'static> {
+fn refused_completion(
+    session: SessionKey,
+    sequence: SequenceNumber,
+    refusal: Refusal,
+) -> Completion<'static> {
     let outcome = if refusal.is_known_not_applied() {
         Outcome::Refused(refusal)
     } else {

@@ -35,13 +35,13 @@ impl Protocol {
     }
 
     /// Returns whether the command of this keyed session had already been applied when this client opened the session.
-    pub(crate) fn was_used(&self, key: SessionKey) -> bool {
+    pub(crate) fn was_already_applied(&self, key: SessionKey) -> bool {
         self.sessions.get(key).is_some_and(|it| it.was_used)
     }
 
-    /// Detaches from a keyed session and forgets it immediately. An unfinished command completes as refused with `why`,
-    /// or as `Unknown` if a leader may have accepted it.
-    pub(super) fn leave_keyed(&mut self, key: SessionKey, why: Refusal) {
+    /// Detaches from a keyed session and forgets it immediately. An unfinished command completes as refused with
+    /// `refusal`, or as `Unknown` if a leader may have accepted it.
+    pub(super) fn leave_keyed(&mut self, key: SessionKey, refusal: Refusal) {
         if let Some(session) = self.sessions.get(key)
             && let Binding::Bound(connection, attachment) = session.binding
         {
@@ -52,6 +52,6 @@ impl Protocol {
                 Close { attachment }.write(out, number.pack());
             });
         }
-        self.end_session(key, why);
+        self.end_session(key, refusal);
     }
 }

@@ -21,8 +21,8 @@ impl Protocol {
     /// Sets the TLS configuration unless one is already set. Uses `tls` if given, and otherwise the default of the
     /// process.
     pub(crate) fn choose_tls(&mut self, tls: Option<&Tls>) {
-        let own = self.tls.take().or_else(|| tls.cloned());
-        self.tls = own.or_else(Tls::default_of_process);
+        let configured = self.tls.take().or_else(|| tls.cloned());
+        self.tls = configured.or_else(Tls::default_of_process);
     }
 
     /// Begins the TLS handshake of a new connection, unless the connection uses plain text. If TLS cannot be set up,
@@ -32,11 +32,11 @@ impl Protocol {
             return true;
         };
         // `fall_back` has chosen plain text for this dial.
-        if link.plain_generation == link.generation {
+        if link.no_tls_generation == link.generation {
             return true;
         }
-        let secure = tls.channel(&link.address).map(LinkTls::new).map(Box::new);
-        if let Err(reason) = secure.map(|it| link.tls = Some(it)) {
+        let tls_state = tls.channel(&link.address).map(LinkTls::new).map(Box::new);
+        if let Err(reason) = tls_state.map(|it| link.tls = Some(it)) {
             self.hang_up(connection, &reason);
         }
         self.link(connection).is_some()
@@ -44,22 +44,22 @@ impl Protocol {
 
     /// Decrypts received TLS records, and handles the frames in them. If TLS fails, closes the connection, possibly
     /// after sending an alert.
-    pub(super) fn on_records(&mut self, connection: ConnectionId, bytes: &[u8]) {
+    pub(super) fn on_tls_records(&mut self, connection: ConnectionId, bytes: &[u8]) {
         let mut plain = core::mem::take(&mut self.plain);
         plain.clear();
-        let secure = self.link_mut(connection).and_then(|it| it.tls.as_mut());
-        let Some(secure) = secure.filter(|it| it.failure.is_none()) else {
+        let tls_state = self.link_mut(connection).and_then(|it| it.tls.as_mut());
+        let Some(tls_state) = tls_state.filter(|it| it.failure.is_none()) else {
             return;
         };
-        secure.failure = secure.channel.receive(bytes, &mut plain).err();
-        let (failure, wants_send) = (secure.failure.clone(), secure.channel.wants_send());
+        tls_state.failure = tls_state.channel.receive(bytes, &mut plain).err();
+        let (failure, wants_send) = (tls_state.failure.clone(), tls_state.channel.wants_send());
         match failure {
             None => {
                 self.unsent.extend(wants_send.then_some(connection));
-                self.on_plain(connection, &plain);
+                self.on_plaintext(connection, &plain);
             }
-            // Queue the TLS alert, so that the node can log the cause. `end_if_alerted` closes the connection once the
-            // alert is sent.
+            // Queue the TLS alert, so that the node can log the cause. `close_if_alert_sent` closes the connection once
+            // the alert is sent.
             Some(_) if wants_send && !self.may_fall_back(connection) => {
                 self.unsent.push_back(connection);
             }
@@ -72,7 +72,7 @@ impl Protocol {
     }
 
     /// Closes the connection if its TLS has failed and the alert has been sent.
-    pub(super) fn end_if_alerted(&mut self, connection: ConnectionId) {
+    pub(super) fn close_if_alert_sent(&mut self, connection: ConnectionId) {
         if let Some(reason) = self.link(connection).and_then(Link::tls_failure)
             && self.unsent(connection).is_empty()
         {
@@ -82,8 +82,8 @@ impl Protocol {
 
     /// Returns whether the link may be redialed without TLS, because TLS is optional and the node has sent nothing.
     pub(super) fn may_fall_back(&self, connection: ConnectionId) -> bool {
-        let secure = self.link(connection).and_then(|it| it.tls.as_ref());
-        secure.is_some_and(|it| it.channel.may_fall_back())
+        let tls_state = self.link(connection).and_then(|it| it.tls.as_ref());
+        tls_state.is_some_and(|it| it.channel.may_fall_back())
     }
 
     /// Redials the connection's link immediately, without TLS for that one dial. Sessions that wait for the link keep
@@ -91,7 +91,7 @@ impl Protocol {
     pub(super) fn fall_back(&mut self, connection: ConnectionId) {
         if let Some(link) = self.link_mut(connection) {
             link.become_idle();
-            link.plain_generation = link.generation + 1;
+            link.no_tls_generation = link.generation + 1;
             self.ensure_dialed(connection.link);
         }
     }

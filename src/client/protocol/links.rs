@@ -44,7 +44,7 @@ impl Protocol {
     pub fn next_unsent(&mut self) -> Option<ConnectionId> {
         let connection = self.unsent.pop_front()?;
         if let Some(link) = self.link_mut(connection) {
-            link.seal();
+            link.encrypt_output();
         }
         Some(connection)
     }
@@ -63,7 +63,7 @@ impl Protocol {
         if let Some(link) = self.link_mut(connection) {
             link.on_sent(bytes);
             if link.tls.is_some() {
-                self.end_if_alerted(connection);
+                self.close_if_alert_sent(connection);
             }
         }
     }
@@ -81,8 +81,8 @@ impl Protocol {
             let map_node = self.router.map().and_then(|map| map.node(node));
             hello.receiver = map_node.map_or(Incarnation::ZERO, |map_node| map_node.incarnation);
         }
-        let (now_ns, goes_on) = (self.now_ns, self.begin_tls(connection));
-        let Some(link) = self.link_mut(connection).filter(|_| goes_on) else {
+        let (now_ns, is_open) = (self.now_ns, self.begin_tls(connection));
+        let Some(link) = self.link_mut(connection).filter(|_| is_open) else {
             return;
         };
         (link.state, link.hello_sent_ns) = (LinkState::Greeting, now_ns);
@@ -107,27 +107,27 @@ impl Protocol {
         };
         if link.tls.is_none() {
             link.silent_since_ns = None;
-            return self.on_plain(connection, bytes);
+            return self.on_plaintext(connection, bytes);
         }
         // `silent_since_ns` drives the response timeout. Clear it only once the link is ready, because TLS handshake
         // records do not count as a response.
         link.silent_since_ns = link.silent_since_ns.filter(|_| !link.is_ready());
-        self.on_records(connection, bytes);
+        self.on_tls_records(connection, bytes);
     }
 
     /// Handles received bytes that need no decryption, or are already decrypted.
-    pub(super) fn on_plain(&mut self, connection: ConnectionId, mut bytes: &[u8]) {
+    pub(super) fn on_plaintext(&mut self, connection: ConnectionId, mut bytes: &[u8]) {
         let Some(link) = self.link_mut(connection) else {
             return;
         };
         if link.state == LinkState::Greeting {
-            let Some((hello, behind)) = link.take_hello(bytes) else {
+            let Some((hello, after_hello)) = link.take_hello(bytes) else {
                 return;
             };
             if !self.on_hello(connection, &hello) {
                 return;
             }
-            bytes = behind;
+            bytes = after_hello;
         }
         self.on_frames(connection, bytes);
         self.acknowledge_events();
@@ -181,9 +181,9 @@ impl Protocol {
         };
         if let Some(code) = hello.refusal {
             // The hello may carry a more specific code, which has no `Refusal` value. Only its text is reported then.
-            let exact = Hello::exact_refusal(bytes).unwrap_or(code.any());
-            let refusal = Refusal::without_detail(code).filter(|_| exact == code.any());
-            self.hang_up_refused(connection, refusal, exact.text());
+            let exact_code = Hello::exact_refusal(bytes).unwrap_or(code.any());
+            let refusal = Refusal::without_detail(code).filter(|_| exact_code == code.any());
+            self.hang_up_refused(connection, refusal, exact_code.text());
             return false;
         }
         let now_ns = self.now_ns;
@@ -193,7 +193,7 @@ impl Protocol {
         link.become_ready(&hello, now_ns);
         let waiting = core::mem::take(&mut link.waiting);
         self.last_failure = None;
-        self.other_cluster_since_ns = None;
+        self.refused_since_ns = None;
         for key in waiting {
             if self.is_waiting(key) {
                 self.bind(key);
@@ -226,10 +226,10 @@ impl Protocol {
     /// then the sessions have expired, and the application must be notified.
     fn end_sessions_if_cluster_gone(&mut self) {
         let Some(refusal) = self.stranger() else {
-            self.other_cluster_since_ns = None;
+            self.refused_since_ns = None;
             return;
         };
-        let since_ns = *self.other_cluster_since_ns.get_or_insert(self.now_ns);
+        let since_ns = *self.refused_since_ns.get_or_insert(self.now_ns);
         let timeout_ns = u64::from(self.options.session_timeout_ms) * 1_000_000;
         if self.now_ns - since_ns > timeout_ns {
             let keys: Vec<SessionKey> = self.sessions.keys().collect();
@@ -248,12 +248,12 @@ impl Protocol {
 
     /// Returns the number of the link to `target`. Creates the link if it does not exist.
     pub(super) fn link_to(&mut self, target: Target) -> u32 {
-        if let Some(link) = self.link_of.get(&target) {
+        if let Some(link) = self.link_by_target.get(&target) {
             return *link;
         }
         let number = u32::try_from(self.links.len()).expect("a client has few links");
         self.links.push(Link::new(target));
-        self.link_of.insert(target, number);
+        self.link_by_target.insert(target, number);
         number
     }
 
@@ -285,7 +285,7 @@ impl Protocol {
             address,
         });
         if address_kind == AddressKind::NodeAddress {
-            self.watch_dial(connection);
+            self.arm_slow_dial_timer(connection);
         }
         self.arm_silence_timer(connection);
     }
@@ -334,8 +334,8 @@ impl Protocol {
         if address_kind == AddressKind::NodeAddress && !was_ready {
             self.explore_endpoints();
         }
-        let is_contact = was_ready || matches!(target, Target::Shard { .. });
-        if may_have_moved && is_contact && self.router.map().is_some() {
+        let is_cluster_node = was_ready || matches!(target, Target::Shard { .. });
+        if may_have_moved && is_cluster_node && self.router.map().is_some() {
             self.want_map();
         }
         self.on_map_link_lost(connection);
@@ -349,11 +349,11 @@ impl Protocol {
     fn move_sessions_from(&mut self, connection: ConnectionId) {
         for key in self.sessions.keys().collect::<Vec<SessionKey>>() {
             let session = self.sessions.get(key);
-            let reads = session.is_some_and(|it| it.reading_on() == Some(connection));
+            let reads_there = session.is_some_and(|it| it.reader_connection() == Some(connection));
             if session.is_some_and(|it| it.connection() == Some(connection)) {
                 self.unbind_and_retry(key, 0);
             }
-            if reads {
+            if reads_there {
                 self.leave_reader(key);
             }
         }
@@ -383,10 +383,10 @@ impl Protocol {
     }
 
     /// Returns the number of a link to a shard of a node, and creates the link if needed. The client can have several
-    /// parallel links to each shard, called *lanes*. The lane is `slot` modulo the number of lanes.
-    pub(super) fn shard_link(&mut self, node: NodeId, shard: ShardId, slot: u32) -> u32 {
+    /// parallel links to each shard, called *lanes*. The lane is `lane_seed` modulo the number of lanes.
+    pub(super) fn shard_link(&mut self, node: NodeId, shard: ShardId, lane_seed: u32) -> u32 {
         let lanes = u32::from(self.options.connections_per_shard.max(1));
-        let lane = u16::try_from(slot % lanes).expect("there are at most 65,535 lanes");
+        let lane = u16::try_from(lane_seed % lanes).expect("there are at most 65,535 lanes");
         self.link_to(Target::Shard { node, shard, lane })
     }
 
@@ -424,7 +424,7 @@ impl Protocol {
     /// buffer's length before the append. Queues the connection for sending, and starts the response timeout.
     pub(super) fn on_written(&mut self, connection: ConnectionId, before_bytes: usize) {
         if let Some(link) = self.link_mut(connection) {
-            link.on_written(before_bytes);
+            link.add_checksums(before_bytes);
         }
         if before_bytes == 0 {
             self.unsent.push_back(connection);

@@ -25,7 +25,7 @@ use margay_wire::{Refusal, WireError};
 
 /// While no connection is ready, the client dials a further address at this interval, in case the nodes dialed so far
 /// hang.
-const NEXT_ADDRESS_NS: u64 = 200_000_000;
+const NEXT_DIAL_DELAY_NS: u64 = 200_000_000;
 
 /// How long the search continues after an unconfirmed map has arrived. The limit lets the client use the other groups,
 /// which keep serving while group 0 has no quorum.
@@ -54,42 +54,42 @@ impl Protocol {
     }
 
     /// Requests a map that is at least as recent as this call, and returns a request number to pass to
-    /// [`Self::has_map`].
+    /// [`Self::has_accepted_map`].
     ///
     /// If a request is already in flight, its answer may lack changes that the caller knows of. The returned number is
     /// then that of the following request.
     pub(crate) fn request_fresh_map(&mut self) -> u64 {
-        if self.maps.asked.is_some() {
-            self.maps.is_wanted_again = true;
-            return self.maps.asked_count + 1;
+        if self.maps.request_on.is_some() {
+            self.maps.must_repeat = true;
+            return self.maps.last_request + 1;
         }
         self.want_map();
-        match self.maps.asked {
-            Some(_) => self.maps.asked_count,
-            None => self.maps.asked_count + 1,
+        match self.maps.request_on {
+            Some(_) => self.maps.last_request,
+            None => self.maps.last_request + 1,
         }
     }
 
     /// Returns whether the client has accepted a map as the answer to request `number` or to a later request.
-    pub(crate) const fn has_map(&self, number: u64) -> bool {
-        self.maps.answered >= number
+    pub(crate) const fn has_accepted_map(&self, number: u64) -> bool {
+        self.maps.last_accepted >= number
     }
 
-    /// Returns whether any map has arrived for request `number` or a later request. Unlike `has_map`, this does not
-    /// require that the map was accepted.
+    /// Returns whether any map has arrived for request `number` or a later request. Unlike `has_accepted_map`, this
+    /// does not require that the map was accepted.
     pub(crate) const fn has_any_map(&self, number: u64) -> bool {
-        self.maps.received >= number
+        self.maps.last_received >= number
     }
 
     /// Returns whether a search for a map is in progress.
     #[must_use]
     pub const fn is_map_wanted(&self) -> bool {
-        self.maps.is_wanted
+        self.maps.is_active
     }
 
     /// Starts a search for a map, unless one is in progress. Called when the map is missing or may be outdated.
     pub(super) fn want_map(&mut self) {
-        self.maps.is_wanted = true;
+        self.maps.is_active = true;
         self.request_map_if_wanted();
     }
 
@@ -104,8 +104,8 @@ impl Protocol {
 
     /// Sends the map request if a map is wanted, unless a request is in flight or the client is pausing.
     pub(super) fn request_map_if_wanted(&mut self) {
-        if !self.maps.is_wanted
-            || self.maps.asked.is_some()
+        if !self.maps.is_active
+            || self.maps.request_on.is_some()
             || self.maps.paused_until_ns > self.now_ns
         {
             return;
@@ -114,19 +114,19 @@ impl Protocol {
         // them the first from `endpoint_cursor` on. The cursor advances after a failed request, so that the requests
         // rotate.
         let count = self.links.len();
-        let in_turn = (0..count).map(|at| at.wrapping_add(self.endpoint_cursor) % count);
-        let ready = in_turn.filter_map(|number| self.ready_connection(u32::try_from(number).ok()?));
+        let rotated = (0..count).map(|at| at.wrapping_add(self.endpoint_cursor) % count);
+        let ready = rotated.filter_map(|number| self.ready_connection(u32::try_from(number).ok()?));
         let ready = ready.min_by_key(|it| self.link(*it).map(|link| link.unconfirmed_map));
         if ready.is_none() || self.maps.backoff.failures() > 0 {
             self.dial_next_endpoint();
             self.dial_another_node();
         }
         let Some(connection) = ready else {
-            self.arm_map_timer(NEXT_ADDRESS_NS);
+            self.arm_map_timer(NEXT_DIAL_DELAY_NS);
             return;
         };
-        self.maps.asked = Some(connection);
-        self.maps.asked_count += 1;
+        self.maps.request_on = Some(connection);
+        self.maps.last_request += 1;
         self.arm_map_timer(self.options.silence_ns);
         if self.router.map().is_some() || self.maps.expected_name.is_none() {
             return self.send_map_request(connection);
@@ -148,18 +148,18 @@ impl Protocol {
         MapFields::of_protocol(self.link(connection).map_or(0, |link| link.protocol))
     }
 
-    fn arm_map_timer(&mut self, time_ns: u64) {
-        self.maps.timeout_at_ns = self.now_ns + time_ns;
+    fn arm_map_timer(&mut self, delay_ns: u64) {
+        self.maps.timeout_at_ns = self.now_ns + delay_ns;
         self.timers.insert((self.maps.timeout_at_ns, Timer::Map));
     }
 
     /// Called when the pause before the next request has ended, or when no map has arrived in time. After such a
     /// timeout, the search moves on to another address or connection.
     pub(super) fn on_map_timer(&mut self) {
-        if self.maps.is_wanted && self.maps.timeout_at_ns <= self.now_ns {
+        if self.maps.is_active && self.maps.timeout_at_ns <= self.now_ns {
             self.endpoint_cursor += 1;
-            if self.maps.asked.is_some() {
-                self.pause_map();
+            if self.maps.request_on.is_some() {
+                self.pause_search();
             }
         }
         self.request_map_if_wanted();
@@ -173,14 +173,14 @@ impl Protocol {
     }
 
     /// Gives up the current map request, and sends the next request after a backoff delay.
-    pub(super) fn pause_map(&mut self) {
+    pub(super) fn pause_search(&mut self) {
         let bounds = self.retry_bounds();
         let pause_ns = self.maps.backoff.next_delay_ns(&mut self.random, bounds, 0);
-        self.pause_map_for(pause_ns);
+        self.pause_search_for(pause_ns);
     }
 
-    fn pause_map_for(&mut self, pause_ns: u64) {
-        self.maps.asked = None;
+    fn pause_search_for(&mut self, pause_ns: u64) {
+        self.maps.request_on = None;
         let due_ns = self.now_ns + pause_ns;
         self.maps.paused_until_ns = due_ns;
         self.maps.timeout_at_ns = u64::MAX;
@@ -188,11 +188,11 @@ impl Protocol {
     }
 
     pub(super) fn on_map_link_lost(&mut self, connection: ConnectionId) {
-        if self.maps.asked == Some(connection) {
-            self.maps.asked = None;
+        if self.maps.request_on == Some(connection) {
+            self.maps.request_on = None;
         }
-        if self.maps.is_wanted && self.maps.asked.is_none() {
-            self.pause_map();
+        if self.maps.is_active && self.maps.request_on.is_none() {
+            self.pause_search();
         }
     }
 
@@ -207,7 +207,7 @@ impl Protocol {
             Answer::Refused(_) => self.ask_elsewhere(),
             Answer::Done(output) if number == NAME_REQUEST => {
                 let info = admin::read_answer::<NodeInfoRequest>(output)?;
-                self.on_formation(connection, info.formation);
+                self.on_cluster_name(connection, info.formation);
             }
             Answer::Done(output) => {
                 let map = ClusterMap::decode(output, self.map_fields(connection))?;
@@ -220,12 +220,12 @@ impl Protocol {
     /// Gives up the current request, and moves the search on to the next address after a backoff delay.
     fn ask_elsewhere(&mut self) {
         self.endpoint_cursor += 1;
-        self.pause_map();
+        self.pause_search();
     }
 
     /// Handles a node's answer to `NAME_REQUEST`. `formation` says which cluster the node belongs to, if any. Requests
     /// the map if that is the expected cluster.
-    fn on_formation(&mut self, connection: ConnectionId, formation: Formation) {
+    fn on_cluster_name(&mut self, connection: ConnectionId, formation: Formation) {
         let expected = self.maps.expected_name.clone().unwrap_or_default();
         match formation {
             Formation::Blank => self.ask_elsewhere(),
@@ -238,7 +238,7 @@ impl Protocol {
     }
 
     fn on_map_received(&mut self, connection: ConnectionId, received: ClusterMap) {
-        match self.router.map().map(|known| known.cluster) {
+        match self.router.map().map(|previous| previous.cluster) {
             None => {
                 self.timers
                     .insert((self.now_ns + CHECK_INTERVAL_NS, Timer::Contacts));
@@ -251,9 +251,9 @@ impl Protocol {
             }
             Some(_) => {}
         }
-        let (known, is_unconfirmed) = (self.router.nodes().to_vec(), received.is_unconfirmed);
-        let (now_ns, number) = (self.now_ns, self.maps.asked_count);
-        let is_doubted = received.misses_nodes && self.maps.answered == 0;
+        let (previous, is_unconfirmed) = (self.router.nodes().to_vec(), received.is_unconfirmed);
+        let (now_ns, number) = (self.now_ns, self.maps.last_request);
+        let needs_cross_check = received.misses_nodes && self.maps.last_accepted == 0;
         if !self.router.install(received) {
             // The map is not newer than the client's. The node may be cut off from the others, so the next request goes
             // to another node.
@@ -261,26 +261,26 @@ impl Protocol {
         }
         if let Some(link) = self.link_mut(connection) {
             // Record the number of the request that got a suspect map on this link, or 0 if the map is trusted.
-            link.unconfirmed_map = if is_unconfirmed || is_doubted {
+            link.unconfirmed_map = if is_unconfirmed || needs_cross_check {
                 number
             } else {
                 0
             };
         }
-        (self.maps.received, self.maps.received_ns) = (number, now_ns);
+        (self.maps.last_received, self.maps.received_ns) = (number, now_ns);
         let since_ns = self.maps.unconfirmed_since_ns.or(Some(now_ns));
         self.maps.unconfirmed_since_ns = since_ns.filter(|_| is_unconfirmed);
         match self.maps.unconfirmed_since_ns {
-            Some(since_ns) if now_ns - since_ns < CONFIRMED_MAP_TIMEOUT_NS => self.pause_map(),
-            Some(_) | None if is_doubted => self.cross_check(),
+            Some(since_ns) if now_ns - since_ns < CONFIRMED_MAP_TIMEOUT_NS => self.pause_search(),
+            Some(_) | None if needs_cross_check => self.cross_check(),
             Some(_) | None => self.accept_map(),
         }
-        self.on_nodes_changed(&known);
+        self.on_nodes_changed(&previous);
         if is_unconfirmed {
             self.dial_next_endpoint();
             self.dial_another_node();
         }
-        self.on_map();
+        self.resume_after_map();
         self.request_map_if_wanted();
     }
 
@@ -316,7 +316,7 @@ impl Protocol {
             }
         }
         match pauses_ns.into_iter().min() {
-            Some(pause_ns) => self.pause_map_for(pause_ns),
+            Some(pause_ns) => self.pause_search_for(pause_ns),
             None => self.accept_map(),
         }
     }
@@ -330,9 +330,9 @@ impl Protocol {
 
     /// Accepts the current map and ends the search. If a caller needs a later request, marks a new search as wanted.
     fn accept_map(&mut self) {
-        self.maps.asked = None;
-        self.maps.answered = self.maps.asked_count;
-        self.maps.is_wanted = core::mem::take(&mut self.maps.is_wanted_again);
+        self.maps.request_on = None;
+        self.maps.last_accepted = self.maps.last_request;
+        self.maps.is_active = core::mem::take(&mut self.maps.must_repeat);
         self.maps.backoff.reset();
     }
 }

@@ -133,7 +133,7 @@ pub struct Protocol {
     maps: MapSearch,
     links: Vec<Link>,
     /// The position in `links` of the link to each destination.
-    link_of: BTreeMap<Target, u32>,
+    link_by_target: BTreeMap<Target, u32>,
     sessions: Sessions,
     /// The queue of waiting sessions for each group whose leader is overloaded.
     overload_queues: BTreeMap<GroupId, OverloadQueue>,
@@ -161,9 +161,9 @@ pub struct Protocol {
     last_failure: Option<String>,
     /// The time since which every endpoint has refused this client, for example because another cluster uses the
     /// addresses.
-    other_cluster_since_ns: Option<u64>,
+    refused_since_ns: Option<u64>,
     /// The sessions whose renewal was confirmed or has become overdue. `next_changed` reports and removes them.
-    changed: BTreeSet<SessionKey>,
+    renewal_changed: BTreeSet<SessionKey>,
     /// For each group, the oldest log position that queries may read, as set by `at_least`. A position is a pair: how
     /// many forced recoveries the group has had, and a log index.
     token_floors: BTreeMap<GroupId, (u32, Index)>,
@@ -189,9 +189,9 @@ impl Protocol {
             "a client needs an address to begin with"
         );
         let mut random = Random::new(seed);
-        let start = usize::try_from(random.below(1 << 16)).unwrap_or_default();
+        let random_start = usize::try_from(random.below(1 << 16)).unwrap_or_default();
         Self {
-            options: options.bounded(),
+            options: options.clamped(),
             tls: None,
             plain: Vec::new(),
             client,
@@ -200,17 +200,17 @@ impl Protocol {
             now_ns: 0,
             endpoint_cursor: 0,
             endpoints,
-            router: Router::new(start),
+            router: Router::new(random_start),
             maps: MapSearch {
-                node_cursor: start,
+                node_cursor: random_start,
                 ..MapSearch::default()
             },
             links: Vec::new(),
-            link_of: BTreeMap::new(),
+            link_by_target: BTreeMap::new(),
             sessions: Sessions::default(),
             overload_queues: BTreeMap::new(),
             queries: Queries::new(),
-            spread_counter: start,
+            spread_counter: random_start,
             timers: BTreeSet::new(),
             deadline_ns: u64::MAX,
             dials: VecDeque::new(),
@@ -222,8 +222,8 @@ impl Protocol {
             unreceived: BTreeSet::new(),
             refused_count: 0,
             last_failure: None,
-            other_cluster_since_ns: None,
-            changed: BTreeSet::new(),
+            refused_since_ns: None,
+            renewal_changed: BTreeSet::new(),
             token_floors: BTreeMap::new(),
             seen_elsewhere: BTreeMap::new(),
             recovery_order: RecoveryOrder::default(),
@@ -253,7 +253,10 @@ impl Protocol {
     /// connection. Returns `None` if no reason is known.
     #[must_use]
     pub fn obstacle(&self, key: SessionKey) -> Option<String> {
-        let refusal = self.sessions.get(key).and_then(|session| session.obstacle);
+        let refusal = self
+            .sessions
+            .get(key)
+            .and_then(|session| session.last_refusal);
         let overloaded = Refusal::Overloaded { retry_after_ms: 0 };
         let refusal = refusal
             .or(self.awaits_turn(key).then_some(overloaded))
@@ -323,7 +326,7 @@ impl Protocol {
         let renewal = strategy.renewal.or(read_at.map(|_| Renewal::Steady));
         let key = self.sessions.insert(Session {
             overflow: strategy.overflow,
-            reading: read_at.map(|at| Box::new(ReadBinding::new(at, self.spread_counter))),
+            read_binding: read_at.map(|at| Box::new(ReadBinding::new(at, self.spread_counter))),
             renewals: renewal.map(|pace| Box::new(Renewals::new(pace))),
             ..session
         });
@@ -337,7 +340,7 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        if session.closing == CloseStage::No {
+        if session.closing == CloseStage::NotClosing {
             session.closing = CloseStage::Wanted;
         }
         if session.is_keyed() {
@@ -351,7 +354,7 @@ impl Protocol {
     pub fn has_room(&self, key: SessionKey) -> bool {
         self.sessions.get(key).is_some_and(|session| {
             session.identity.is_some()
-                && session.closing == CloseStage::No
+                && session.closing == CloseStage::NotClosing
                 && session.has_capacity(self.options.session_bytes_max)
         })
     }
@@ -408,7 +411,7 @@ impl Protocol {
         deadline_ns: u64,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<SequenceNumber, SubmitError> {
-        self.submit_at(key, operation, Level::Sequential, deadline_ns, encode)
+        self.submit_at_level(key, operation, Level::Sequential, deadline_ns, encode)
     }
 
     /// Submits a command that completes only when its recipients have received the events that it publishes. If that
@@ -423,11 +426,11 @@ impl Protocol {
         deadline_ns: u64,
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> Result<SequenceNumber, SubmitError> {
-        self.submit_at(key, operation, Level::Linearizable, deadline_ns, encode)
+        self.submit_at_level(key, operation, Level::Linearizable, deadline_ns, encode)
     }
 
     /// Implements `submit` and `submit_linearizable`, which differ only in `level`.
-    pub(crate) fn submit_at(
+    pub(crate) fn submit_at_level(
         &mut self,
         key: SessionKey,
         operation: OperationId,
@@ -437,7 +440,7 @@ impl Protocol {
     ) -> Result<SequenceNumber, SubmitError> {
         let session = self.sessions.get_mut(key).ok_or(SubmitError::NotOpen)?;
         let identity = session.identity.ok_or(SubmitError::NotOpen)?;
-        if session.closing != CloseStage::No {
+        if session.closing != CloseStage::NotClosing {
             return Err(SubmitError::NotOpen);
         }
         if !session.has_capacity(self.options.session_bytes_max) {
@@ -458,11 +461,11 @@ impl Protocol {
             self.options.command_bytes_max,
         );
         if bytes > bytes_max {
-            session.sequencer.take_back();
+            session.sequencer.remove_newest();
             return Err(SubmitError::TooLarge { bytes, bytes_max });
         }
         if session.is_paused(self.now_ns) {
-            self.skip_blocker_of(key, operation);
+            self.skip_blocking_command(key, operation);
         }
         self.deadline_ns = self.deadline_ns.min(deadline_ns);
         self.transmit(key);

@@ -18,9 +18,9 @@ use margay_types::{GroupId, OperationId, SequenceNumber};
 use margay_wire::{Code, Refusal};
 
 /// `cancel` sends a skip immediately only if the session has at most this many commands in flight.
-const RESENT_COMMANDS_MAX: usize = 16;
+const EAGER_SKIP_COMMANDS_MAX: usize = 16;
 /// `cancel` sends a skip immediately only if the session has at most this many bytes in flight.
-const RESENT_BYTES_MAX: usize = 64 << 10;
+const EAGER_SKIP_BYTES_MAX: usize = 64 << 10;
 
 impl Protocol {
     /// Gives up a command that waits for disk space, and returns the refusal `NoSpace` as its outcome. The skip is sent
@@ -34,13 +34,15 @@ impl Protocol {
         sequence: SequenceNumber,
     ) -> Option<Refusal> {
         let session = self.sessions.get_mut(key)?;
-        let refusal = session.obstacle.filter(|it| it.code() == Code::NoSpace)?;
-        if session.is_keyed() && session.sequencer.is_untaken(sequence) {
+        let refusal = session
+            .last_refusal
+            .filter(|it| it.code() == Code::NoSpace)?;
+        if session.is_keyed() && session.sequencer.is_surely_unapplied(sequence) {
             self.leave_keyed(key, refusal);
             return Some(refusal);
         }
         let id = session.identity?.session;
-        session.sequencer.is_untaken(sequence).then(|| {
+        session.sequencer.is_surely_unapplied(sequence).then(|| {
             session.sequencer.skip(id, sequence, refusal);
             refusal
         })
@@ -52,7 +54,7 @@ impl Protocol {
     /// Does nothing if both commands have the same type. Otherwise two producers that share the session would keep
     /// displacing each other's commands, and fill the log with skips.
     #[cold]
-    pub(super) fn skip_blocker_of(&mut self, key: SessionKey, operation: OperationId) {
+    pub(super) fn skip_blocking_command(&mut self, key: SessionKey, operation: OperationId) {
         let Some(session) = self
             .sessions
             .get_mut(key)
@@ -60,7 +62,7 @@ impl Protocol {
         else {
             return;
         };
-        let refusal = session.obstacle.filter(|it| it.code() == Code::NoSpace);
+        let refusal = session.last_refusal.filter(|it| it.code() == Code::NoSpace);
         let waiting = session
             .sequencer
             .first_unsent()
@@ -80,8 +82,8 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        let is_busy = session.sequencer.len() > RESENT_COMMANDS_MAX
-            || session.sequencer.bytes() > RESENT_BYTES_MAX;
+        let is_busy = session.sequencer.len() > EAGER_SKIP_COMMANDS_MAX
+            || session.sequencer.bytes() > EAGER_SKIP_BYTES_MAX;
         // A keyed session always takes the `None` arm, in which `skip` detaches from the session.
         match session.identity.filter(|_| is_busy && !session.is_keyed()) {
             Some(identity) => {
@@ -115,7 +117,8 @@ impl Protocol {
             return;
         };
         let queue = self.overload_queues.get_mut(&session.group);
-        let (Some(queue), Some(identity)) = (queue.filter(|it| !it.is_free()), session.identity)
+        let (Some(queue), Some(identity)) =
+            (queue.filter(|it| !it.may_send_now()), session.identity)
         else {
             return self.take_turn(key);
         };
@@ -130,7 +133,7 @@ impl Protocol {
             let queue = self.overload_queues.get(&session.group);
             queue
                 .zip(session.identity)
-                .is_some_and(|(queue, identity)| queue.has(identity.session, key))
+                .is_some_and(|(queue, identity)| queue.contains(identity.session, key))
         })
     }
 
@@ -148,7 +151,7 @@ impl Protocol {
     pub(super) fn on_top_up_timer(&mut self, group: GroupId) {
         let queue = self.overload_queues.get_mut(&group);
         let queue = queue.expect("only its timer closes a waiting room");
-        if queue.is_over(self.now_ns) {
+        if queue.has_overload_ended(self.now_ns) {
             self.overload_queues.remove(&group);
             return;
         }

@@ -20,10 +20,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The position in each group: the count of recoveries, and the log index. Positions are compared by count first.
 type Positions = BTreeMap<GroupId, (u32, Index)>;
 
-/// Sets the position of `group` to `to`, unless it is already higher.
-fn raise(positions: &mut Positions, group: GroupId, to: (u32, Index)) {
-    let known = positions.entry(group).or_insert(to);
-    *known = to.max(*known);
+/// Sets the position of `group` to `candidate`, unless it is already higher.
+fn raise_position(positions: &mut Positions, group: GroupId, candidate: (u32, Index)) {
+    let known = positions.entry(group).or_insert(candidate);
+    *known = candidate.max(*known);
 }
 
 impl Protocol {
@@ -37,7 +37,7 @@ impl Protocol {
             Some(count) => count,
             None => self.note_recovery(group, recovery),
         };
-        raise(&mut self.token_floors, group, (count, index));
+        raise_position(&mut self.token_floors, group, (count, index));
     }
 
     /// Returns, for each group, the highest log index that this client has seen or was given through `at_least`. Leaves
@@ -49,14 +49,14 @@ impl Protocol {
     pub fn positions(&self) -> BTreeMap<GroupId, (u32, Index)> {
         let mut positions = self.seen_elsewhere.clone();
         for (group, floor) in &self.token_floors {
-            raise(&mut positions, *group, *floor);
+            raise_position(&mut positions, *group, *floor);
         }
         // The groups for which a session has shown a recovery. For these, a higher count in the map does not prove a
         // later recovery, because the session's count may have been derived from an outdated map.
         let mut has_session: BTreeSet<GroupId> = BTreeSet::new();
         for session in self.sessions.keys().filter_map(|it| self.sessions.get(it)) {
             if let Some(position) = self.position_of(session) {
-                raise(&mut positions, session.group, position);
+                raise_position(&mut positions, session.group, position);
                 has_session.extend((position.0 > 0).then_some(session.group));
             }
         }
@@ -75,7 +75,7 @@ impl Protocol {
 
     /// Returns those of `groups` that are newer than the client's map of the cluster: they are neither in the map nor
     /// known to be deleted.
-    pub(crate) fn unmapped(&self, mut groups: Vec<GroupId>) -> Vec<GroupId> {
+    pub(crate) fn newer_than_map(&self, mut groups: Vec<GroupId>) -> Vec<GroupId> {
         let is_in_map = |group| {
             self.router
                 .map()
@@ -88,7 +88,7 @@ impl Protocol {
     /// Remembers the position of a session that has ended.
     pub(super) fn keep_position(&mut self, ended: &Session) {
         if let Some(position) = self.position_of(ended) {
-            raise(&mut self.seen_elsewhere, ended.group, position);
+            raise_position(&mut self.seen_elsewhere, ended.group, position);
         }
     }
 
@@ -102,20 +102,23 @@ impl Protocol {
     /// assumed to follow the newest recovery that this client knows of.
     pub(super) fn record_answer_index(&mut self, group: GroupId, index: Index) {
         let count = self.recovery_count(group);
-        raise(&mut self.seen_elsewhere, group, (count, index));
+        raise_position(&mut self.seen_elsewhere, group, (count, index));
     }
 
     /// Returns the lowest log index that tokens allow for an answer from `group`. Ignores a token from before the
     /// current recovery. `recovery` is the recovery number of the querying session, if there is a session.
-    pub(super) fn floor(&self, group: GroupId, recovery: Option<u32>) -> Index {
+    pub(super) fn token_floor(&self, group: GroupId, recovery: Option<u32>) -> Index {
         if mutant::is(Mutant::TokenIgnored) {
             return Index::ZERO;
         }
-        let now = || {
+        let current_count = || {
             let of_session = recovery.and_then(|it| self.recovery_order.count_of(group, it));
             of_session.unwrap_or_else(|| self.recovery_count(group))
         };
-        let floor = self.token_floors.get(&group).filter(|(of, _)| *of >= now());
+        let floor = self
+            .token_floors
+            .get(&group)
+            .filter(|(floor_count, _)| *floor_count >= current_count());
         floor.map_or(Index::ZERO, |(_, index)| *index)
     }
 

@@ -54,15 +54,16 @@ impl Protocol {
         let Target::Shard { node, shard, .. } = link.target else {
             return;
         };
-        let turn = usize::from(link.probes);
+        let attempt = usize::from(link.probes);
         link.probes = link.probes.wrapping_add(1);
-        let groups = self.groups_at(silent, node, shard);
-        let Some(group) = nth_in_turn(&groups, turn) else {
+        let groups = self.groups_waiting_for(silent, node, shard);
+        let Some(group) = nth_wrapping(&groups, attempt) else {
             return;
         };
         let mut others = self.router.members(group).to_vec();
         others.retain(|it| *it != node);
-        let Some(member) = nth_in_turn(&others, turn % groups.len() + turn / groups.len()) else {
+        let Some(member) = nth_wrapping(&others, attempt % groups.len() + attempt / groups.len())
+        else {
             return;
         };
         let link = self.shard_link(member, self.router.shard(member, group), 0);
@@ -81,7 +82,12 @@ impl Protocol {
     }
 
     /// Returns the groups whose sessions or queries wait for `connection`, which leads to `shard` of `node`.
-    fn groups_at(&self, connection: ConnectionId, node: NodeId, shard: ShardId) -> Vec<GroupId> {
+    fn groups_waiting_for(
+        &self,
+        connection: ConnectionId,
+        node: NodeId,
+        shard: ShardId,
+    ) -> Vec<GroupId> {
         let waiting = self.link(connection).map_or(&[][..], |it| &it.waiting);
         let waiting = waiting.iter().filter_map(|key| self.sessions.get(*key));
         let sessions = self
@@ -145,7 +151,7 @@ impl Protocol {
     }
 }
 
-/// Returns the element at `turn` modulo the length, or `None` if the slice is empty.
-fn nth_in_turn<T: Copy>(all: &[T], turn: usize) -> Option<T> {
-    all.get(turn.checked_rem(all.len())?).copied()
+/// Returns the element at `attempt` modulo the length, or `None` if the slice is empty.
+fn nth_wrapping<T: Copy>(items: &[T], attempt: usize) -> Option<T> {
+    items.get(attempt.checked_rem(items.len())?).copied()
 }

@@ -37,7 +37,7 @@ enum Route {
     /// The map does not contain this group.
     NoGroup,
     /// The query's session has ended.
-    Gone,
+    SessionEnded,
 }
 
 impl Route {
@@ -57,9 +57,9 @@ impl Protocol {
             return;
         }
         let (session, group) = (query.session, query.group);
-        let (passed_over, turn) = (query.passed_over, query.turn);
-        let tried = query.backoff.failures() as usize;
-        let (level, issued, read_at) = (query.level, query.after_command, query.read_at);
+        let (refused_by, rotation) = (query.refused_by, query.rotation);
+        let failures = query.backoff.failures() as usize;
+        let (level, after_command, read_at) = (query.level, query.after_command, query.read_at);
         let read_from = match (query.kind, read_at) {
             (QueryKind::Loose, _) => ReadFrom::Leader,
             // `ReadAt::Leader` is the default, which the client's options can override.
@@ -71,20 +71,20 @@ impl Protocol {
         };
         let choice = match (session, read_from) {
             (None, ReadFrom::Any) => {
-                self.choose_replica(read_at, group, key.slot, 0, [passed_over, None])
+                self.choose_replica(read_at, group, key.slot, 0, [refused_by, None])
             }
             (Some(_), _) | (None, ReadFrom::Leader | ReadFrom::Followers) => ReplicaChoice::None,
         };
         let route = match (session, choice) {
-            (Some(session), _) => self.route_in_session(session, level, issued),
+            (Some(session), _) => self.route_in_session(session, level, after_command),
             (None, ReplicaChoice::Node(_, connection)) => Route::sessionless(connection),
             (None, ReplicaChoice::Dialing) => Route::Wait,
             (None, ReplicaChoice::None) if read_from == ReadFrom::Leader => {
-                self.route_sessionless(group, key.slot)
+                self.route_to_leader(group, key.slot)
             }
             (None, ReplicaChoice::None) => {
-                let excluded = self.excluded_leader(group, read_from, tried);
-                self.route_to_member(group, [passed_over, excluded], turn, key.slot, tried)
+                let excluded = self.excluded_leader(group, read_from, failures);
+                self.route_to_member(group, [refused_by, excluded], rotation, key.slot, failures)
             }
         };
         match route {
@@ -98,7 +98,7 @@ impl Protocol {
                 self.finish_query_refused(key, Refusal::NotFound);
             }
             Route::NoGroup => self.await_group(key),
-            Route::Gone => self.finish_query_refused(key, Refusal::UnknownSession),
+            Route::SessionEnded => self.finish_query_refused(key, Refusal::UnknownSession),
         }
     }
 
@@ -110,7 +110,7 @@ impl Protocol {
         seen: Index,
     ) {
         let has_readers = self.supports(connection, Rules::READERS);
-        let can_wait = self.supports(connection, Rules::TRUST);
+        let has_later_queries = self.supports(connection, Rules::TRUST);
         let has_events = has_readers || self.supports(connection, Rules::EVENTS);
         let Some(query) = self.queries.get_mut(key) else {
             return;
@@ -133,25 +133,27 @@ impl Protocol {
         };
         query.sent_on = Some(connection);
         let payload = core::mem::take(&mut query.payload);
-        let (operation, issued) = (query.operation, query.after_command);
+        let (operation, after_command) = (query.operation, query.after_command);
         let identity = session.and_then(|it| self.sessions.get(it)?.identity);
-        let asked = Query {
+        let request = Query {
             attachment,
             group,
             operation,
             level,
-            seen: seen.max(self.floor(group, identity.map(|it| it.incarnation))),
-            issued,
+            seen: seen.max(self.token_floor(group, identity.map(|it| it.incarnation))),
+            issued: after_command,
             payload: &payload,
         };
         let number = RequestNumber::of_query(key.slot, key.generation).pack();
         self.write(connection, |out| match kind {
             QueryKind::Recent(age_ms) if has_readers => {
-                RecentQuery::new(asked, age_ms).write(out, number)
+                RecentQuery::new(request, age_ms).write(out, number)
             }
-            QueryKind::Later(index) if can_wait => LaterQuery::new(asked, index).write(out, number),
+            QueryKind::Later(index) if has_later_queries => {
+                LaterQuery::new(request, index).write(out, number)
+            }
             QueryKind::Query | QueryKind::Recent(_) | QueryKind::Later(_) => {
-                asked.write(out, number)
+                request.write(out, number)
             }
             QueryKind::Loose => LooseCommand {
                 group,
@@ -167,7 +169,7 @@ impl Protocol {
 
     /// Returns the sequence number of the session's last command, which a new query must reflect. Returns 0 if there is
     /// no such command, or if the level is `Causal`.
-    pub(super) fn issued_before(
+    pub(super) fn last_command_to_reflect(
         &self,
         session: Option<SessionKey>,
         level: QueryLevel,
@@ -177,25 +179,25 @@ impl Protocol {
         SequenceNumber::new(session.map_or(0, |it| it.sequencer.next().number() - 1))
     }
 
-    /// Routes a query of the session `key`. `issued` is the last command that the query must reflect.
+    /// Routes a query of the session `key`. `after_command` is the last command that the query must reflect.
     fn route_in_session(
         &self,
         key: SessionKey,
         level: QueryLevel,
-        issued: SequenceNumber,
+        after_command: SequenceNumber,
     ) -> Route {
         let Some(session) = self.sessions.get(key) else {
-            return Route::Gone;
+            return Route::SessionEnded;
         };
         // If the leader is overloaded, the command that the query must reflect may still be queued in this client. Then
         // keep the query here too. A replica could only hold it, which takes capacity from the queries of other
         // clients.
-        let is_held_back = session.sequencer.is_unsent(issued) && self.awaits_turn(key);
-        let is_early = session
-            .reading
+        let is_held_back = session.sequencer.is_unsent(after_command) && self.awaits_turn(key);
+        let awaits_reader = session
+            .read_binding
             .as_ref()
             .is_some_and(|it| it.holds_until_ns > 0);
-        if is_held_back || is_early {
+        if is_held_back || awaits_reader {
             return Route::Wait;
         }
         let seen = session.seen;
@@ -211,16 +213,16 @@ impl Protocol {
             (None, Binding::Bound(connection, attachment)) => {
                 Route::On(connection, attachment, seen)
             }
-            (None, Binding::Unbound | Binding::Waiting | Binding::Asked(_)) => Route::Wait,
+            (None, Binding::Unbound | Binding::Waiting | Binding::Requested(_)) => Route::Wait,
         }
     }
 
     /// Routes a query without a session to the presumed leader of its group.
-    fn route_sessionless(&mut self, group: GroupId, slot: u32) -> Route {
+    fn route_to_leader(&mut self, group: GroupId, slot: u32) -> Route {
         let Some(node) = self.router.target(group) else {
             return Route::NoGroup;
         };
-        self.connected_to(node, group, slot)
+        self.connection_or_dial(node, group, slot)
             .map_or(Route::Wait, Route::sessionless)
     }
 
@@ -230,66 +232,78 @@ impl Protocol {
     /// flight, and callers that wait for the map to be up to date would wait forever.
     fn await_group(&mut self, key: QueryKey) {
         self.queries.waiting.push(key);
-        if self.queries.map_again_at_ns > self.now_ns {
+        if self.queries.next_map_request_ns > self.now_ns {
             return;
         }
         let due_ns = self.now_ns + self.options.retry_ns_max;
-        self.queries.map_again_at_ns = due_ns;
+        self.queries.next_map_request_ns = due_ns;
         self.timers.insert((due_ns, Timer::Queries));
         self.want_newer_map();
     }
 
-    /// Routes a query to the first member with a ready connection, starting at the member that `turn` selects. Members
-    /// without a ready connection are dialed and skipped. `tried` is the number of failed attempts so far.
+    /// Routes a query to the first member with a ready connection, starting at the member that `rotation` selects.
+    /// Members without a ready connection are dialed and skipped. `failures` is the number of failed attempts so far.
     ///
-    /// `last` names up to two members to skip:
+    /// `avoided` names up to two members to skip:
     ///
     /// * The member that last refused the query. It is still used if no other member is ready.
     /// * The leader, if it must not be asked.
     fn route_to_member(
         &mut self,
         group: GroupId,
-        last @ [passed_over, _]: [Option<NodeId>; 2],
-        turn: usize,
+        avoided @ [refused_by, _]: [Option<NodeId>; 2],
+        rotation: usize,
         slot: u32,
-        tried: usize,
+        failures: usize,
     ) -> Route {
         if self.router.members(group).is_empty() {
             return Route::NoGroup;
         }
-        let is_other = |node: &&NodeId| !last.contains(&Some(**node));
-        let others = self.router.members(group).iter().filter(is_other).count();
+        let is_eligible = |node: &&NodeId| !avoided.contains(&Some(**node));
+        let others = self
+            .router
+            .members(group)
+            .iter()
+            .filter(is_eligible)
+            .count();
         // Shift the start as the failures add up. Only the last node that refused is skipped, so the query could
         // otherwise alternate between two nodes that both refuse.
-        let turn = turn.wrapping_add(tried / others.max(1));
-        for at in 0..others {
-            let position = turn.wrapping_add(at) % others;
-            let mut nodes = self.router.members(group).iter().filter(is_other);
+        let rotation = rotation.wrapping_add(failures / others.max(1));
+        for offset in 0..others {
+            let position = rotation.wrapping_add(offset) % others;
+            let mut nodes = self.router.members(group).iter().filter(is_eligible);
             let node = nodes.nth(position).copied();
-            if let Some(connection) = node.and_then(|node| self.connected_to(node, group, slot)) {
+            if let Some(connection) =
+                node.and_then(|node| self.connection_or_dial(node, group, slot))
+            {
                 return Route::sessionless(connection);
             }
         }
-        passed_over
-            .and_then(|node| self.connected_to(node, group, slot))
+        refused_by
+            .and_then(|node| self.connection_or_dial(node, group, slot))
             .map_or(Route::Wait, Route::sessionless)
     }
 
     /// Returns the leader if the query should avoid it and go to a follower. Returns `None` once no follower is
-    /// reachable, or once the number of failed attempts (`tried`) has reached the number of followers.
-    fn excluded_leader(&self, group: GroupId, read_from: ReadFrom, tried: usize) -> Option<NodeId> {
+    /// reachable, or once the number of failed attempts (`failures`) has reached the number of followers.
+    fn excluded_leader(
+        &self,
+        group: GroupId,
+        read_from: ReadFrom,
+        failures: usize,
+    ) -> Option<NodeId> {
         let leader = match read_from {
             ReadFrom::Followers => self.router.leader(group)?,
             ReadFrom::Leader | ReadFrom::Any => return None,
         };
         let members = self.router.members(group);
         let mut others = members.iter().filter(|node| **node != leader);
-        let is_left = others.any(|node| !self.has_failed(*node, group));
-        (is_left && tried + 1 < members.len()).then_some(leader)
+        let has_live_follower = others.any(|node| !self.has_failed_link(*node, group));
+        (has_live_follower && failures + 1 < members.len()).then_some(leader)
     }
 
     /// Returns the ready connection to the group's shard on this node. If there is none, dials it and returns `None`.
-    pub(super) fn connected_to(
+    pub(super) fn connection_or_dial(
         &mut self,
         node: NodeId,
         group: GroupId,

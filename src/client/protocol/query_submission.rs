@@ -33,7 +33,7 @@ impl Protocol {
             .map(QueryKind::Recent)
             .or(strategy.after.map(QueryKind::Later))
             .unwrap_or(QueryKind::Query);
-        self.ask_with(question, kind, strategy.read_at, encode)
+        self.submit_request(question, kind, strategy.read_at, encode)
     }
 
     /// Asks a replica for its group's [`Identity`](margay_wire::client::Identity). The request completes like a query.
@@ -47,7 +47,7 @@ impl Protocol {
         deadline_ns: u64,
     ) -> QueryKey {
         let question = Question::sessionless(group, OperationId::new(0), deadline_ns);
-        self.ask_with(question, QueryKind::Identify(index), read_at, |_| {})
+        self.submit_request(question, QueryKind::Identify(index), read_at, |_| {})
     }
 
     /// Submits a *loose* command, which is a command without a session (consistency level `None`). It completes like a
@@ -63,14 +63,14 @@ impl Protocol {
         encode: impl FnOnce(&mut Vec<u8>),
     ) -> QueryKey {
         let question = Question::sessionless(group, operation, deadline_ns);
-        self.ask_with(question, QueryKind::Loose, ReadAt::Leader, |out| {
+        self.submit_request(question, QueryKind::Loose, ReadAt::Leader, |out| {
             out.extend_from_slice(CommandHeader::without_session(operation).bytes());
             encode(out);
         })
     }
 
     /// Stores a request of any kind and tries to send it. A request that is too large completes as refused.
-    fn ask_with(
+    fn submit_request(
         &mut self,
         question: Question,
         kind: QueryKind,
@@ -90,10 +90,10 @@ impl Protocol {
             operation: question.operation,
             payload,
             deadline_ns: question.deadline_ns,
-            turn: self.spread_counter,
+            rotation: self.spread_counter,
             sent_on: None,
-            after_command: self.issued_before(question.session, question.level),
-            passed_over: None,
+            after_command: self.last_command_to_reflect(question.session, question.level),
+            refused_by: None,
             backoff: Backoff::default(),
             retry_at_ns: 0,
         });

@@ -53,7 +53,7 @@ impl Protocol {
 
     /// Returns the session's state for finding and using a read replica, or `None` if it always reads from the leader.
     fn reading(&mut self, key: SessionKey) -> Option<&mut ReadBinding> {
-        self.sessions.get_mut(key)?.reading.as_deref_mut()
+        self.sessions.get_mut(key)?.read_binding.as_deref_mut()
     }
 
     /// Called when a session has been bound to a leader. Leaves the read replica if that replica is now the leader, or
@@ -72,29 +72,29 @@ impl Protocol {
         self.seek_reader(key);
     }
 
-    /// Runs the check that `check_reader_in` scheduled for `due_ns`, unless another check has replaced it. Leaves a
+    /// Runs the check that `check_reader_after` scheduled for `due_ns`, unless another check has replaced it. Leaves a
     /// replica that has not answered the attach request, or whose events have stalled. Looks for a replica if the
     /// session has none.
     pub(super) fn on_reader_timer(&mut self, key: SessionKey, due_ns: u64) {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        let reading = session.reading.as_mut();
+        let reading = session.read_binding.as_mut();
         let Some(reading) = reading.filter(|it| it.check_at_ns == due_ns) else {
             return;
         };
         match reading.stage {
-            Stage::Bound(_) if reading.stalled_at.take() == Some(session.events_received) => {
+            Stage::Bound(_) if reading.events_at_stall.take() == Some(session.events_received) => {
                 self.leave_reader(key);
             }
             Stage::Bound(_) => self.expect_events(key, 0),
-            Stage::Asked(_) => self.leave_reader(key),
+            Stage::Attaching(_) => self.leave_reader(key),
             Stage::AtLeader => self.seek_reader(key),
         }
     }
 
     /// Schedules `on_reader_timer` to run after `time_ns`. This replaces the check that was scheduled before.
-    fn check_reader_in(&mut self, key: SessionKey, time_ns: u64) {
+    fn check_reader_after(&mut self, key: SessionKey, time_ns: u64) {
         let due_ns = self.now_ns + time_ns;
         if let Some(reading) = self.reading(key) {
             reading.check_at_ns = due_ns;
@@ -105,9 +105,9 @@ impl Protocol {
     fn seek_reader_later(&mut self, key: SessionKey) {
         let bounds = self.options.retry_ns_min..AVOID_NS.max(self.options.retry_ns_max);
         let session = self.sessions.get_mut(key);
-        if let Some(reading) = session.and_then(|it| it.reading.as_mut()) {
+        if let Some(reading) = session.and_then(|it| it.read_binding.as_mut()) {
             let delay_ns = reading.backoff.next_delay_ns(&mut self.random, bounds, 0);
-            self.check_reader_in(key, delay_ns);
+            self.check_reader_after(key, delay_ns);
         }
     }
 
@@ -117,8 +117,8 @@ impl Protocol {
         let Some(session) = self.sessions.get(key) else {
             return;
         };
-        let (Binding::Bound(leader, _), Some(reading), CloseStage::No) =
-            (session.binding, &session.reading, session.closing)
+        let (Binding::Bound(leader, _), Some(reading), CloseStage::NotClosing) =
+            (session.binding, &session.read_binding, session.closing)
         else {
             return;
         };
@@ -128,22 +128,22 @@ impl Protocol {
         let avoided = reading
             .avoided
             .filter(|(_, until_ns)| *until_ns > self.now_ns);
-        let (at, group, turn) = (reading.at, session.group, reading.turn);
-        let own = self.node_of(leader);
-        let passed = [
+        let (read_at, group, rotation) = (reading.read_at, session.group, reading.rotation);
+        let leader_node = self.node_of(leader);
+        let excluded = [
             avoided.map(|(node, _)| node),
-            own.filter(|_| at == ReadAt::Follower),
+            leader_node.filter(|_| read_at == ReadAt::Follower),
         ];
         let choice = match self.supports(leader, Rules::READERS) {
-            true => self.choose_replica(at, group, key.slot, turn, passed),
+            true => self.choose_replica(read_at, group, key.slot, rotation, excluded),
             false => ReplicaChoice::None,
         };
         if matches!(choice, ReplicaChoice::None) && self.supports(leader, Rules::READERS) {
-            self.refresh_stale_members();
+            self.refresh_map_if_old();
         }
         match choice {
             ReplicaChoice::Node(node, connection)
-                if Some(node) != own && self.supports(connection, Rules::READERS) =>
+                if Some(node) != leader_node && self.supports(connection, Rules::READERS) =>
             {
                 self.attach_to_reader(key, connection);
             }
@@ -173,41 +173,42 @@ impl Protocol {
         }
     }
 
-    /// Chooses a member of the group according to `at`, and dials candidates that have no connection. For `Nearest`,
-    /// prefers the shortest round-trip time. Otherwise takes the first candidate whose connection has not failed.
+    /// Chooses a member of the group according to `read_at`, and dials candidates that have no connection. For
+    /// `Nearest`, prefers the shortest round-trip time. Otherwise takes the first candidate whose connection has not
+    /// failed.
     ///
     /// * `slot` selects one of the parallel connections to a shard.
-    /// * `turn` selects the first candidate.
-    /// * `passed` lists the nodes that must not be chosen.
+    /// * `rotation` selects the first candidate.
+    /// * `excluded` lists the nodes that must not be chosen.
     pub(super) fn choose_replica(
         &mut self,
-        at: ReadAt,
+        read_at: ReadAt,
         group: GroupId,
         slot: u32,
-        turn: usize,
-        passed: [Option<NodeId>; 2],
+        rotation: usize,
+        excluded: [Option<NodeId>; 2],
     ) -> ReplicaChoice {
         let mut nodes = self.router.members(group).to_vec();
-        nodes.retain(|node| !passed.contains(&Some(*node)));
-        match at {
+        nodes.retain(|node| !excluded.contains(&Some(*node)));
+        match read_at {
             ReadAt::Leader => return ReplicaChoice::None,
             ReadAt::Node(wanted) => nodes.retain(|node| *node == wanted),
             ReadAt::Follower | ReadAt::Nearest => {}
         }
-        let first = turn.checked_rem(nodes.len()).unwrap_or(0);
+        let first = rotation.checked_rem(nodes.len()).unwrap_or(0);
         nodes.rotate_left(first);
         let (mut best, mut is_dialing) = (None, false);
         for node in nodes {
-            match self.connected_to(node, group, slot) {
+            match self.connection_or_dial(node, group, slot) {
                 Some(connection) => {
                     let time_ns = self.link(connection).map(|link| link.hello_rtt_ns);
-                    let found = (time_ns, node, connection);
-                    best = Some(best.map_or(found, |best| found.min(best)));
+                    let candidate = (time_ns, node, connection);
+                    best = Some(best.map_or(candidate, |best| candidate.min(best)));
                 }
-                None if self.has_failed(node, group) => continue,
+                None if self.has_failed_link(node, group) => continue,
                 None => is_dialing = true,
             }
-            if at != ReadAt::Nearest {
+            if read_at != ReadAt::Nearest {
                 break;
             }
         }
@@ -227,15 +228,15 @@ impl Protocol {
         let (Some(attach), Some(session)) = (attach, self.sessions.get_mut(key)) else {
             return;
         };
-        let Some(reading) = &mut session.reading else {
+        let Some(reading) = &mut session.read_binding else {
             return;
         };
-        reading.stage = Stage::Asked(connection);
-        reading.asked_count = reading.asked_count % SEQUENCE_MASK + 1;
-        let count = SequenceNumber::new(reading.asked_count);
-        let number = RequestNumber::of_session(key, session, RequestKind::Bind, count).pack();
+        reading.stage = Stage::Attaching(connection);
+        reading.attach_number = reading.attach_number % SEQUENCE_MASK + 1;
+        let attempt = SequenceNumber::new(reading.attach_number);
+        let number = RequestNumber::of_session(key, session, RequestKind::Bind, attempt).pack();
         self.write(connection, |out| attach.write_as_reader(out, number));
-        self.check_reader_in(key, self.options.silence_ns);
+        self.check_reader_after(key, self.options.silence_ns);
     }
 
     /// Handles a replica's answer to the request of `attach_to_reader`.
@@ -249,7 +250,7 @@ impl Protocol {
             return Ok(());
         };
         let is_awaited = |it: &&mut ReadBinding| {
-            it.stage == Stage::Asked(connection) && it.asked_count == number.sequence
+            it.stage == Stage::Attaching(connection) && it.attach_number == number.sequence
         };
         let Some(reading) = self.reading(key).filter(is_awaited) else {
             return Ok(());
@@ -267,7 +268,7 @@ impl Protocol {
                     link.readers.insert(attachment.0, key);
                 }
                 self.begin_keep_alives(connection);
-                self.listen_anew(key);
+                self.resubscribe(key);
                 self.expect_events(key, 0);
                 self.end_hold(key);
             }
@@ -298,16 +299,16 @@ impl Protocol {
             return;
         };
         let is_bound = session.reader().is_some();
-        let Some(reading) = &mut session.reading else {
+        let Some(reading) = &mut session.read_binding else {
             return;
         };
         reading.announced_event = reading.announced_event.max(number);
         if is_bound
             && reading.announced_event > session.events_received
-            && reading.stalled_at.is_none()
+            && reading.events_at_stall.is_none()
         {
-            reading.stalled_at = Some(session.events_received);
-            self.check_reader_in(key, EVENT_TIMEOUT_NS);
+            reading.events_at_stall = Some(session.events_received);
+            self.check_reader_after(key, EVENT_TIMEOUT_NS);
         }
     }
 
@@ -323,13 +324,13 @@ impl Protocol {
             return;
         };
         let stage = core::mem::replace(&mut reading.stage, Stage::AtLeader);
-        (reading.avoided, reading.stalled_at) = (avoided, None);
-        reading.turn = reading.turn.wrapping_add(1);
+        (reading.avoided, reading.events_at_stall) = (avoided, None);
+        reading.rotation = reading.rotation.wrapping_add(1);
         if let Stage::Bound(reader) = stage {
             if let Some(link) = self.link_mut(connection) {
                 link.readers.remove(&reader.attachment.0);
             }
-            self.listen_anew(key);
+            self.resubscribe(key);
             self.stop_listening(key, reader);
             for query in self.queries.of_session(key) {
                 if let Some(query) = self.queries.get_mut(query) {

@@ -44,12 +44,12 @@ impl Protocol {
     /// Removes and returns one of the sessions that have been confirmed or suspended. A session is returned again after
     /// its next confirmation or suspension.
     pub fn next_changed(&mut self) -> Option<SessionKey> {
-        self.changed.pop_first()
+        self.renewal_changed.pop_first()
     }
 
     /// Starts the periodic renewals of a newly opened session. They continue until the session ends.
     pub(super) fn begin_renewing(&mut self, key: SessionKey) {
-        self.watch_suspension(key);
+        self.arm_suspension_timer(key);
         self.renew_later(key);
     }
 
@@ -66,7 +66,7 @@ impl Protocol {
         }
     }
 
-    fn watch_suspension(&mut self, key: SessionKey) {
+    fn arm_suspension_timer(&mut self, key: SessionKey) {
         if let Some(due_ns) = self.suspension_ns(key) {
             self.timers.insert((due_ns, Timer::Suspension(key)));
         }
@@ -77,21 +77,22 @@ impl Protocol {
         let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
-        let (Binding::Bound(connection, attachment), Some(renewals), CloseStage::No) =
+        let (Binding::Bound(connection, attachment), Some(renewals), CloseStage::NotClosing) =
             (session.binding, &mut session.renewals, session.closing)
         else {
             return;
         };
         let renew = Renew::new(attachment, renewals.pace == Renewal::Eager);
-        let count = SequenceNumber::new(renewals.on_sent(self.now_ns, SEQUENCE_MASK));
-        let number = RequestNumber::of_session(key, session, RequestKind::KeepAlive, count).pack();
+        let renewal_number = SequenceNumber::new(renewals.on_sent(self.now_ns, SEQUENCE_MASK));
+        let number =
+            RequestNumber::of_session(key, session, RequestKind::KeepAlive, renewal_number).pack();
         // A server older than `Rules::READERS` does not know `Renew`. Repeating the open request confirms the session
         // too, but costs a log entry each time.
-        let (again, overflow) = (session.open_request(), session.overflow);
-        let is_known = self.supports(connection, Rules::READERS);
-        self.write(connection, |out| match is_known {
+        let (open_request, overflow) = (session.open_request(), session.overflow);
+        let supports_renew = self.supports(connection, Rules::READERS);
+        self.write(connection, |out| match supports_renew {
             true => renew.write(out, number),
-            false => Open::write_with_overflow(&again, out, number, overflow),
+            false => Open::write_with_overflow(&open_request, out, number, overflow),
         });
     }
 
@@ -113,9 +114,9 @@ impl Protocol {
         };
         if !self.supports(connection, Rules::READERS) {
             let opened = client::attached(output)?;
-            let known = self.sessions.get(key).and_then(|it| it.identity);
-            let known = known.map(|it| (it.session, it.incarnation));
-            if known != Some((opened.session, opened.incarnation)) {
+            let expected = self.sessions.get(key).and_then(|it| it.identity);
+            let expected = expected.map(|it| (it.session, it.incarnation));
+            if expected != Some((opened.session, opened.incarnation)) {
                 // The group had forgotten the session, so the repeated open request created a new one. The new session
                 // will expire, because it gets no keep-alives.
                 self.end_session(key, Refusal::UnknownSession);
@@ -131,9 +132,9 @@ impl Protocol {
             .and_then(|it| it.renewals.as_mut());
         if let Some(renewals) = renewals {
             renewals.on_confirmed(number.sequence);
-            self.changed.insert(key);
+            self.renewal_changed.insert(key);
         }
-        self.watch_suspension(key);
+        self.arm_suspension_timer(key);
         self.expect_events(key, response.head.events);
         Ok(())
     }
@@ -151,11 +152,11 @@ impl Protocol {
             .sessions
             .get(key)
             .is_some_and(|it| it.connection() == Some(connection) && it.epoch == number.epoch);
-        let may_pass = matches!(
+        let is_temporary = matches!(
             refusal.code(),
             Code::NotReady | Code::Overloaded | Code::NoSpace | Code::TooManySessions
         );
-        if is_current && !may_pass {
+        if is_current && !is_temporary {
             self.on_session_refused(key, refusal);
         }
     }

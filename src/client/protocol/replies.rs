@@ -35,8 +35,8 @@ impl Protocol {
         };
         match (response.answer, query.session) {
             (Answer::Done(output), Some(owner)) => {
-                let behind = query.after_command;
-                self.on_session_answer(key, owner, behind, response.head, output);
+                let after_command = query.after_command;
+                self.on_session_answer(key, owner, after_command, response.head, output);
             }
             (Answer::Done(output), None) => {
                 let (group, kind, read_at) = (query.group, query.kind, query.read_at);
@@ -61,37 +61,37 @@ impl Protocol {
     ///
     /// Otherwise delivers the answer, or holds it until these have been delivered:
     ///
-    /// * the session's commands up to the number `behind`,
+    /// * the session's commands up to the number `after_command`,
     /// * its events up to the number `events`, and
     /// * the answers that are already held.
     fn on_session_answer(
         &mut self,
         key: QueryKey,
         owner: SessionKey,
-        behind: SequenceNumber,
+        after_command: SequenceNumber,
         ResponseHead { index, events, .. }: ResponseHead,
         output: &[u8],
     ) {
         let Some(session) = self.sessions.get_mut(owner) else {
             return;
         };
-        let goes_back = index < session.answered;
-        let goes_back = goes_back && !mutant::is(Mutant::ReadGoesBack);
-        if goes_back {
-            return self.repeat_query_later(key, 0);
+        let is_stale = index < session.last_answer_index;
+        let is_stale = is_stale && !mutant::is(Mutant::ReadGoesBack);
+        if is_stale {
+            return self.retry_query(key, 0);
         }
-        session.answered = index;
+        session.last_answer_index = index;
         session.seen = session.seen.max(index);
-        let is_early =
-            events > session.events_delivered() || behind >= session.sequencer.acknowledged_below();
-        if !is_early && session.inbox.answers.is_empty() {
+        let must_wait = events > session.events_delivered()
+            || after_command >= session.sequencer.acknowledged_below();
+        if !must_wait && session.inbox.answers.is_empty() {
             return self.finish_query(key, index, output);
         }
         session.inbox.answers.push_back(HeldAnswer {
             query: key,
             index,
             events,
-            behind,
+            after_command,
             output: output.to_vec(),
         });
         self.expect_events(owner, events);
@@ -99,12 +99,12 @@ impl Protocol {
     }
 
     fn finish_query(&mut self, key: QueryKey, index: Index, output: &[u8]) {
-        self.completions.push_answer(key, index, output);
+        self.completions.push_query_output(key, index, output);
         self.queries.remove(key);
     }
 
     fn on_query_refused(&mut self, key: QueryKey, refusal: Refusal) {
-        if let Some(session) = self.reader_of(key)
+        if let Some(session) = self.session_if_at_reader(key)
             && (refusal.is_transient() || refusal.code() == Code::StoppedMachine)
         {
             return self.leave_reader(session);
@@ -136,7 +136,7 @@ impl Protocol {
         let (session, group) = (query.session, query.group);
         let node = self.node_of(connection);
         if let Some(query) = self.queries.get_mut(key) {
-            query.passed_over = node;
+            query.refused_by = node;
         }
         if let Some(hint) = refusal.leader_hint() {
             self.follow_hint(group, hint, node);
@@ -149,9 +149,9 @@ impl Protocol {
         if refusal.code() == Code::NotReady && self.token_floors.contains_key(&group) {
             self.want_map();
         }
-        let moves = refusal.leader_hint().is_some()
+        let must_rebind = refusal.leader_hint().is_some()
             || matches!(refusal.code(), Code::UnknownAttachment | Code::UnknownGroup);
-        if let Some(session) = session.filter(|_| moves) {
+        if let Some(session) = session.filter(|_| must_rebind) {
             let is_bound_there = self
                 .sessions
                 .get(session)
@@ -160,30 +160,30 @@ impl Protocol {
                 self.unbind_and_retry(session, 0);
             }
         }
-        let least_ns = u64::from(refusal.retry_after_ms().unwrap_or(0)) * 1_000_000;
-        self.repeat_query_later(key, least_ns);
+        let delay_ns_min = u64::from(refusal.retry_after_ms().unwrap_or(0)) * 1_000_000;
+        self.retry_query(key, delay_ns_min);
     }
 
     /// Returns the session of a query, if the query was sent to that session's read replica. A read replica answers the
     /// session's queries in place of the leader.
-    fn reader_of(&mut self, key: QueryKey) -> Option<SessionKey> {
+    fn session_if_at_reader(&mut self, key: QueryKey) -> Option<SessionKey> {
         let query = self.queries.get_mut(key)?;
         let (session, sent_on) = (query.session?, query.sent_on?);
         (self.sessions.get(session)?.reader()?.connection == sent_on).then_some(session)
     }
 
-    /// Resends a query after a backoff of at least `least_ns`. The first retry is immediate if `least_ns` is 0.
-    fn repeat_query_later(&mut self, key: QueryKey, least_ns: u64) {
+    /// Resends a query after a backoff of at least `delay_ns_min`. The first retry is immediate if `delay_ns_min` is 0.
+    fn retry_query(&mut self, key: QueryKey, delay_ns_min: u64) {
         let bounds = self.retry_bounds();
         let Some(query) = self.queries.get_mut(key) else {
             return;
         };
         query.sent_on = None;
-        let is_first = query.backoff.failures() == 0;
+        let is_first_retry = query.backoff.failures() == 0;
         let delay_ns = query
             .backoff
-            .next_delay_ns(&mut self.random, bounds, least_ns);
-        if is_first && least_ns == 0 {
+            .next_delay_ns(&mut self.random, bounds, delay_ns_min);
+        if is_first_retry && delay_ns_min == 0 {
             self.send_query(key);
             return;
         }
@@ -210,12 +210,12 @@ impl Protocol {
     /// Retries the unanswered queries of a connection that has ended.
     pub(super) fn on_query_link_lost(&mut self, connection: ConnectionId) {
         for key in self.queries.keys() {
-            let was_there = self
+            let was_sent_there = self
                 .queries
                 .get_mut(key)
                 .is_some_and(|query| query.sent_on == Some(connection));
-            if was_there {
-                self.repeat_query_later(key, 0);
+            if was_sent_there {
+                self.retry_query(key, 0);
             }
         }
         self.send_waiting_queries();

@@ -110,8 +110,8 @@ impl RequestNumber {
 
     /// Reassembles the whole generation of a query from the generation, epoch and sequence fields.
     pub(crate) fn query_generation(self) -> u32 {
-        let rest = u32::try_from(self.sequence & 0xffff).unwrap_or_default();
-        rest << 16 | u32::from(self.epoch) << 8 | self.generation
+        let high_bits = u32::try_from(self.sequence & 0xffff).unwrap_or_default();
+        high_bits << 16 | u32::from(self.epoch) << 8 | self.generation
     }
 
     /// Unpacks a request number. Returns `None` if its kind is invalid.
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_packed_is_unpacked() {
+    fn pack_and_unpack_round_trip() {
         let number = RequestNumber {
             kind: RequestKind::Query,
             slot: 70_000,

@@ -34,7 +34,9 @@ impl Protocol {
             match timer {
                 Timer::Session(key) => self.on_session_timer(key, due_ns),
                 Timer::Renewal(key) => self.on_renewal_timer(key),
-                Timer::Suspension(key) => self.changed.extend(self.sessions.get(key).map(|_| key)),
+                Timer::Suspension(key) => self
+                    .renewal_changed
+                    .extend(self.sessions.get(key).map(|_| key)),
                 Timer::Reader(key) => self.on_reader_timer(key, due_ns),
                 Timer::Hold(key) => self.end_hold(key),
                 Timer::Dial(link) => self.on_dial_timer(link),
@@ -79,32 +81,32 @@ impl Protocol {
     /// Dials a link whose backoff has ended, if a session waits for it, a query waits to be sent, or a map of the
     /// cluster is needed.
     fn on_dial_timer(&mut self, link: u32) {
-        let is_wanted = self
+        let is_needed = self
             .links
             .get(link as usize)
             .is_some_and(|link| !link.waiting.is_empty())
             || !self.queries.waiting.is_empty()
             || self.is_map_wanted();
-        if is_wanted {
+        if is_needed {
             self.ensure_dialed(link);
         }
     }
 
     /// Checks how long a connection has been silent. After `PROBE_AFTER_NS`, asks other nodes whether there is a new
-    /// leader. After `silence_ns`, closes the connection. `fires_ns` is the time for which the timer was set.
-    fn on_silence_timer(&mut self, connection: ConnectionId, fires_ns: u64) {
+    /// leader. After `silence_ns`, closes the connection. `scheduled_ns` is the time for which the timer was set.
+    fn on_silence_timer(&mut self, connection: ConnectionId, scheduled_ns: u64) {
         let (now_ns, silence_ns) = (self.now_ns, self.options.silence_ns);
         let Some(link) = self.link_mut(connection) else {
             return;
         };
-        if now_ns - fires_ns > silence_ns / 2 && link.silent_since_ns.is_some() {
+        if now_ns - scheduled_ns > silence_ns / 2 && link.silent_since_ns.is_some() {
             // This timer is late, for example because the process was stopped. Bytes that arrived meanwhile may not
             // have been read yet, so the silence is measured from now on.
             link.silent_since_ns = Some(now_ns);
         }
-        let Some(asked_at_ns) = link.silent_since_ns else {
+        let Some(silent_since_ns) = link.silent_since_ns else {
             // Bytes have arrived since the timer was set, but other answers may still be outstanding.
-            let is_awaited = self.is_awaited(connection);
+            let is_awaited = self.awaits_answer(connection);
             if let Some(link) = self.link_mut(connection) {
                 link.silent_since_ns = is_awaited.then_some(now_ns);
                 link.is_silence_armed = is_awaited;
@@ -115,17 +117,17 @@ impl Protocol {
             }
             return;
         };
-        let silent_ns = now_ns - asked_at_ns;
+        let silent_ns = now_ns - silent_since_ns;
         if silent_ns >= silence_ns {
             return self.hang_up(connection, "no answer for too long");
         }
-        let mut next_ns = PROBE_AFTER_NS;
+        let mut next_offset_ns = PROBE_AFTER_NS;
         if silent_ns >= PROBE_AFTER_NS {
             self.probe(connection);
-            next_ns = silent_ns + silent_ns / PROBE_PAUSE_DIVISOR;
+            next_offset_ns = silent_ns + silent_ns / PROBE_PAUSE_DIVISOR;
         }
         self.timers.insert((
-            asked_at_ns + next_ns.min(silence_ns),
+            silent_since_ns + next_offset_ns.min(silence_ns),
             Timer::Silence(connection),
         ));
     }
@@ -136,14 +138,14 @@ impl Protocol {
     /// Any received bytes stop the measurement of silence, and normally the next send restarts it. While the client
     /// waits for one of these answers, it may have nothing more to send. So `on_silence_timer` restarts the measurement
     /// itself. Commands need no such check, because the keep-alives of their session restart it.
-    fn is_awaited(&self, connection: ConnectionId) -> bool {
-        let is_asked = |key| {
+    fn awaits_answer(&self, connection: ConnectionId) -> bool {
+        let awaits_binding = |key| {
             let session = self.sessions.get(key);
-            session.is_some_and(|session| session.binding == Binding::Asked(connection))
+            session.is_some_and(|session| session.binding == Binding::Requested(connection))
         };
-        self.maps.asked == Some(connection)
-            || self.queries.are_sent_on(connection)
-            || self.sessions.keys().any(is_asked)
+        self.maps.request_on == Some(connection)
+            || self.queries.has_any_sent_on(connection)
+            || self.sessions.keys().any(awaits_binding)
     }
 
     /// Starts the keep-alives of a connection, unless they are already running. They continue as long as a session uses
@@ -174,7 +176,7 @@ impl Protocol {
             .filter_map(|(number, key)| {
                 self.sessions.get(*key).map(|session| KeepAliveItem {
                     attachment: Attachment(*number),
-                    acknowledged_below: session.releases_below(),
+                    acknowledged_below: session.discardable_below(),
                     events_received: session.events_received,
                 })
             })

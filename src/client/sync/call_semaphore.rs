@@ -20,7 +20,7 @@ const PERMIT_BYTES: usize = WAITING_BYTES_MAX / WAITING_COMMANDS_MAX;
 #[derive(Debug)]
 pub(super) struct CallSemaphore {
     /// The total number of permits.
-    count: usize,
+    total: usize,
     state: Mutex<State>,
 }
 
@@ -36,7 +36,7 @@ struct State {
 #[derive(Debug)]
 struct Waiter {
     permits: usize,
-    granted: AnswerSender<()>,
+    grant_sender: AnswerSender<()>,
 }
 
 /// The permits of one call. Dropping this frees them.
@@ -54,27 +54,30 @@ impl Default for CallSemaphore {
 }
 
 impl CallSemaphore {
-    /// Creates a semaphore with `count` free permits.
-    pub(super) const fn with_permits(count: usize) -> Self {
+    /// Creates a semaphore with `total` free permits.
+    pub(super) const fn with_permits(total: usize) -> Self {
         Self {
-            count,
+            total,
             state: Mutex::new(State {
-                free: count,
+                free: total,
                 waiting: VecDeque::new(),
             }),
         }
     }
 
-    /// Blocks until the permits for a call of `bytes` bytes are free, and takes them. `until_ns` is the deadline of the
-    /// call. Returns `None` if the wait has used up nine tenths of the time to that deadline. The last tenth is
+    /// Blocks until the permits for a call of `bytes` bytes are free, and takes them. `deadline_ns` is the deadline of
+    /// the call. Returns `None` if the wait has used up nine tenths of the time to that deadline. The last tenth is
     /// reserved for the server's answer.
-    pub(super) fn acquire(&self, bytes: usize, until_ns: u64) -> Option<CallPermit<'_>> {
-        let permits = bytes.div_ceil(PERMIT_BYTES).clamp(1, self.count);
+    pub(super) fn acquire(&self, bytes: usize, deadline_ns: u64) -> Option<CallPermit<'_>> {
+        let permits = bytes.div_ceil(PERMIT_BYTES).clamp(1, self.total);
         let now_ns = now_ns();
-        let left_ns = send_deadline_ns(now_ns, until_ns).saturating_sub(now_ns);
-        let (granted, mut receiver) = answer_channel();
+        let left_ns = send_deadline_ns(now_ns, deadline_ns).saturating_sub(now_ns);
+        let (grant_sender, mut receiver) = answer_channel();
         let mut state = self.lock();
-        state.waiting.push_back(Waiter { permits, granted });
+        state.waiting.push_back(Waiter {
+            permits,
+            grant_sender,
+        });
         state.grant_permits();
         drop(state);
         if receiver
@@ -84,8 +87,10 @@ impl CallSemaphore {
             let mut state = self.lock();
             // Permits are granted only under this lock, so none can be granted between this check and the removal.
             if receiver.wait_for(Duration::ZERO).is_pending() {
-                let late = receiver.ticket();
-                state.waiting.retain(|call| !call.granted.has_ticket(&late));
+                let own_ticket = receiver.ticket();
+                state
+                    .waiting
+                    .retain(|call| !call.grant_sender.has_ticket(&own_ticket));
                 // A smaller call behind this one may fit now.
                 state.grant_permits();
                 return None;
@@ -108,7 +113,7 @@ impl State {
         let free = &mut self.free;
         while let Some(next) = self.waiting.pop_front_if(|next| next.permits <= *free) {
             *free -= next.permits;
-            next.granted.send(());
+            next.grant_sender.send(());
         }
     }
 }
@@ -127,17 +132,19 @@ mod tests {
     use crate::fake_server::TIMEOUT;
     use std::thread;
 
-    fn soon() -> u64 {
+    fn test_deadline_ns() -> u64 {
         now_ns() + u64::try_from(TIMEOUT.as_nanos()).unwrap()
     }
 
     #[test]
     fn a_call_waits_until_another_one_has_ended() {
         let semaphore = CallSemaphore::with_permits(1);
-        let first = semaphore.acquire(0, soon()).expect("a free place");
+        let first = semaphore
+            .acquire(0, test_deadline_ns())
+            .expect("a free place");
         assert!(semaphore.acquire(0, 0).is_none(), "no time to wait");
         thread::scope(|scope| {
-            let second = scope.spawn(|| semaphore.acquire(0, soon()).is_some());
+            let second = scope.spawn(|| semaphore.acquire(0, test_deadline_ns()).is_some());
             drop(first);
             assert!(second.join().expect("no panic"));
         });
@@ -146,23 +153,31 @@ mod tests {
 
     /// The test tries longer deadlines if a short one fails, because a busy machine may wake the thread late.
     #[test]
-    fn a_call_without_a_turn_ends_while_there_is_time_for_an_answer() {
+    fn a_call_stops_waiting_before_its_deadline() {
         let semaphore = CallSemaphore::with_permits(1);
-        let _held = semaphore.acquire(0, soon()).expect("a free place");
+        let _held = semaphore
+            .acquire(0, test_deadline_ns())
+            .expect("a free place");
         let leaves_time = |left_ms: u64| {
-            let until_ns = now_ns() + left_ms * 1_000_000;
-            semaphore.acquire(0, until_ns).is_none() && now_ns() < until_ns
+            let deadline_ns = now_ns() + left_ms * 1_000_000;
+            semaphore.acquire(0, deadline_ns).is_none() && now_ns() < deadline_ns
         };
         assert!([50, 500, 5_000].into_iter().any(leaves_time));
     }
 
     /// Without this order, small calls could overtake a large call forever.
     #[test]
-    fn a_large_call_has_its_turn_before_those_that_came_later() {
+    fn later_calls_do_not_overtake_a_large_call() {
         let semaphore = CallSemaphore::with_permits(2);
-        let held = semaphore.acquire(0, soon()).expect("a free place");
+        let held = semaphore
+            .acquire(0, test_deadline_ns())
+            .expect("a free place");
         thread::scope(|scope| {
-            let large = scope.spawn(|| semaphore.acquire(2 * PERMIT_BYTES, soon()).is_some());
+            let large = scope.spawn(|| {
+                semaphore
+                    .acquire(2 * PERMIT_BYTES, test_deadline_ns())
+                    .is_some()
+            });
             while semaphore.lock().waiting.is_empty() {
                 thread::yield_now();
             }

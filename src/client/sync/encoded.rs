@@ -23,7 +23,7 @@ impl Session<AnyMachine> {
         bytes: &[u8],
         level: QueryLevel,
     ) -> Result<Reply, ClientError> {
-        let own = self.own.as_ref().map(|it| it.key);
-        wait(self.query_in(own, operation, level, bytes.to_vec()))
+        let own_session = self.own.as_ref().map(|it| it.key);
+        wait(self.query_once(own_session, operation, level, bytes.to_vec()))
     }
 }

@@ -68,6 +68,6 @@ impl<M: Machine> OwnSession<M> {
 
     /// Returns the lower-level handle to this session, which sends typed commands to the background thread.
     fn typed(&self) -> typed::Session<M> {
-        typed::Session::of(self.group, self.own.key)
+        typed::Session::from_key(self.group, self.own.key)
     }
 }

@@ -77,7 +77,7 @@ impl<M: Machine> Session<M> {
         bytes: Vec<u8>,
     ) -> Result<Fate, ClientError> {
         let (driver, group) = (self.client.driver(), self.group);
-        let request = |command| Request::Loose { group, command };
+        let request = |command| Request::SubmitSessionless { group, command };
         let mut call = driver.post_command(operation, bytes, ExtraAnswer::Nothing, request)?;
         Ok(call.wait(Duration::MAX))
     }

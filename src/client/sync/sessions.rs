@@ -82,11 +82,11 @@ pub(super) struct OwnSessionGuard {
 
 impl OwnSessionGuard {
     pub(super) fn open(client: &Client, group: GroupId) -> Result<Self, ClientError> {
-        let hold = client.open_own(group)?;
+        let opened = client.open_with_status(group)?;
         Ok(Self {
             client: client.clone(),
-            key: hold.key,
-            status: hold.status.clone().expect("it was asked for"),
+            key: opened.key,
+            status: opened.status.clone().expect("it was asked for"),
         })
     }
 }
@@ -109,7 +109,7 @@ mod tests {
     use crate::options::Options;
 
     #[test]
-    fn an_open_session_is_handed_out_while_somebody_holds_the_door() {
+    fn an_open_session_is_returned_while_the_open_lock_is_held() {
         let client = Client::connect(&[serve(None)], Options::default(), TIMEOUT);
         let client = client.expect("a client");
         let sessions = Sessions::default();

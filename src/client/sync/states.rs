@@ -15,8 +15,8 @@ impl Client {
     /// if the state has not changed.
     #[must_use]
     pub fn changed(&self, from: ClientState, timeout: Duration) -> ClientState {
-        let other = self.driver.state().until(|it| (it != from).then_some(it));
-        wait_within(timeout, other).unwrap_or(from)
+        let new_state = self.driver.state().until(|it| (it != from).then_some(it));
+        wait_within(timeout, new_state).unwrap_or(from)
     }
 
     /// Closes the client's sessions once their earlier calls are done. Then shuts the client down, including all its

@@ -5,7 +5,8 @@ use super::sessions::Sessions;
 use crate::clock::now_ns;
 use crate::error::{ClientError, Conclusion, SubmitError};
 use crate::fake_server::{
-    Add, Behavior, Counter, GROUP, Get, SPREAD, ServerState, TIMEOUT, dead_address, serve_from,
+    Add, Behavior, Counter, GROUP, Get, SPREAD_KEYSPACE, ServerState, TIMEOUT, dead_address,
+    serve_with_state,
 };
 use crate::options::Options;
 use margay_types::GroupId;
@@ -15,7 +16,7 @@ use std::thread;
 use std::time::Duration;
 
 fn connected() -> (Client, Arc<Mutex<ServerState>>) {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     // One of the nodes may be down.
     let addresses = format!("{} , {address}", dead_address());
     let client = Client::connect_with(&addresses, Options::default(), TIMEOUT);
@@ -56,11 +57,13 @@ fn names_that_lead_nowhere_are_named() {
     assert_eq!(missing.to_string(), "no keyspace \"misses\"");
     // Without a key, the client could not find what others wrote by key.
     let spread = client
-        .session::<Counter>(SPREAD)
+        .session::<Counter>(SPREAD_KEYSPACE)
         .expect_err("it has two groups");
     assert_eq!(
         spread.to_string(),
-        format!("keyspace {SPREAD:?} is spread over several groups: use keyspace(..).of(key)")
+        format!(
+            "keyspace {SPREAD_KEYSPACE:?} is spread over several groups: use keyspace(..).of(key)"
+        )
     );
     assert_eq!(spread.conclusion(), Conclusion::Refused);
 }
@@ -134,7 +137,7 @@ fn opening_a_session_ends_with_the_call_that_needs_it() {
 
 #[test]
 fn a_command_that_is_too_large_is_refused_here() -> Result<(), ClientError> {
-    let (address, _) = serve_from(ServerState::default());
+    let (address, _) = serve_with_state(ServerState::default());
     let options = Options::builder().command_bytes_max(1).build();
     let options = options.expect("one byte is something");
     let client = Client::connect_with(&address, options, TIMEOUT)?;

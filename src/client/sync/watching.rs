@@ -20,11 +20,11 @@ impl Keyspace<Map> {
         let updates = UpdateReceiver::new(&options, &groups)?;
         for group in groups {
             let access = Session::<Map>::new(self.client.clone(), group);
-            let follower = GroupWatchTask::new(access, &options, &updates);
+            let task = GroupWatchTask::new(access, &options, &updates);
             // The thread ends when `updates` is dropped, but first finishes any call in which it is blocked.
-            spawn("margay-watch", group, follower.run())?;
+            spawn("margay-watch", group, task.run())?;
         }
-        wait(poll_fn(|context| updates.poll_begun(context)))?;
+        wait(poll_fn(|context| updates.poll_registered(context)))?;
         Ok(Watcher { updates })
     }
 }

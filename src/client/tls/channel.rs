@@ -31,7 +31,7 @@ pub struct Tls {
     /// Whether `channel` reloads the files. It is `false` if the owner of the store reloads them.
     reloads: bool,
     /// Whether a connection may fall back to plain text (see `or_plain`).
-    is_optional: bool,
+    allows_plain: bool,
 }
 
 impl Tls {
@@ -48,7 +48,7 @@ impl Tls {
         Ok(Self {
             store: Arc::new(Store::open(files, Usage::Client)?),
             reloads: true,
-            is_optional: false,
+            allows_plain: false,
         })
     }
 
@@ -60,7 +60,7 @@ impl Tls {
         Self {
             store,
             reloads: false,
-            is_optional: false,
+            allows_plain: false,
         }
     }
 
@@ -69,7 +69,7 @@ impl Tls {
     #[must_use]
     pub fn or_plain(self) -> Self {
         Self {
-            is_optional: true,
+            allows_plain: true,
             ..self
         }
     }
@@ -86,7 +86,7 @@ impl Tls {
         let stream = Stream::connect(self.store.current(), address);
         Ok(Channel {
             stream: stream.map_err(|failure| failure.to_string())?,
-            is_optional: self.is_optional,
+            allows_plain: self.allows_plain,
             is_impostor: false,
         })
     }
@@ -96,7 +96,7 @@ impl Tls {
 #[derive(Debug)]
 pub(crate) struct Channel {
     stream: Stream,
-    is_optional: bool,
+    allows_plain: bool,
     /// Whether the server's certificate is not that of a Margay node. Such a server gets no application data, not even
     /// data that was queued during the handshake.
     is_impostor: bool,
@@ -106,7 +106,7 @@ impl Channel {
     /// Decrypts received bytes, and appends the plaintext to `plain`. After an error, a TLS alert may be pending, which
     /// the next `send` emits.
     pub(crate) fn receive(&mut self, bytes: &[u8], plain: &mut Vec<u8>) -> Result<(), String> {
-        let (was_handshaking, before) = (self.is_handshaking(), plain.len());
+        let (was_handshaking, old_len) = (self.is_handshaking(), plain.len());
         let received = self.stream.receive(bytes, plain);
         if was_handshaking && !self.is_handshaking() {
             // Require a certificate that names a Margay cluster. Checking the host name is not enough, because an etcd
@@ -114,7 +114,7 @@ impl Channel {
             self.is_impostor = !self.stream.remote().is_ok_and(|it| it.cluster().is_some());
         }
         if self.is_impostor {
-            plain.truncate(before);
+            plain.truncate(old_len);
             let prefix = margay_tls::PREFIX;
             return Err(format!(
                 "{prefix}the certificate of the other side is not that of a node"
@@ -142,6 +142,6 @@ impl Channel {
     /// Returns whether to retry in plain text after this connection has ended. That is allowed only with `or_plain`,
     /// and only if the node has sent no TLS data.
     pub(crate) const fn may_fall_back(&self) -> bool {
-        self.is_optional && !self.stream.has_received()
+        self.allows_plain && !self.stream.has_received()
     }
 }

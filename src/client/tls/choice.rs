@@ -100,14 +100,14 @@ impl Choice {
         if self.mode == Some(Mode::Off) || *self == Self::default() {
             return Ok(None);
         }
-        let file = |path: &Option<PathBuf>, option, at: usize| {
-            let missing = ChoiceError::Missing(option, Self::VARIABLES[at]);
+        let require_file = |path: &Option<PathBuf>, option, variable: usize| {
+            let missing = ChoiceError::Missing(option, Self::VARIABLES[variable]);
             path.clone().ok_or(missing)
         };
         let tls = Tls::new(
-            file(&self.authorities, "--tls-ca", 1)?,
-            file(&self.certificate, "--tls-cert", 2)?,
-            file(&self.key, "--tls-key", 3)?,
+            require_file(&self.authorities, "--tls-ca", 1)?,
+            require_file(&self.certificate, "--tls-cert", 2)?,
+            require_file(&self.key, "--tls-key", 3)?,
         )?;
         Ok(Some(match self.mode == Some(Mode::Prefer) {
             true => tls.or_plain(),

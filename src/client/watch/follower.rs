@@ -61,25 +61,25 @@ impl From<ClientError> for StopReason {
 }
 
 /// Fetches the changes of one group for a watch.
-pub(crate) struct GroupWatchTask<L> {
-    access: L,
+pub(crate) struct GroupWatchTask<A> {
+    access: A,
     options: WatchOptions,
     sender: UpdateSender,
     /// The version from which the task resumes. The program needs no further changes up to this version. For a watch
     /// that starts at the current version, this is `None` until the watch is registered.
-    known: Option<u64>,
-    /// The history of the version `known`, if the task has learned it. A `History` identifies a group and its last
-    /// *forced recovery*, in which an operator may have discarded committed entries. Versions can be compared only
+    resume_version: Option<u64>,
+    /// The history of the version `resume_version`, if the task has learned it. A `History` identifies a group and its
+    /// last *forced recovery*, in which an operator may have discarded committed entries. Versions can be compared only
     /// within one history.
     history: Option<History>,
     /// Whether the watch has been registered in this group at least once.
     has_begun: bool,
 }
 
-impl<L: GroupAccess> GroupWatchTask<L> {
-    pub(crate) fn new(access: L, options: &WatchOptions, updates: &UpdateReceiver) -> Self {
+impl<A: GroupAccess> GroupWatchTask<A> {
+    pub(crate) fn new(access: A, options: &WatchOptions, updates: &UpdateReceiver) -> Self {
         let group = access.group();
-        let (known, history) = match &options.start {
+        let (resume_version, history) = match &options.start {
             Start::Now => (None, None),
             Start::AfterVersion(version) => (Some(*version), None),
             Start::After(position) => {
@@ -91,7 +91,7 @@ impl<L: GroupAccess> GroupWatchTask<L> {
             access,
             options: options.without_position(),
             sender: updates.sender(group),
-            known,
+            resume_version,
             history,
             has_begun: false,
         }
@@ -115,10 +115,10 @@ impl<L: GroupAccess> GroupWatchTask<L> {
             if let Some(why) = why
                 && self.send(Item::Interrupted(why)).await.is_ok()
             {
-                L::wait(REOPEN_DELAY, |context| self.sender.poll_round_end(context)).await;
+                A::wait(REOPEN_DELAY, |context| self.sender.poll_round_end(context)).await;
             }
             match self.sender.join_round() {
-                Some(true) => self.known = Some(0),
+                Some(true) => self.resume_version = Some(0),
                 Some(false) => {}
                 None => return,
             }
@@ -130,40 +130,49 @@ impl<L: GroupAccess> GroupWatchTask<L> {
     async fn follow(&mut self) -> Result<Infallible, StopReason> {
         let (session, events) = self.access.open().await?;
         self.sender.on_opened(events.status.clone());
-        let set = L::register_watch(&session, self.options.keys()).await?;
-        let now = set.map_err(|why| StopReason::Failed(why.into()))?;
+        let registered = A::register_watch(&session, self.options.keys()).await?;
+        let current = registered.map_err(|why| StopReason::Failed(why.into()))?;
         let history = self.access.history(&session).await?;
-        let known = *self.known.get_or_insert(now);
+        let resume_version = *self.resume_version.get_or_insert(current);
         if !core::mem::replace(&mut self.has_begun, true) {
-            let is_given = self.history.is_some() || known == 0;
-            self.sender.begin(history, (!is_given).then_some(known));
+            let is_position_set = self.history.is_some() || resume_version == 0;
+            self.sender
+                .on_registered(history, (!is_position_set).then_some(resume_version));
         }
-        let before = self.history.replace(history);
-        if let Some(why) = self.discontinuity(before.unwrap_or(history), history, known, now) {
+        let old_history = self.history.replace(history);
+        if let Some(why) = self.reason_to_reset(
+            old_history.unwrap_or(history),
+            history,
+            resume_version,
+            current,
+        ) {
             return Err(self.reset(why));
         }
-        let mut reached = now;
-        if known < now {
-            let missed = MissedChanges::fetch::<L>(&session, &self.options, known).await?;
-            let missed =
-                missed.ok_or_else(|| self.reset(ResetReason::Forgotten { version: known }))?;
-            reached = serial_at(now, missed.read_at()).max(now);
-            for (version, update) in missed.before(now) {
+        let mut reached = current;
+        if resume_version < current {
+            let missed = MissedChanges::fetch::<A>(&session, &self.options, resume_version).await?;
+            let missed = missed.ok_or_else(|| {
+                self.reset(ResetReason::Forgotten {
+                    version: resume_version,
+                })
+            })?;
+            reached = serial_at(current, missed.read_index()).max(current);
+            for (version, update) in missed.before(current) {
                 self.deliver(update, Mark { history, version }).await?;
             }
         }
-        self.known = Some(now);
+        self.resume_version = Some(current);
         self.forward_events(&session, events, history, reached)
             .await
     }
 
     /// Returns why the watch cannot resume from `version`, or `None` if it can.
     ///
-    /// * `before` is the history to which `version` belongs.
+    /// * `old_history` is the history to which `version` belongs.
     /// * `history` and `newest` are the group's current history and version.
-    fn discontinuity(
+    fn reason_to_reset(
         &self,
-        before: History,
+        old_history: History,
         history: History,
         version: u64,
         newest: u64,
@@ -171,9 +180,9 @@ impl<L: GroupAccess> GroupWatchTask<L> {
         let group = self.access.group();
         if version == 0 {
             None
-        } else if !before.has_group_of(history) {
+        } else if !old_history.is_same_group(history) {
             Some(ResetReason::OtherPosition)
-        } else if before.recovery != history.recovery {
+        } else if old_history.recovery != history.recovery {
             Some(ResetReason::Recovered { group })
         } else if version > newest {
             Some(ResetReason::Ahead { version, newest })
@@ -200,7 +209,7 @@ impl<L: GroupAccess> GroupWatchTask<L> {
     /// version.
     async fn forward_events(
         &mut self,
-        session: &L::Session,
+        session: &A::Session,
         mut events: EventReader,
         history: History,
         reached: u64,
@@ -209,16 +218,18 @@ impl<L: GroupAccess> GroupWatchTask<L> {
             (PrefetchedValues::new(), Some(reached), false);
         loop {
             let timeout = reached.map_or(IDLE_PROBE_INTERVAL, |_| Duration::ZERO);
-            let next = L::wait(timeout, |context| self.poll_event(&mut events, context)).await;
+            let next = A::wait(timeout, |context| self.poll_event(&mut events, context)).await;
             let next = next.unwrap_or(Ok(Err(EventError::TimedOut)))?;
-            let is_beyond = |version: &mut u64| match &next {
+            let has_passed = |version: &mut u64| match &next {
                 Ok(change) => change.version() > *version,
                 Err(error) => *error == EventError::TimedOut,
             };
-            if let Some(version) = reached.take_if(is_beyond) {
-                let version = self.known.map_or(version, |known| known.max(version));
+            if let Some(version) = reached.take_if(has_passed) {
+                let version = self
+                    .resume_version
+                    .map_or(version, |resume_version| resume_version.max(version));
                 self.send(Item::Reached(Mark { history, version })).await?;
-                self.known = Some(version);
+                self.resume_version = Some(version);
                 if next.is_err() {
                     continue;
                 }
@@ -270,15 +281,18 @@ impl<L: GroupAccess> GroupWatchTask<L> {
 
     /// Returns the version that the group has reached. It is computed from the log index of the answer to a minimal
     /// query. A query needs no log entry, so this also works when the disk is full.
-    async fn query_version(&self, session: &L::Session) -> Result<u64, ClientError> {
+    async fn query_version(&self, session: &A::Session) -> Result<u64, ClientError> {
         let probe = List {
             prefix: self.options.keys().key,
             after: None,
             keys_max: 1,
             value_bytes_max: 0,
         };
-        let answer = L::ask(&L::until_suspended(session), &probe, self.options.level).await?;
-        Ok(serial_at(self.known.unwrap_or(0), answer.index().number()))
+        let answer = A::ask(&A::until_suspended(session), &probe, self.options.level).await?;
+        Ok(serial_at(
+            self.resume_version.unwrap_or(0),
+            answer.index().number(),
+        ))
     }
 
     /// Converts an event into an update. Fetches the value if it was too large for the event.
@@ -288,7 +302,7 @@ impl<L: GroupAccess> GroupWatchTask<L> {
     /// delivered.
     async fn resolve_change(
         &self,
-        session: &L::Session,
+        session: &A::Session,
         change: Change,
         prefetched: &mut PrefetchedValues,
     ) -> Result<Update, StopReason> {
@@ -304,14 +318,14 @@ impl<L: GroupAccess> GroupWatchTask<L> {
         let mut fetched = prefetched.remove(&key);
         if value.is_none() && fetched.is_none() {
             let get = Get { key: &key };
-            let answer = L::ask(&L::until_suspended(session), &get, self.options.level).await?;
+            let answer = A::ask(&A::until_suspended(session), &get, self.options.level).await?;
             fetched = answer
                 .value()?
                 .map(|found| (found.version, found.value.to_vec()));
         }
-        let own = fetched.take_if(|(of, _)| *of == version);
+        let matching = fetched.take_if(|(its_version, _)| *its_version == version);
         prefetched.extend(fetched.map(|later| (key.clone(), later)));
-        Ok(match value.or(own.map(|(_, value)| value)) {
+        Ok(match value.or(matching.map(|(_, value)| value)) {
             Some(value) => Update::Put {
                 key,
                 version,
@@ -321,17 +335,17 @@ impl<L: GroupAccess> GroupWatchTask<L> {
         })
     }
 
-    /// Sends a change to the program, and advances `known` to its version.
+    /// Sends a change to the program, and advances `resume_version` to its version.
     async fn deliver(&mut self, update: Update, mark: Mark) -> Result<(), RoundEnd> {
         self.send(Item::Change(update, mark)).await?;
-        self.known = Some(mark.version);
+        self.resume_version = Some(mark.version);
         Ok(())
     }
 
     /// Waits until the channel to the program has capacity, and sends `item`. The wait has no overall timeout.
     async fn send(&self, item: Item) -> Result<(), RoundEnd> {
         loop {
-            if let Some(capacity) = L::wait(IDLE_PROBE_INTERVAL, |context| {
+            if let Some(capacity) = A::wait(IDLE_PROBE_INTERVAL, |context| {
                 self.sender.poll_capacity(context)
             })
             .await
@@ -343,16 +357,16 @@ impl<L: GroupAccess> GroupWatchTask<L> {
 }
 
 /// Converts an error into an interruption if a retry may fix it. Otherwise returns the error that ends the watch. If
-/// `may_wait` is false, for example because the client is closed, every error is final.
+/// `may_retry` is false, for example because the client is closed, every error is final.
 pub(crate) fn classify_error(
     error: WatchError,
-    may_wait: bool,
+    may_retry: bool,
 ) -> Result<Interruption, WatchError> {
     let call = match error {
         WatchError::Call(ClientError::NoGroup(_) | ClientError::Refused(Refusal::NotFound)) => {
             return Err(WatchError::KeyspaceDeleted);
         }
-        _ if !may_wait => return Err(error),
+        _ if !may_retry => return Err(error),
         WatchError::Refused(NotWatched::TooMany) => return Ok(Interruption::Crowded),
         WatchError::Call(call) => call,
         WatchError::Refused(_)
@@ -365,8 +379,8 @@ pub(crate) fn classify_error(
     };
     let is_final = match &call {
         ClientError::Refused(why) => {
-            let passes = matches!(why, Refusal::TooManySessions | Refusal::StoppedMachine);
-            !(passes || why.is_transient() || why.ends_session())
+            let is_temporary = matches!(why, Refusal::TooManySessions | Refusal::StoppedMachine);
+            !(is_temporary || why.is_transient() || why.ends_session())
         }
         ClientError::Submit(why) => matches!(why, SubmitError::TooLarge { .. }),
         ClientError::BadAnswer(_) | ClientError::NoKeyspace(_) | ClientError::NoGroup(_) => true,

@@ -44,7 +44,7 @@ impl History {
 
     /// Returns whether both histories belong to the same group. Older servers report no stamp, which is stored as 0. A
     /// stamp of 0 matches any other, because the servers may be upgraded while a watch runs.
-    pub(super) fn has_group_of(self, other: Self) -> bool {
+    pub(super) fn is_same_group(self, other: Self) -> bool {
         let lacks_stamp = self.stamp.number() == 0 || other.stamp.number() == 0;
         self.cluster == other.cluster && (lacks_stamp || self.stamp == other.stamp)
     }

@@ -16,39 +16,39 @@ use std::collections::BTreeMap;
 
 const UNKNOWN_QUERY: ClientError = ClientError::Refused(Refusal::BadOperation);
 
-/// The changes to the watched keys after the version `known`.
+/// The changes to the watched keys after the version `since`.
 #[derive(Debug)]
 pub(super) struct MissedChanges {
-    known: u64,
+    since: u64,
     /// The changes by version. Versions are unique, because a log entry changes at most one key.
     updates: BTreeMap<u64, Update>,
-    read_at: u64,
+    read_index: u64,
 }
 
 impl MissedChanges {
-    /// Fetches the changes after the version `known`. Returns `None` if the map no longer remembers deletions that the
+    /// Fetches the changes after the version `since`. Returns `None` if the map no longer remembers deletions that the
     /// watch needs.
-    pub(super) async fn fetch<L: GroupAccess>(
-        session: &L::Session,
+    pub(super) async fn fetch<A: GroupAccess>(
+        session: &A::Session,
         options: &WatchOptions,
-        known: u64,
+        since: u64,
     ) -> Result<Option<Self>, ClientError> {
         let mut missed = Self {
-            known,
+            since,
             updates: BTreeMap::new(),
-            read_at: 0,
+            read_index: 0,
         };
         // At version 0, the program has no keys yet, so it needs no deletions.
-        let is_complete = known == 0 || missed.add_deletions::<L>(session, options).await?;
+        let has_all_deletions = since == 0 || missed.add_deletions::<A>(session, options).await?;
         match options.keys().reach {
             // If the single watched key has a value, forgotten deletions do not matter: that value replaces whatever
             // the program had.
             Reach::Key => {
-                let has_value = missed.add_value::<L>(session, options).await?;
-                Ok((is_complete || has_value).then_some(missed))
+                let has_value = missed.add_single_key::<A>(session, options).await?;
+                Ok((has_all_deletions || has_value).then_some(missed))
             }
-            Reach::Prefix if is_complete => {
-                missed.add_values::<L>(session, options).await?;
+            Reach::Prefix if has_all_deletions => {
+                missed.add_prefix::<A>(session, options).await?;
                 Ok(Some(missed))
             }
             Reach::Prefix => Ok(None),
@@ -57,8 +57,8 @@ impl MissedChanges {
 
     /// Returns the log index of the newest state from which values were read. The result may lack a change before this
     /// index, if a later change has overwritten it.
-    pub(super) const fn read_at(&self) -> u64 {
-        self.read_at
+    pub(super) const fn read_index(&self) -> u64 {
+        self.read_index
     }
 
     /// Returns the changes whose versions are less than `end`, oldest first.
@@ -68,17 +68,17 @@ impl MissedChanges {
             .take_while(move |(version, _)| *version < end)
     }
 
-    /// Adds the deletions after `known`. Returns `false` if the map no longer remembers all of them.
-    async fn add_deletions<L: GroupAccess>(
+    /// Adds the deletions after `since`. Returns `false` if the map no longer remembers all of them.
+    async fn add_deletions<A: GroupAccess>(
         &mut self,
-        session: &L::Session,
+        session: &A::Session,
         options: &WatchOptions,
     ) -> Result<bool, ClientError> {
-        let (keys, version) = (options.keys(), self.known);
-        let asked = DeletedAfter { keys, version };
-        let answer = L::ask(session, &DeletionsAfter(asked), options.level).await;
+        let (keys, version) = (options.keys(), self.since);
+        let query = DeletedAfter { keys, version };
+        let answer = A::ask(session, &DeletionsAfter(query), options.level).await;
         if answer.as_ref().err() == Some(&UNKNOWN_QUERY) {
-            let answer = L::ask(session, &asked, options.level).await?;
+            let answer = A::ask(session, &query, options.level).await?;
             let deleted = answer.value()?;
             for &(version, key) in deleted.iter().flatten() {
                 let key = key.to_vec();
@@ -103,32 +103,32 @@ impl MissedChanges {
         Ok(deletions.is_some())
     }
 
-    /// Adds the value of the single watched key, if it has changed after `known`. Returns whether the key has a value.
-    async fn add_value<L: GroupAccess>(
+    /// Adds the value of the single watched key, if it has changed after `since`. Returns whether the key has a value.
+    async fn add_single_key<A: GroupAccess>(
         &mut self,
-        session: &L::Session,
+        session: &A::Session,
         options: &WatchOptions,
     ) -> Result<bool, ClientError> {
         let key = options.keys().key;
-        let answer = L::ask(session, &Get { key }, options.level).await?;
-        self.read_at = answer.index().number();
+        let answer = A::ask(session, &Get { key }, options.level).await?;
+        self.read_index = answer.index().number();
         let found = answer.value()?;
         found.inspect(|found| self.add(key, found.version, found.value));
         Ok(found.is_some())
     }
 
-    /// Adds the values under the watched prefix that have changed after `known`, one page at a time.
-    async fn add_values<L: GroupAccess>(
+    /// Adds the values under the watched prefix that have changed after `since`, one page at a time.
+    async fn add_prefix<A: GroupAccess>(
         &mut self,
-        session: &L::Session,
+        session: &A::Session,
         options: &WatchOptions,
     ) -> Result<(), ClientError> {
-        let (prefix, version) = (options.keys().key, self.known);
-        let mut next: Option<Vec<u8>> = None;
+        let (prefix, version) = (options.keys().key, self.since);
+        let mut next_after: Option<Vec<u8>> = None;
         loop {
-            let last = next.take();
-            let after = last.as_deref();
-            let answer = L::ask(
+            let cursor = next_after.take();
+            let after = cursor.as_deref();
+            let answer = A::ask(
                 session,
                 &ChangedAfter {
                     prefix,
@@ -145,10 +145,10 @@ impl MissedChanges {
                     keys_max: u32::MAX,
                     value_bytes_max: u32::MAX,
                 };
-                let answer = L::ask(session, &list, options.level).await?;
+                let answer = A::ask(session, &list, options.level).await?;
                 let page = answer.value()?;
                 self.add_page(&page.entries, answer.index().number());
-                next = page
+                next_after = page
                     .entries
                     .last()
                     .filter(|_| page.has_more)
@@ -157,24 +157,24 @@ impl MissedChanges {
                 let answer = answer?;
                 let page = answer.value()?;
                 self.add_page(&page.entries, answer.index().number());
-                next = page.next_after().map(<[u8]>::to_vec);
+                next_after = page.next_after().map(<[u8]>::to_vec);
             }
-            if next.is_none() {
+            if next_after.is_none() {
                 return Ok(());
             }
         }
     }
 
-    fn add_page(&mut self, entries: &[Listed<'_>], read_at: u64) {
-        self.read_at = self.read_at.max(read_at);
+    fn add_page(&mut self, entries: &[Listed<'_>], read_index: u64) {
+        self.read_index = self.read_index.max(read_index);
         for entry in entries {
             self.add(entry.key, entry.version, entry.value);
         }
     }
 
-    /// Adds a value, unless it has not changed after `known`.
+    /// Adds a value, unless it has not changed after `since`.
     fn add(&mut self, key: &[u8], version: u64, value: &[u8]) {
-        if version > self.known {
+        if version > self.since {
             let (key, value) = (key.to_vec(), value.to_vec());
             self.updates.insert(
                 version,

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The limit on the total size of the queued updates. Tasks wait when it is reached. If they lose events while they
 /// wait, they catch up afterwards.
-/// Test: `a_follower_waits_for_a_program_that_does_not_read`.
+/// Test: `a_task_waits_for_a_program_that_does_not_read`.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
 
 /// The size that each item counts towards `QUEUED_BYTES_MAX`, in addition to its key and value.
@@ -45,7 +45,7 @@ pub(super) struct RoundEnd;
 #[derive(Debug)]
 struct State {
     /// The fingerprint (hash) of the watched key or prefix.
-    keys: u64,
+    keys_fingerprint: u64,
     groups: Vec<GroupId>,
     items: VecDeque<(GroupId, Item)>,
     bytes: usize,
@@ -56,11 +56,11 @@ struct State {
     /// The position after the last item that the program has taken.
     position: Position,
     /// The groups that have not caught up, according to the items that the program has taken.
-    behind: BTreeSet<GroupId>,
+    lagging: BTreeSet<GroupId>,
     /// The last interruption that was reported to the program since the last `CaughtUp`.
     interruption: Option<Interruption>,
     program_waker: Option<Waker>,
-    follower_wakers: BTreeMap<GroupId, Waker>,
+    task_wakers: BTreeMap<GroupId, Waker>,
     /// The status of each task's current session. The receiver checks these itself, because after a pause of the
     /// process it may run before a task has noticed that its session is in doubt.
     sessions: BTreeMap<GroupId, SessionStatus>,
@@ -92,24 +92,24 @@ impl UpdateReceiver {
             Start::After(position) => position.clone(),
             Start::Now | Start::AfterVersion(_) => Position { fingerprint, marks },
         };
-        let all: BTreeSet<GroupId> = groups.iter().copied().collect();
-        let fits =
-            position.fingerprint == fingerprint && position.marks.keys().all(|it| all.contains(it));
+        let watched: BTreeSet<GroupId> = groups.iter().copied().collect();
+        let position_matches = position.fingerprint == fingerprint
+            && position.marks.keys().all(|it| watched.contains(it));
         let mut state = State {
-            keys: fingerprint,
+            keys_fingerprint: fingerprint,
             groups: groups.to_vec(),
             items: VecDeque::new(),
             bytes: 0,
             round: Some(0),
-            unregistered: all.clone(),
+            unregistered: watched.clone(),
             position,
-            behind: all,
+            lagging: watched,
             interruption: None,
             program_waker: None,
-            follower_wakers: BTreeMap::new(),
+            task_wakers: BTreeMap::new(),
             sessions: BTreeMap::new(),
         };
-        if let Some(&group) = groups.first().filter(|_| !fits) {
+        if let Some(&group) = groups.first().filter(|_| !position_matches) {
             state.push(group, Item::Reset(ResetReason::OtherPosition));
         }
         Ok(Self(Arc::new(Mutex::new(state))))
@@ -124,7 +124,7 @@ impl UpdateReceiver {
     }
 
     /// Polls until the watch is registered in all groups. Returns an error if a task fails before that.
-    pub(crate) fn poll_begun(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
+    pub(crate) fn poll_registered(&self, context: &Context<'_>) -> Poll<Result<(), WatchError>> {
         let mut state = lock(&self.0);
         if state.unregistered.is_empty() {
             return Poll::Ready(Ok(()));
@@ -143,15 +143,15 @@ impl UpdateReceiver {
     ) -> Poll<Option<Result<Update, WatchError>>> {
         let mut state = lock(&self.0);
         while let Some((group, item)) = state.pop() {
-            if let Some(next) = state.take(group, item) {
+            if let Some(next) = state.apply_item(group, item) {
                 return Poll::Ready(Some(next));
             }
         }
         if state.round.is_none() {
             return Poll::Ready(None);
         }
-        if let Some((group, why)) = state.unnoticed_interruption()
-            && let Some(next) = state.take(group, Item::Interrupted(why))
+        if let Some((group, why)) = state.unreported_interruption()
+            && let Some(next) = state.apply_item(group, Item::Interrupted(why))
         {
             return Poll::Ready(Some(next));
         }
@@ -163,16 +163,16 @@ impl UpdateReceiver {
     /// an interruption, a reset or an error is still queued.
     pub(crate) fn is_current(&self) -> bool {
         let state = lock(&self.0);
-        let signals_gap =
+        let is_disruption =
             |(_, item): &(GroupId, Item)| !matches!(item, Item::Change(..) | Item::Reached(_));
         let are_open = state
             .sessions
             .values()
             .all(|it| it.value().state() == SessionState::Open);
         state.round.is_some()
-            && state.behind.is_empty()
+            && state.lagging.is_empty()
             && are_open
-            && !state.items.iter().any(signals_gap)
+            && !state.items.iter().any(is_disruption)
     }
 
     pub(crate) fn position(&self) -> Position {
@@ -184,7 +184,7 @@ impl Drop for UpdateReceiver {
     fn drop(&mut self) {
         let mut state = lock(&self.0);
         state.round = None;
-        state.wake_followers();
+        state.wake_tasks();
     }
 }
 
@@ -192,9 +192,9 @@ impl State {
     /// Queues an item. A reset starts the next round, and a failure ends the watch.
     fn push(&mut self, group: GroupId, item: Item) {
         if matches!(item, Item::Reset(_) | Item::Failed(_)) {
-            let goes_on = matches!(item, Item::Reset(_));
-            self.round = self.round.filter(|_| goes_on).map(|round| round + 1);
-            self.wake_followers();
+            let is_reset = matches!(item, Item::Reset(_));
+            self.round = self.round.filter(|_| is_reset).map(|round| round + 1);
+            self.wake_tasks();
         }
         self.bytes += item.bytes();
         self.items.push_back((group, item));
@@ -207,13 +207,13 @@ impl State {
         self.bytes -= item.bytes();
         // Wake the blocked tasks only when the size falls below half the limit, instead of after each item.
         if (self.bytes + 1..=before).contains(&(QUEUED_BYTES_MAX / 2)) {
-            self.wake_followers();
+            self.wake_tasks();
         }
         Some((group, item))
     }
 
     /// Updates the state for an item that the program takes. Returns the update or error to report for it, if any.
-    fn take(&mut self, group: GroupId, item: Item) -> Option<Result<Update, WatchError>> {
+    fn apply_item(&mut self, group: GroupId, item: Item) -> Option<Result<Update, WatchError>> {
         let update = match item {
             Item::Change(update, mark) => {
                 self.position.marks.insert(group, mark);
@@ -221,21 +221,21 @@ impl State {
             }
             Item::Reached(mark) => {
                 self.position.marks.insert(group, mark);
-                (self.behind.remove(&group) && self.behind.is_empty()).then_some(())?;
+                (self.lagging.remove(&group) && self.lagging.is_empty()).then_some(())?;
                 self.interruption = None;
                 Update::CaughtUp
             }
             Item::Interrupted(why) => {
-                self.behind.insert(group);
+                self.lagging.insert(group);
                 let before = self.interruption.replace(why.clone());
                 (before.as_ref() != Some(&why)).then_some(Update::Interrupted(why))?
             }
             Item::Reset(why) => {
                 self.position = Position {
-                    fingerprint: self.keys,
+                    fingerprint: self.keys_fingerprint,
                     marks: BTreeMap::new(),
                 };
-                self.behind.extend(&self.groups);
+                self.lagging.extend(&self.groups);
                 Update::Reset(why)
             }
             Item::Failed(error) => return Some(Err(error)),
@@ -245,11 +245,11 @@ impl State {
 
     /// Finds a group whose task has yet to report an interruption. Such a group counts as caught up, although its
     /// session has expired, or is *suspended* (may expire at any moment).
-    fn unnoticed_interruption(&self) -> Option<(GroupId, Interruption)> {
+    fn unreported_interruption(&self) -> Option<(GroupId, Interruption)> {
         let mut sessions = self
             .sessions
             .iter()
-            .filter(|(group, _)| !self.behind.contains(group));
+            .filter(|(group, _)| !self.lagging.contains(group));
         sessions.find_map(|(group, session)| match session.value().state() {
             SessionState::Suspended => Some((*group, Interruption::Suspended)),
             SessionState::Ended(why @ Refusal::SessionExpired) => {
@@ -259,8 +259,8 @@ impl State {
         })
     }
 
-    fn wake_followers(&mut self) {
-        core::mem::take(&mut self.follower_wakers)
+    fn wake_tasks(&mut self) {
+        core::mem::take(&mut self.task_wakers)
             .into_values()
             .for_each(Waker::wake);
     }
@@ -292,7 +292,7 @@ impl UpdateSender {
 
     /// Records that the watch is registered in this group for the first time. `version` is the version after which the
     /// watch starts, and is stored in the position. It is `None` if the initial position is already correct.
-    pub(super) fn begin(&self, history: History, version: Option<u64>) {
+    pub(super) fn on_registered(&self, history: History, version: Option<u64>) {
         let mut state = lock(&self.state);
         let mark = version.map(|version| (self.group, Mark { history, version }));
         state.position.marks.extend(mark);
@@ -306,11 +306,11 @@ impl UpdateSender {
         if lock(&self.state).bytes < QUEUED_BYTES_MAX {
             return Poll::Ready(Ok(()));
         }
-        let over = self.poll_round_end(context).map(Err);
+        let round_end = self.poll_round_end(context).map(Err);
         // Check again, because the program may have drained the queue before the waker was stored.
         match lock(&self.state).bytes < QUEUED_BYTES_MAX {
             true => Poll::Ready(Ok(())),
-            false => over,
+            false => round_end,
         }
     }
 
@@ -321,7 +321,7 @@ impl UpdateSender {
             return Poll::Ready(RoundEnd);
         }
         state
-            .follower_wakers
+            .task_wakers
             .insert(self.group, context.waker().clone());
         Poll::Pending
     }
@@ -441,14 +441,14 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_waits_for_a_program_that_does_not_read() {
+    fn a_task_waits_for_a_program_that_does_not_read() {
         let (updates, [one, _other]) = updates(&WatchOptions::prefix("a"));
-        let has_room = || {
+        let has_capacity = || {
             one.poll_capacity(&Context::from_waker(Waker::noop()))
                 .is_ready()
         };
         one.send(put(3, QUEUED_BYTES_MAX)).unwrap();
-        assert!(!has_room());
-        assert!(next(&updates).is_some() && has_room());
+        assert!(!has_capacity());
+        assert!(next(&updates).is_some() && has_capacity());
     }
 }

@@ -36,7 +36,7 @@ struct ServingPeriod {
     /// The log time at which the period began. It may be earlier than the start of this door.
     since_ns: u64,
     /// The log time of this door's last `Attend`.
-    logged_ns: u64,
+    attend_log_ns: u64,
     /// The local time just before the last `Attend` was sent.
     sent_ns: u64,
     /// The local time of the store's last answer to a poll.
@@ -47,7 +47,7 @@ impl ServingPeriod {
     /// Returns the period, extended to the store's answer at the local time `answered_ns`. Returns `None` if the gap
     /// since the previous answer counts as an outage. `stored_since_ns` is the start of the period according to the
     /// store.
-    fn continued(self, stored_since_ns: u64, answered_ns: u64) -> Option<Self> {
+    fn extended_to(self, stored_since_ns: u64, answered_ns: u64) -> Option<Self> {
         (answered_ns - self.answered_ns < OUTAGE_NS).then_some(Self {
             since_ns: self.since_ns.min(stored_since_ns),
             answered_ns,
@@ -62,7 +62,7 @@ impl ServingPeriod {
     ///   start of the period according to the store, `stored_since_ns`, is then later than `since_ns`.
     fn must_attend(&self, stored_since_ns: u64, due_ns: Option<u64>) -> bool {
         // Log time never runs faster than local time, so the first two terms are an upper bound for the log time now.
-        let soon_ns = self.logged_ns + (self.answered_ns - self.sent_ns) + LEAD_TIME_NS;
+        let soon_ns = self.attend_log_ns + (self.answered_ns - self.sent_ns) + LEAD_TIME_NS;
         stored_since_ns > self.since_ns || due_ns.is_some_and(|it| it <= soon_ns)
     }
 }
@@ -82,25 +82,25 @@ pub(super) async fn attend(store: &Store) {
 /// does not support `Attend`.
 async fn attend_once(
     store: &Store,
-    before: Option<ServingPeriod>,
+    previous: Option<ServingPeriod>,
 ) -> Result<Option<ServingPeriod>, ClientError> {
     let Some(attended) = store.attendance().await? else {
         return Ok(None);
     };
     let answered_ns = now_ns();
-    let period = before.and_then(|it| it.continued(attended.since_ns, answered_ns));
+    let period = previous.and_then(|it| it.extended_to(attended.since_ns, answered_ns));
     if period.is_some_and(|it| !it.must_attend(attended.since_ns, attended.due_ns)) {
         return Ok(period);
     }
     let since_ns = period.map(|it| it.since_ns);
-    let logged_ns = store
+    let attend_log_ns = store
         .renewals()
         .within(LEADERLESS_TIMEOUT)
         .call(&Attend(since_ns))
         .await?;
     Ok(Some(ServingPeriod {
-        since_ns: since_ns.unwrap_or(logged_ns),
-        logged_ns,
+        since_ns: since_ns.unwrap_or(attend_log_ns),
+        attend_log_ns,
         sent_ns: answered_ns,
         answered_ns,
     }))
@@ -110,27 +110,27 @@ async fn attend_once(
 mod tests {
     use super::*;
 
-    const BEGUN: ServingPeriod = ServingPeriod {
+    const INITIAL: ServingPeriod = ServingPeriod {
         since_ns: 90,
-        logged_ns: 90,
+        attend_log_ns: 90,
         sent_ns: 0,
         answered_ns: 0,
     };
 
     #[test]
-    fn a_door_vouches_for_those_before_it_until_it_has_a_break() {
-        let heir = BEGUN.continued(7, 1).unwrap();
-        assert!(!heir.must_attend(7, None));
-        let later = heir.continued(99, OUTAGE_NS).unwrap();
+    fn a_period_keeps_its_earliest_start_until_an_outage() {
+        let extended = INITIAL.extended_to(7, 1).unwrap();
+        assert!(!extended.must_attend(7, None));
+        let later = extended.extended_to(99, OUTAGE_NS).unwrap();
         assert!(later.must_attend(99, None) && later.since_ns == 7);
-        assert!(later.continued(7, 2 * OUTAGE_NS).is_none());
+        assert!(later.extended_to(7, 2 * OUTAGE_NS).is_none());
     }
 
     #[test]
-    fn a_door_logs_nothing_until_a_lease_is_about_to_end() {
+    fn a_door_sends_no_attend_until_a_lease_is_about_to_expire() {
         let attends = |now_ns| {
-            BEGUN
-                .continued(90, now_ns)
+            INITIAL
+                .extended_to(90, now_ns)
                 .unwrap()
                 .must_attend(90, Some(100 + LEAD_TIME_NS))
         };

@@ -69,11 +69,11 @@ pub(super) async fn authenticate(
         .filter(|it| it.len() <= NAME_BYTES_MAX)
         .unwrap_or_default();
     // Fetch the salt of the stored hash, and hash the password with it. The store then compares the two hashes.
-    let salted = sessions.reads.ask(&Salt(name), Linearizable).await?;
+    let salt_answer = sessions.reads.ask(&Salt(name), Linearizable).await?;
     let (hash, token) = (
         store
             .passwords
-            .hash_like(&request.password, salted.value()??)
+            .hash_with_prefix(&request.password, salt_answer.value()??)
             .await?,
         tokens::generate()?,
     );
@@ -96,11 +96,11 @@ pub(super) async fn status(
     _: Empty,
     _: &mut Reservation,
 ) -> Result<AuthStatusResponse> {
-    let now = access.store.read_situation().await?;
+    let store_status = access.store.read_situation().await?;
     Ok(AuthStatusResponse {
-        header: access.store.header(now.standing.revision),
-        enabled: now.has_users,
-        auth_revision: now.account_changes.saturating_add(1),
+        header: access.store.header(store_status.standing.revision),
+        enabled: store_status.has_users,
+        auth_revision: store_status.account_changes.saturating_add(1),
     })
 }
 
@@ -243,10 +243,10 @@ pub(super) async fn revoke_permission(
 async fn header_and_account_support(
     access: StoreAccess<'_>,
 ) -> Result<(Option<ResponseHeader>, bool)> {
-    let now = access.store.read_situation().await?;
+    let store_status = access.store.read_situation().await?;
     Ok((
-        access.store.header(now.standing.revision),
-        now.takes_callers,
+        access.store.header(store_status.standing.revision),
+        store_status.takes_callers,
     ))
 }
 
@@ -260,17 +260,22 @@ pub(super) async fn names(
     Ok(answer.value()??.into_iter().map(str::to_owned).collect())
 }
 
-/// Returns the names of all users or all roles, read page by page. `after` builds the query for the names that follow a
-/// given name.
+/// Returns the names of all users or all roles, read page by page. `query_after` builds the query for the names that
+/// follow a given name.
 pub(super) async fn all_names(
     access: StoreAccess<'_>,
     source: ReadSource<'_>,
-    after: fn(&str) -> Names<'_>,
+    query_after: fn(&str) -> Names<'_>,
     reservation: &mut Reservation,
 ) -> Result<Vec<String>> {
     let mut all = Vec::<String>::new();
     loop {
-        let page = names(access, source, after(all.last().map_or("", String::as_str))).await?;
+        let page = names(
+            access,
+            source,
+            query_after(all.last().map_or("", String::as_str)),
+        )
+        .await?;
         if page.is_empty() {
             return Ok(all);
         }
@@ -298,8 +303,8 @@ pub(super) async fn users(
     _: Empty,
     reservation: &mut Reservation,
 ) -> Result<UsersResponse> {
-    let (header, may_have) = header_and_account_support(access).await?;
-    let users = if may_have {
+    let (header, has_accounts) = header_and_account_support(access).await?;
+    let users = if has_accounts {
         all_names(
             access,
             ReadSource::Session(&access.store.sessions().reads),
@@ -319,8 +324,8 @@ pub(super) async fn roles(
     _: Empty,
     reservation: &mut Reservation,
 ) -> Result<RolesResponse> {
-    let (header, may_have) = header_and_account_support(access).await?;
-    let roles = if may_have {
+    let (header, has_accounts) = header_and_account_support(access).await?;
+    let roles = if has_accounts {
         all_names(
             access,
             ReadSource::Session(&access.store.sessions().reads),

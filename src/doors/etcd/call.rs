@@ -55,7 +55,7 @@ pub(super) struct Call {
     /// A copy of the connection's state. If the call carries a token, the token becomes the `credential` of this copy.
     connection: Connection,
     /// Whether the call uses gRPC or JSON.
-    dialect: Encoding,
+    encoding: Encoding,
     reader: RequestReader,
     /// Whether the client asked to fail, instead of waiting, while the keyspace has no leader.
     needs_leader: bool,
@@ -67,7 +67,7 @@ impl Call {
     pub(super) fn new(
         door_state: Arc<DoorState>,
         mut connection: Connection,
-        dialect: Encoding,
+        encoding: Encoding,
         headers: &HeaderMap,
         body: Incoming,
     ) -> Self {
@@ -78,7 +78,7 @@ impl Call {
         {
             match name {
                 "hasleader" | "grpc-metadata-hasleader" => needs_leader = value == b"true",
-                "grpc-timeout" => client_timeout = read_timeout(value),
+                "grpc-timeout" => client_timeout = parse_timeout(value),
                 "token" | "authorization" | "grpc-metadata-token" if !value.is_empty() => {
                     let token = value.strip_prefix(b"Bearer ").unwrap_or(value);
                     connection.credential = Credential::Token(tokens::hash(token));
@@ -86,17 +86,17 @@ impl Call {
                 _ => {}
             }
         }
-        let reservation = door_state.store.pool.reserve_copies(dialect.copies());
+        let reservation = door_state.store.pool.reserve_with_copies(encoding.copies());
         let reader = RequestReader::new(
             body,
-            dialect,
+            encoding,
             door_state.store.settings.limits(),
             reservation,
         );
         Self {
             door_state,
             connection,
-            dialect,
+            encoding,
             reader,
             needs_leader,
             client_timeout,
@@ -110,13 +110,14 @@ impl Call {
         serve: impl AsyncFnOnce(StoreAccess<'_>, Q, &mut Reservation) -> Result<A>,
     ) -> Result<Response<Body>> {
         let (door_state, began_ns) = (Arc::clone(&self.door_state), now_ns());
-        let (store, dialect) = (&door_state.store, self.dialect);
+        let (store, encoding) = (&door_state.store, self.encoding);
         // A large gRPC range response is encoded while it is sent, so memory is reserved for only one copy of it.
-        let is_once =
-            dialect == Encoding::Grpc && TypeId::of::<A>() == TypeId::of::<RangeResponse>();
-        let mut reservation = store
-            .pool
-            .reserve_copies(if is_once { 1 } else { dialect.copies() });
+        let is_single_copy =
+            encoding == Encoding::Grpc && TypeId::of::<A>() == TypeId::of::<RangeResponse>();
+        let mut reservation =
+            store
+                .pool
+                .reserve_with_copies(if is_single_copy { 1 } else { encoding.copies() });
         // Start a timer only if the client's timeout is shorter than the door's own timeout, which is rare.
         let client_timeout = self
             .client_timeout
@@ -132,16 +133,16 @@ impl Call {
                 }
                 let (request, caller) = (self.request().await?, self.connection.credential.caller());
                 let answer = serve(StoreAccess { store, caller }, request, &mut reservation).await;
-                door_state.metrics.note_request(method, Duration::from_nanos(now_ns() - began_ns));
+                door_state.metrics.note_duration(method, Duration::from_nanos(now_ns() - began_ns));
                 if !matches!(code_of(&answer), Some(Code::Unauthenticated | Code::InvalidArgument)) {
                     store.used_tokens.note(caller);
                 }
                 answer
             } => answer,
-            late = deadline(client_timeout) => Err(late),
+            timed_out = await_deadline(client_timeout) => Err(timed_out),
         };
         door_state.metrics.note_handled(method, code_of(&answer));
-        Ok(protocol::answer(dialect, answer?, reservation))
+        Ok(protocol::unary_response(encoding, answer?, reservation))
     }
 
     /// Runs a `Txn` call. Whether the caller needs the role `write` depends on the operations in the request.
@@ -179,7 +180,7 @@ impl Call {
         let login = Arc::clone(&self.connection.login);
         let serve =
             async move |access: StoreAccess<'_>, request: PasswordRequest, _: &mut Reservation| {
-                let _turn = login.lock().await;
+                let _guard = login.lock().await;
                 let answer = auth::authenticate(access, &request).await;
                 if answer.as_ref().err() == Some(&WRONG_PASSWORD) {
                     access.store.passwords.note_failure(&request.name);
@@ -198,19 +199,19 @@ impl Call {
         self,
         method: Method,
     ) -> Result<Response<Body>> {
-        let (door_state, dialect, client_timeout) = (
+        let (door_state, encoding, client_timeout) = (
             Arc::clone(&self.door_state),
-            self.dialect,
+            self.encoding,
             self.client_timeout,
         );
-        let led = tokio::select! {
-            led = self.wait_to_lead(method) => led,
-            late = deadline(client_timeout) => Err(late),
+        let outcome = tokio::select! {
+            outcome = self.wait_to_lead(method) => outcome,
+            timed_out = await_deadline(client_timeout) => Err(timed_out),
         };
-        door_state.metrics.note_handled(method, code_of(&led));
-        Ok(protocol::answer(
-            dialect,
-            A::from(led?),
+        door_state.metrics.note_handled(method, code_of(&outcome));
+        Ok(protocol::unary_response(
+            encoding,
+            A::from(outcome?),
             door_state.store.pool.reserve(),
         ))
     }
@@ -223,27 +224,32 @@ impl Call {
         let (permit, request) = (permit.map_err(|_| TOO_MANY)?, self.request().await?);
         let (credential, (mut sender, answer)) = (self.resolve_user().await?, oneshot::channel());
         let reader = self.reader;
-        self.door_state.store.threads.watching().spawn(async move {
-            let access = StoreAccess {
-                store: &door_state.store,
-                caller: credential.caller(),
-            };
-            let campaign = async {
-                let entered = Candidate::enter(access, request).await;
-                // Drop the reader to release the memory reserved for the request. The wait does not need that memory.
-                drop(reader);
-                entered?
-                    .campaign(access, &door_state.hub, sender.closed())
-                    .await
-            };
-            let led = tokio::select! {
-                biased;
-                why = await_interruption(&door_state) => Err(why),
-                led = Box::pin(campaign) => led,
-            };
-            let _ = sender.send(led);
-            drop(permit);
-        });
+        self.door_state
+            .store
+            .threads
+            .watch_runtime()
+            .spawn(async move {
+                let access = StoreAccess {
+                    store: &door_state.store,
+                    caller: credential.caller(),
+                };
+                let campaign = async {
+                    let entered = Candidate::enter(access, request).await;
+                    // Drop the reader to release the memory reserved for the request. The wait does not need that
+                    // memory.
+                    drop(reader);
+                    entered?
+                        .campaign(access, &door_state.hub, sender.closed())
+                        .await
+                };
+                let outcome = tokio::select! {
+                    biased;
+                    interruption = await_interruption(&door_state) => Err(interruption),
+                    outcome = Box::pin(campaign) => outcome,
+                };
+                let _ = sender.send(outcome);
+                drop(permit);
+            });
         answer.await.unwrap_or(Err(GONE))
     }
 
@@ -260,7 +266,7 @@ impl Call {
     async fn open(mut self, method: Method, kind: StreamKind) -> Result<Response<Body>> {
         match kind {
             // Only gRPC watch and keep-alive streams buffer requests before their handler asks for them.
-            _ if self.dialect == Encoding::Json => {}
+            _ if self.encoding == Encoding::Json => {}
             StreamKind::Watch => {
                 let throttle = self.connection.throttle.clone();
                 self.reader
@@ -274,7 +280,7 @@ impl Call {
         }
         self.admit(method)?;
         let door_state = Arc::clone(&self.door_state);
-        let (calls, pool, thread) = match kind {
+        let (semaphore, pool, thread) = match kind {
             StreamKind::Range | StreamKind::Snapshot => (
                 &door_state.requests,
                 &door_state.store.pool,
@@ -283,7 +289,7 @@ impl Call {
             StreamKind::Watch | StreamKind::Observe | StreamKind::Health => (
                 &door_state.watch_streams,
                 &door_state.hub.pool,
-                door_state.store.threads.watching().clone(),
+                door_state.store.threads.watch_runtime().clone(),
             ),
             StreamKind::KeepAlive => {
                 self.reader.set_buffer_limit(SMALL_BYTES_MAX);
@@ -294,29 +300,29 @@ impl Call {
                 )
             }
         };
-        let permit = Arc::clone(calls)
+        let permit = Arc::clone(semaphore)
             .try_acquire_owned()
             .map_err(|_| TOO_MANY)?;
         let (mut writer, response) =
-            protocol::stream(self.dialect, pool, Arc::clone(&self.connection.hang_up));
-        if let (StreamKind::KeepAlive, Encoding::Json) = (kind, self.dialect)
+            protocol::stream_response(self.encoding, pool, Arc::clone(&self.connection.hang_up));
+        if let (StreamKind::KeepAlive, Encoding::Json) = (kind, self.encoding)
             && let Some(first) = self.renew_first().await?
         {
             writer.send(first).await?;
         }
         thread.spawn(async move {
-            let (closed, needs_leader, late) = (
+            let (closed, needs_leader, timed_out) = (
                 writer.closed(),
                 self.needs_leader,
-                deadline(self.client_timeout),
+                await_deadline(self.client_timeout),
             );
             let result: Result<()> = tokio::select! {
                 biased;
-                why = await_interruption(&door_state) => Err(why),
+                interruption = await_interruption(&door_state) => Err(interruption),
                 result = Box::pin(self.serve(kind, &mut writer)) => result,
                 () = closed => return door_state.metrics.note_handled(method, Some(Code::Canceled)),
                 () = door_state.store.leader_lost(), if needs_leader => Err(NO_LEADER),
-                late = late => Err(late),
+                timed_out = timed_out => Err(timed_out),
             };
             door_state.metrics.note_handled(method, code_of(&result));
             if let Err(Failure { code, .. }) = result {
@@ -463,7 +469,7 @@ async fn await_interruption(door_state: &DoorState) -> Failure {
 
 /// Waits until the client's timeout has passed, and returns the failure to report. Never returns if there is no
 /// timeout.
-async fn deadline(client_timeout: Option<Duration>) -> Failure {
+async fn await_deadline(client_timeout: Option<Duration>) -> Failure {
     match client_timeout {
         Some(time) => Box::pin(sleep(time)).await,
         None => pending().await,
@@ -476,7 +482,7 @@ fn code_of<T>(result: &Result<T>) -> Option<Code> {
 }
 
 /// Parses the header `grpc-timeout`, which is a number followed by a unit.
-fn read_timeout(value: &[u8]) -> Option<Duration> {
+fn parse_timeout(value: &[u8]) -> Option<Duration> {
     let (unit, digits) = value.split_last()?;
     let unit = match unit {
         b'H' => Duration::from_hours(1),

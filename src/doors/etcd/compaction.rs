@@ -30,10 +30,13 @@ pub(super) async fn compact(store: &Store) {
     };
     let mut samples: VecDeque<u64> = VecDeque::new();
     loop {
-        if let Some(now) = store.situation() {
-            samples.push_back(now.standing.revision.saturating_sub(revisions_kept));
-            let due = (samples.len() > samples_kept).then(|| samples.pop_front());
-            if let Some(revision) = due.flatten().filter(|it| *it > now.standing.compacted) {
+        if let Some(status) = store.situation() {
+            samples.push_back(status.standing.revision.saturating_sub(revisions_kept));
+            let oldest_sample = (samples.len() > samples_kept).then(|| samples.pop_front());
+            if let Some(revision) = oldest_sample
+                .flatten()
+                .filter(|it| *it > status.standing.compacted)
+            {
                 let compacted = StoreAccess::as_owner(store).call(Compact(revision)).await;
                 let compacted = compacted.and_then(|it| Ok(it?));
                 if let Some(failure) = compacted.err().filter(|it| *it != COMPACTED) {

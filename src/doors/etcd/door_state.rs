@@ -103,8 +103,8 @@ impl DoorState {
         let slots = ConnectionSlots::new(
             budget.connections_max(CONNECTIONS_MAX, store.threads.handles().count()),
         );
-        let calls = || Arc::new(Semaphore::new(calls_max));
-        let backlogs =
+        let semaphore = || Arc::new(Semaphore::new(calls_max));
+        let new_backlog_pool =
             || MemoryPool::new((budget.bytes() / BACKLOG_DIVISOR).max(2 * BACKLOG_BYTES_MAX));
         Self {
             store,
@@ -113,19 +113,19 @@ impl DoorState {
             slots,
             hub: Hub::new(budget),
             unread: UnreadCounter::default(),
-            watch_backlogs: backlogs(),
-            lease_backlogs: backlogs(),
+            watch_backlogs: new_backlog_pool(),
+            lease_backlogs: new_backlog_pool(),
             stopping: watch::Sender::new(false),
             renewals,
             metrics: Metrics::new(),
-            requests: calls(),
-            watch_streams: calls(),
-            lease_streams: calls(),
+            requests: semaphore(),
+            watch_streams: semaphore(),
+            lease_streams: semaphore(),
         }
     }
 
     pub(super) fn metrics_text(&self) -> String {
-        let used = |calls: &Semaphore| self.calls_max - calls.available_permits();
+        let used = |semaphore: &Semaphore| self.calls_max - semaphore.available_permits();
         let pools = [
             &self.store.pool,
             &self.hub.pool,
@@ -133,7 +133,7 @@ impl DoorState {
             &self.lease_backlogs,
         ];
         let buffered =
-            pools.map(MemoryPool::used_bytes).iter().sum::<usize>() + self.unread.all_bytes();
+            pools.map(MemoryPool::used_bytes).iter().sum::<usize>() + self.unread.total_bytes();
         let counts = [
             (
                 "requests",
@@ -171,9 +171,9 @@ impl DoorState {
             self.slots.disconnects(),
             &[
                 &counts[..],
-                &self.slots.counts(),
+                &self.slots.metrics(),
                 &[budget],
-                &crate::tls::counts(self.store.settings.tls.as_deref()),
+                &crate::tls::metrics(self.store.settings.tls.as_deref()),
             ]
             .concat(),
         )

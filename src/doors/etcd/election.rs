@@ -16,7 +16,7 @@ use super::protocol::messages::{
 use super::range::{BY_CREATION, range};
 use super::store_access::StoreAccess;
 use super::txn;
-use super::watch::{Hub, RETRY, next_change};
+use super::watch::{Hub, RETRY_PAUSE, next_change};
 use crate::memory_pool::Reservation;
 use bytes::Bytes;
 use margay_resources::kv::{
@@ -33,9 +33,9 @@ pub(super) struct Candidate {
     key: Bytes,
     lease: i64,
     /// The revision at which this call put the key.
-    entered: i64,
+    put_revision: i64,
     /// Whether this call created the key. If not, an earlier call with the same lease created it.
-    is_new: bool,
+    created_key: bool,
 }
 
 impl Candidate {
@@ -64,24 +64,24 @@ impl Candidate {
             name: key.slice(..name.len()),
             key,
             lease,
-            entered: put.header.map_or(0, |it| it.revision),
-            is_new: put.prev_kv.is_none(),
+            put_revision: put.header.map_or(0, |it| it.revision),
+            created_key: put.prev_kv.is_none(),
         })
     }
 
-    /// Waits until this candidate is the leader. `has_gone` is a future that completes when the client disconnects. If
-    /// the client disconnects or the wait fails, tries to remove the candidate's key from the queue.
+    /// Waits until this candidate is the leader. `disconnected` is a future that completes when the client disconnects.
+    /// If the client disconnects or the wait fails, tries to remove the candidate's key from the queue.
     pub(super) async fn campaign(
         self,
         access: StoreAccess<'_>,
         hub: &Hub,
-        has_gone: impl Future<Output = ()>,
+        disconnected: impl Future<Output = ()>,
     ) -> Result<CampaignResponse> {
-        let led = tokio::select! {
-            led = Box::pin(self.wait(access, hub)) => led,
-            () = has_gone => Err(GONE),
+        let outcome = tokio::select! {
+            outcome = Box::pin(self.wait(access, hub)) => outcome,
+            () = disconnected => Err(GONE),
         };
-        if led.is_err() {
+        if outcome.is_err() {
             // If leaving fails, the key is still deleted when its lease expires.
             let _ = Box::pin(self.leave(access)).await;
         }
@@ -92,7 +92,7 @@ impl Candidate {
             QueuePosition {
                 revision, created, ..
             },
-        ) = (self, led?);
+        ) = (self, outcome?);
         let leader = Some(LeaderKey {
             name,
             key,
@@ -121,13 +121,14 @@ impl Candidate {
     async fn read_position(&self, access: StoreAccess<'_>) -> Result<QueuePosition> {
         let request = RangeRequest {
             keys_only: true,
-            ..candidates(&self.name)
+            ..queue_request(&self.name)
         };
         let (revision, mut queue) = read_with_retry(access, &request).await?;
-        let own = queue.iter().position(|it| it.key == self.key);
-        let own = own.ok_or_else(|| Failure::new(Code::Unknown, "mutex: session is expired"))?;
-        let created = queue[own].create_revision;
-        queue.truncate(own);
+        let own_index = queue.iter().position(|it| it.key == self.key);
+        let own_index =
+            own_index.ok_or_else(|| Failure::new(Code::Unknown, "mutex: session is expired"))?;
+        let created = queue[own_index].create_revision;
+        queue.truncate(own_index);
         Ok(QueuePosition {
             revision,
             created,
@@ -143,13 +144,13 @@ impl Candidate {
     /// * This call created the key, or another key is still ahead in the queue. A key ahead proves that no earlier call
     ///   has become the leader through the shared key.
     async fn leave(&self, access: StoreAccess<'_>) -> Result<()> {
-        let ahead = match self.is_new {
+        let ahead = match self.created_key {
             true => None,
             false => Some(self.read_position(access).await?.ahead.ok_or(GONE)?),
         };
         let mut txn = only_if(
             &self.key,
-            Field::Modified(self.entered),
+            Field::Modified(self.put_revision),
             Txn::delete(Keys::One(&self.key)),
         );
         if let Some(ahead) = &ahead {
@@ -232,13 +233,13 @@ pub(super) async fn leader(
     request: LeaderRequest,
     reservation: &mut Reservation,
 ) -> Result<LeaderResponse> {
-    let first = RangeRequest {
+    let leader_request = RangeRequest {
         limit: 1,
-        ..candidates(&request.name)
+        ..queue_request(&request.name)
     };
     let RangeResponse {
         header, mut kvs, ..
-    } = range(access, first, reservation).await?;
+    } = range(access, leader_request, reservation).await?;
     let kv = Some(
         kvs.pop()
             .ok_or_else(|| Failure::new(Code::Unknown, "election: no leader"))?,
@@ -253,9 +254,9 @@ pub(super) async fn observe(
     request: LeaderRequest,
     writer: &mut ResponseWriter,
 ) -> Result<()> {
-    let mut first = RangeRequest {
+    let mut leader_request = RangeRequest {
         limit: 1,
-        ..candidates(&request.name)
+        ..queue_request(&request.name)
     };
     if request.name.len() > LONG_KEY_BYTES_MAX {
         return Err(TOO_LARGE);
@@ -263,10 +264,10 @@ pub(super) async fn observe(
     drop(request);
     let mut last_sent = None;
     loop {
-        let (revision, mut found) = match read_with_retry(access, &first).await {
+        let (revision, mut found) = match read_with_retry(access, &leader_request).await {
             Err(failure) if failure == COMPACTED => {
                 // The requested revision is gone. Revision 0 reads the current state.
-                first.revision = 0;
+                leader_request.revision = 0;
                 continue;
             }
             read => read?,
@@ -277,7 +278,7 @@ pub(super) async fn observe(
         {
             let mut reservation = hub.pool.reserve();
             while reservation.resize(kv.value.len()).is_err() {
-                sleep(RETRY).await;
+                sleep(RETRY_PAUSE).await;
             }
             writer
                 .send(LeaderResponse {
@@ -286,15 +287,15 @@ pub(super) async fn observe(
                 })
                 .await?;
         }
-        let all = vec![(first.key.clone(), first.range_end.clone())];
-        first.revision = next_change(access.store, hub, all, revision)
+        let ranges = vec![(leader_request.key.clone(), leader_request.range_end.clone())];
+        leader_request.revision = next_change(access.store, hub, ranges, revision)
             .await?
             .cast_signed();
     }
 }
 
 /// Returns the request that reads the keys of an election, oldest first.
-fn candidates(name: &[u8]) -> RangeRequest {
+fn queue_request(name: &[u8]) -> RangeRequest {
     RangeRequest {
         key: [name, b"/"].concat().into(),
         // `0` is the byte after `/`, so the range holds the keys that begin with `NAME/`.
@@ -313,15 +314,15 @@ async fn read_with_retry(
     loop {
         match range(access, request.clone(), &mut access.store.pool.reserve()).await {
             Err(failure) if failure.code == Code::Unavailable || failure == TOO_MANY => {
-                sleep(RETRY).await
+                sleep(RETRY_PAUSE).await
             }
             read => {
                 let RangeResponse { header, kvs, .. } = read?;
-                let now = header.map_or(0, |it| it.revision);
+                let current = header.map_or(0, |it| it.revision);
                 let revision = if request.revision > 0 {
                     request.revision
                 } else {
-                    now
+                    current
                 };
                 return Ok((revision.cast_unsigned(), kvs));
             }

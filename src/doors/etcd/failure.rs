@@ -55,7 +55,7 @@ pub(super) struct Failure {
 }
 
 /// Defines a `Failure` constant for each `NAME: code, text;`. The message is the text with etcd's prefix.
-macro_rules! known {
+macro_rules! define_failures {
     ($($name:ident: $code:ident, $text:literal;)*) => {
         $(pub(super) const $name: Failure = Failure {
             code: Code::$code,
@@ -65,7 +65,7 @@ macro_rules! known {
     };
 }
 
-known! {
+define_failures! {
     EMPTY_KEY: InvalidArgument, "key is not provided";
     NO_KEY: InvalidArgument, "key not found";
     VALUE_PROVIDED: InvalidArgument, "value is provided";

@@ -75,9 +75,9 @@ impl<'a> Renewer<'a> {
 
     /// Renews one lease.
     pub(super) async fn renew_once(mut self, id: i64) -> Result<LeaseResponse> {
-        self.begin(id).await?;
+        self.enqueue(id).await?;
         let answer = self.answers.recv().await.ok_or(GONE)?;
-        self.response(answer)
+        self.finish_renewal(answer)
     }
 
     /// Serves a keep-alive stream. Reads further requests while earlier ones are unanswered, because a client may send
@@ -94,14 +94,14 @@ impl<'a> Renewer<'a> {
                 biased;
                 mut next = self.answers.recv() => {
                     while let Some(answer) = next {
-                        writer.queue(self.response(answer)?).await?;
+                        writer.queue(self.finish_renewal(answer)?).await?;
                         next = self.answers.try_recv().ok();
                     }
                     writer.flush().await?;
                 }
                 request = reader.next::<LeaseId>(), if has_capacity => match request? {
                     None => is_open = false,
-                    Some(LeaseId { id }) => self.begin(id).await?,
+                    Some(LeaseId { id }) => self.enqueue(id).await?,
                 },
             }
         }
@@ -109,7 +109,7 @@ impl<'a> Renewer<'a> {
     }
 
     /// Queues the renewal of a lease. Its outcome arrives in `answers`.
-    async fn begin(&mut self, id: i64) -> Result<()> {
+    async fn enqueue(&mut self, id: i64) -> Result<()> {
         let (credential, answers) = (self.credential.clone(), self.sender.clone());
         self.in_flight += 1;
         let sent = self
@@ -124,7 +124,7 @@ impl<'a> Renewer<'a> {
     }
 
     /// Counts a renewal as answered, and converts its outcome to etcd's response.
-    fn response(&mut self, answer: RenewalResult) -> Result<LeaseResponse> {
+    fn finish_renewal(&mut self, answer: RenewalResult) -> Result<LeaseResponse> {
         self.in_flight -= 1;
         let renewed = answer.map_err(|it| *it)?;
         Ok(LeaseResponse {
@@ -181,7 +181,7 @@ pub(super) async fn time_to_live(
     let lease = sessions.writes.call(&Remaining(request.id)).await?;
     let mut next = (request.keys && lease.remaining_seconds.is_some()).then(Vec::new);
     while let Some(from) = &next {
-        let page = attached(access, Attached(request.id, from)).await?;
+        let page = attached_keys(access, Attached(request.id, from)).await?;
         reservation.grow(page.iter().map(|key| size_of::<Bytes>() + key.len()).sum())?;
         // Appending a zero byte gives the smallest key after `last`.
         next = page.last().map(|last| [last, [0].as_slice()].concat());
@@ -198,7 +198,7 @@ pub(super) async fn time_to_live(
 
 /// Reads one page of the keys that are attached to a lease. The query includes the caller's identity if the store
 /// supports that (`takes_callers`, from version 3 of `kv` on).
-async fn attached(access: StoreAccess<'_>, query: Attached<'_>) -> Result<Vec<Bytes>> {
+async fn attached_keys(access: StoreAccess<'_>, query: Attached<'_>) -> Result<Vec<Bytes>> {
     let (sessions, level) = (access.store.sessions(), QueryLevel::Linearizable);
     let copy = |keys: Vec<&[u8]>| keys.into_iter().map(Bytes::copy_from_slice).collect();
     Ok(match access.store.takes_callers() {
@@ -221,7 +221,7 @@ pub(super) async fn leases(
     let header = access
         .store
         .header(access.store.read_situation().await?.standing.revision);
-    let leases = all(
+    let leases = ids_and_ttls(
         access,
         ReadSource::Session(&access.store.sessions().reads),
         reservation,
@@ -235,7 +235,7 @@ pub(super) async fn leases(
 
 /// Returns the id and the TTL of each lease, in ascending order of ids. Before version 3 of `kv` (`takes_callers` is
 /// false), the store returns only the ids, and each TTL is reported as 0.
-pub(super) async fn all(
+pub(super) async fn ids_and_ttls(
     access: StoreAccess<'_>,
     source: ReadSource<'_>,
     reservation: &mut Reservation,
@@ -268,10 +268,12 @@ pub(super) async fn run_renewals(store: &Store, mut renewals: mpsc::Receiver<Ren
         // not extended.
         batch.retain(|it: &Renewal| !it.answers.is_closed());
         let commands = join_all(batch.chunks(RENEWALS_MAX).map(|it| renew_chunk(store, it))).await;
-        for (at, renewal) in batch.drain(..).enumerate() {
-            let command = commands[at / RENEWALS_MAX].as_ref().map_err(Failure::clone);
+        for (index, renewal) in batch.drain(..).enumerate() {
+            let command = commands[index / RENEWALS_MAX]
+                .as_ref()
+                .map_err(Failure::clone);
             let answer = command.and_then(|(revision, ttls)| {
-                let ttl_seconds = ttls.get(at % RENEWALS_MAX).copied().unwrap_or(Ok(0))?;
+                let ttl_seconds = ttls.get(index % RENEWALS_MAX).copied().unwrap_or(Ok(0))?;
                 store.used_tokens.note(renewal.credential.caller());
                 Ok(RenewedLease {
                     id: renewal.id,

@@ -55,7 +55,7 @@ pub(super) const BACKLOG_UNPACED_BYTES: usize = 4 << 20;
 /// The delay for each byte by which a watch backlog grows beyond `BACKLOG_UNPACED_BYTES`. The door stops reading from
 /// the connection for this long, which affects all streams of that connection. A frame that arrives behind
 /// `WINDOW_BYTES` of such requests is thus delayed by about a second.
-pub(super) const BACKLOG_BYTE_TIME: Duration = Duration::from_micros(1);
+pub(super) const BACKLOG_BYTE_DELAY: Duration = Duration::from_micros(1);
 /// The maximum backlog of a watch or keep-alive stream. A stream that exceeds it is ended, and its client opens
 /// another.
 pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
@@ -64,9 +64,9 @@ pub(super) const BACKLOG_BYTES_MAX: usize = 8 << 20;
 pub(super) const BACKLOG_DIVISOR: usize = 64;
 /// The task that reads a connection yields after this many HTTP/2 data frames, so that the calls can consume those
 /// frames. A frame that ends its stream is not counted.
-pub(super) const FRAMES_PER_TURN: usize = 256;
+pub(super) const FRAMES_PER_YIELD: usize = 256;
 /// The maximum size of one read from an HTTP/2 connection. The HTTP/2 library closes a connection that has 2,000
-/// unconsumed frames. So the number of frames that fit into one read, plus `FRAMES_PER_TURN`, must stay below 2,000.
+/// unconsumed frames. So the number of frames that fit into one read, plus `FRAMES_PER_YIELD`, must stay below 2,000.
 pub(super) const READ_BYTES_MAX: usize = 17 << 10;
 
 /// The approximate memory of one decoded JSON value, comparison or operation.

@@ -50,10 +50,11 @@ pub(super) async fn status(
         response.errors.push(NO_LEADER.message.into_owned());
         return Ok(response);
     }
-    let (now, index) = sessions::read_situation(&store.sessions().reads).await?;
-    let (standing, index) = (now.standing, index.number());
+    let (store_status, index) = sessions::read_situation(&store.sessions().reads).await?;
+    let (standing, index) = (store_status.standing, index.number());
     response.errors.extend(
-        now.is_full
+        store_status
+            .is_full
             .then(|| format!("memberID:{} alarm:NOSPACE ", store.member_id)),
     );
     let members = store.members.as_ref();
@@ -83,7 +84,7 @@ pub(super) fn members(store: &Store, own_address: SocketAddr) -> MemberListRespo
     };
     let scheme = store.settings.tls.as_ref().map_or("http", |_| "https");
     let members = match (&store.members, store.settings.advertise.as_slice()) {
-        (Some(members), _) => members.all(),
+        (Some(members), _) => members.member_list(),
         (None, []) => vec![member(
             store.member_id,
             &format!("{scheme}://{own_address}"),
@@ -124,16 +125,16 @@ pub(super) async fn alarm(
     if request.action == ACTIVATE {
         return Err(not_offered("Alarm"));
     }
-    let (store, now) = (access.store, access.store.read_situation().await?);
-    if request.action == DEACTIVATE && now.takes_callers {
+    let (store, store_status) = (access.store, access.store.read_situation().await?);
+    if request.action == DEACTIVATE && store_status.takes_callers {
         auth::manage(access, Manage::Disarm).await?;
     }
-    let alarms = now.is_full.then_some(AlarmMember {
+    let alarms = store_status.is_full.then_some(AlarmMember {
         member_id: store.member_id,
         alarm: NOSPACE,
     });
     Ok(AlarmResponse {
-        header: store.header(now.standing.revision),
+        header: store.header(store_status.standing.revision),
         alarms: alarms.into_iter().collect(),
     })
 }
@@ -158,7 +159,7 @@ pub(super) const SERVING: HealthResponse = HealthResponse { status: 1 };
 pub(super) const SERVICE_UNKNOWN: HealthResponse = HealthResponse { status: 3 };
 
 /// Answers `Check` of gRPC's standard health service.
-pub(super) async fn check(
+pub(super) async fn check_health(
     _: StoreAccess<'_>,
     request: HealthRequest,
     _: &mut Reservation,

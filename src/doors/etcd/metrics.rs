@@ -5,7 +5,7 @@
 
 use super::failure::Code;
 use super::maintenance::VERSION;
-use super::members::{Members, id_of};
+use super::members::{Members, node_member_id};
 use super::protocol::Traffic;
 use super::store::Store;
 use crate::disconnects::Disconnects;
@@ -72,7 +72,7 @@ pub(super) struct Metrics {
     started: Family<Method, Counter>,
     handled: Family<OutcomeLabels, Counter>,
     /// The same measurements as `durations`, under etcd's metric name and labels.
-    handling: Family<Method, Histogram, fn() -> Histogram>,
+    etcd_durations: Family<Method, Histogram, fn() -> Histogram>,
     traffic: Traffic,
 }
 
@@ -85,7 +85,7 @@ impl Metrics {
             failures: Family::default(),
             started: Family::default(),
             handled: Family::default(),
-            handling: Family::new_with_constructor(histogram),
+            etcd_durations: Family::new_with_constructor(histogram),
             traffic: Traffic::default(),
         }
     }
@@ -99,16 +99,17 @@ impl Metrics {
     }
 
     /// Records how long a unary call took.
-    pub(super) fn note_request(&self, method: Method, took: Duration) {
+    pub(super) fn note_duration(&self, method: Method, took: Duration) {
         let (name, seconds) = ([("method", method.name)], took.as_secs_f64());
         self.durations.get_or_create(&name).observe(seconds);
-        self.handling.get_or_create(&method).observe(seconds);
+        self.etcd_durations.get_or_create(&method).observe(seconds);
     }
 
-    /// Counts a call that has ended, for etcd's metric `grpc_server_handled`. `failed` is `None` if the call succeeded.
-    pub(super) fn note_handled(&self, method: Method, failed: Option<Code>) {
+    /// Counts a call that has ended, for etcd's metric `grpc_server_handled`. `error_code` is `None` if the call
+    /// succeeded.
+    pub(super) fn note_handled(&self, method: Method, error_code: Option<Code>) {
         self.handled
-            .get_or_create(&OutcomeLabels(method, failed))
+            .get_or_create(&OutcomeLabels(method, error_code))
             .inc();
     }
 
@@ -119,21 +120,21 @@ impl Metrics {
             .inc();
     }
 
-    /// Renders all metrics. Each item of `counts` becomes an additional gauge, and consists of its name, its help text
-    /// and its value.
+    /// Renders all metrics. Each item of `extra_gauges` becomes an additional gauge, and consists of its name, its help
+    /// text and its value.
     pub(super) fn text(
         &self,
         store: &Store,
         disconnects: &Disconnects,
-        counts: &[(&str, &str, usize)],
+        extra_gauges: &[(&str, &str, usize)],
     ) -> String {
-        let (mut all, situation) = (Registry::default(), store.situation());
-        self.register_calls(&mut all);
+        let (mut root, store_status) = (Registry::default(), store.situation());
+        self.register_calls(&mut root);
         if let Some(members) = &store.members {
-            register_member(&mut all, members, store.member_id);
+            register_member(&mut root, members, store.member_id);
         }
-        register_like_etcd(&mut all, situation);
-        let registry = all.sub_registry_with_prefix("margay_etcd");
+        register_etcd_gauges(&mut root, store_status);
+        let registry = root.sub_registry_with_prefix("margay_etcd");
         disconnects.register(registry);
         let help = "Time until the answer to a single request";
         registry.register("request_duration_seconds", help, self.durations.clone());
@@ -150,21 +151,21 @@ impl Metrics {
         let mut gauge = |name: &str, help: &str, value: u64| {
             registry.register(name, help, ConstGauge::new(value.cast_signed()));
         };
-        for (name, help, count) in counts {
+        for (name, help, count) in extra_gauges {
             gauge(name, help, *count as u64);
         }
-        let standing = situation.map(|it| it.standing);
+        let stats = store_status.map(|it| it.standing);
         gauge(
             "no_space",
             "Whether the store has the alarm NOSPACE",
-            situation.is_some_and(|it| it.is_full).into(),
+            store_status.is_some_and(|it| it.is_full).into(),
         );
         gauge(
             "has_leader",
             "Whether the keyspace answers",
-            standing.is_some().into(),
+            stats.is_some().into(),
         );
-        if let Some(it) = standing {
+        if let Some(it) = stats {
             gauge("revision", "The revision of the store", it.revision);
             gauge(
                 "compacted_revision",
@@ -186,7 +187,7 @@ impl Metrics {
             );
         }
         let mut text = String::new();
-        encode(&mut text, &all).expect("a string takes any text");
+        encode(&mut text, &root).expect("a string takes any text");
         text
     }
 
@@ -197,7 +198,11 @@ impl Metrics {
         let help = "Calls that have ended, also those in JSON";
         registry.register("grpc_server_handled", help, self.handled.clone());
         let help = "Time until the answer to a single request";
-        registry.register("grpc_server_handling_seconds", help, self.handling.clone());
+        registry.register(
+            "grpc_server_handling_seconds",
+            help,
+            self.etcd_durations.clone(),
+        );
         let Traffic { received, sent } = self.traffic();
         let network = registry.sub_registry_with_prefix("etcd_network_client_grpc");
         network.register(
@@ -216,11 +221,11 @@ fn register_member(registry: &mut Registry, members: &Members, own_id: u64) {
         members.replica(),
     );
     let leader = replica.status.as_ref().and_then(|it| it.leader);
-    for (name, help, is) in [
+    for (name, help, is_set) in [
         (
             "is_leader",
             "Whether its node leads the keyspace",
-            leader.map(id_of) == Some(own_id),
+            leader.map(node_member_id) == Some(own_id),
         ),
         (
             "is_learner",
@@ -228,7 +233,7 @@ fn register_member(registry: &mut Registry, members: &Members, own_id: u64) {
             members.is_learner(),
         ),
     ] {
-        registry.register(name, help, ConstGauge::new(i64::from(is)));
+        registry.register(name, help, ConstGauge::new(i64::from(is_set)));
     }
     let changes = ConstCounter::new(replica.leader_changes);
     registry.register(
@@ -236,8 +241,8 @@ fn register_member(registry: &mut Registry, members: &Members, own_id: u64) {
         "Leaders that its node has had",
         changes,
     );
-    let Some(own) = replica.status else { return };
-    let (commit, applied) = (own.commit.number(), own.applied.number());
+    let Some(status) = replica.status else { return };
+    let (commit, applied) = (status.commit.number(), status.applied.number());
     for (name, help, count) in [
         (
             "proposals_committed_total",
@@ -252,16 +257,16 @@ fn register_member(registry: &mut Registry, members: &Members, own_id: u64) {
         (
             "proposals_pending",
             "Entries of its node that are not committed",
-            own.last.number().saturating_sub(commit),
+            status.last.number().saturating_sub(commit),
         ),
     ] {
         registry.register(name, help, ConstGauge::new(count.cast_signed()));
     }
 }
 
-/// Registers the version and the gauges about the store, under the names that etcd uses. `situation` is the result of
-/// the last poll of the store, or `None` if the store has no leader.
-fn register_like_etcd(registry: &mut Registry, situation: Option<Situation>) {
+/// Registers the version and the gauges about the store, under the names that etcd uses. `store_status` is the result
+/// of the last poll of the store, or `None` if the store has no leader.
+fn register_etcd_gauges(registry: &mut Registry, store_status: Option<Situation>) {
     let version = Family::<[(&str, &str); 1], Gauge>::default();
     version.get_or_create(&[("server_version", VERSION)]).set(1);
     registry.register(
@@ -279,32 +284,31 @@ fn register_like_etcd(registry: &mut Registry, situation: Option<Situation>) {
     gauge(
         "server_has_leader",
         "Whether the keyspace answers",
-        situation.is_some().into(),
+        store_status.is_some().into(),
     );
-    let Some(Situation { standing, .. }) = situation else {
+    let Some(Situation {
+        standing: stats, ..
+    }) = store_status
+    else {
         return;
     };
     let size = "Size of keys, history and leases";
-    gauge("mvcc_db_total_size_in_bytes", size, standing.bytes);
-    gauge("mvcc_db_total_size_in_use_in_bytes", size, standing.bytes);
+    gauge("mvcc_db_total_size_in_bytes", size, stats.bytes);
+    gauge("mvcc_db_total_size_in_use_in_bytes", size, stats.bytes);
     gauge(
         "server_quota_backend_bytes",
         "The size at which puts are refused",
-        standing.bytes_max,
+        stats.bytes_max,
     );
-    gauge(
-        "debugging_mvcc_keys_total",
-        "Keys in the store",
-        standing.keys,
-    );
+    gauge("debugging_mvcc_keys_total", "Keys in the store", stats.keys);
     gauge(
         "debugging_mvcc_current_revision",
         "The revision of the store",
-        standing.revision,
+        stats.revision,
     );
     gauge(
         "debugging_mvcc_compact_revision",
         "The oldest revision that can be read",
-        standing.compacted,
+        stats.compacted,
     );
 }

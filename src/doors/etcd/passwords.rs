@@ -29,14 +29,14 @@ const DIGEST_BYTES: usize = 31;
 
 /// Computes password hashes, and limits the load that they cause. A caller needs three permits:
 ///
-/// 1. It takes a permit from `waiting`, or is refused.
+/// 1. It takes a permit from `callers`, or is refused.
 /// 2. It takes a permit from `bypass` if one is free. Otherwise it waits for a permit from `queue`.
 /// 3. It waits for a permit from `hashing`.
 pub(super) struct Passwords {
     /// Limits the number of hashes that are computed at once.
     hashing: Arc<Semaphore>,
     /// Limits the number of callers that are waiting or hashing. Further callers are refused.
-    waiting: Semaphore,
+    callers: Semaphore,
     /// Lets waiting callers proceed to `hashing` in FIFO order, a few at a time.
     queue: Semaphore,
     /// Lets a few new callers overtake those in `queue`. Under overload, the callers at the front of `queue` are about
@@ -50,7 +50,7 @@ impl Passwords {
     pub(super) fn new(threads: usize) -> Self {
         Self {
             hashing: Arc::new(Semaphore::new(threads.max(1))),
-            waiting: Semaphore::new(HASHES_WAITING_MAX),
+            callers: Semaphore::new(HASHES_WAITING_MAX),
             queue: Semaphore::new(threads.max(1)),
             bypass: Semaphore::new(threads.max(1)),
             failures: AtomicU64::new(0),
@@ -80,10 +80,15 @@ impl Passwords {
             .map(String::into_bytes)
     }
 
-    /// Hashes `password` with the cost and the salt of a stored hash, so that the two hashes can be compared. `salted`
-    /// is the stored hash without its digest: the version and the cost, such as `$2a$10$`, and then the salt.
-    pub(super) async fn hash_like(&self, password: &str, salted: &[u8]) -> Result<Vec<u8>> {
-        let (cost, salt) = read_salted(salted).ok_or(WRONG_PASSWORD)?;
+    /// Hashes `password` with the cost and the salt of a stored hash, so that the two hashes can be compared.
+    /// `hash_prefix` is the stored hash without its digest: the version and the cost, such as `$2a$10$`, and then the
+    /// salt.
+    pub(super) async fn hash_with_prefix(
+        &self,
+        password: &str,
+        hash_prefix: &[u8],
+    ) -> Result<Vec<u8>> {
+        let (cost, salt) = parse_cost_and_salt(hash_prefix).ok_or(WRONG_PASSWORD)?;
         if cost > COST_MAX {
             let text = format!(
                 "the password has the bcrypt cost {cost}, and a door takes up to {COST_MAX}: set it anew"
@@ -91,13 +96,13 @@ impl Passwords {
             return Err(Failure::new(Code::FailedPrecondition, text));
         }
         let hash = self.hash(password, cost, salt).await?;
-        Ok([salted, &hash.as_bytes()[hash.len() - DIGEST_BYTES..]].concat())
+        Ok([hash_prefix, &hash.as_bytes()[hash.len() - DIGEST_BYTES..]].concat())
     }
 
     async fn hash(&self, password: &str, cost: u32, salt: [u8; 16]) -> Result<String> {
-        let _slot = self.waiting.try_acquire().map_err(|_| TOO_MANY)?;
-        let _lane = match self.bypass.try_acquire() {
-            Ok(lane) => lane,
+        let _slot = self.callers.try_acquire().map_err(|_| TOO_MANY)?;
+        let _admission = match self.bypass.try_acquire() {
+            Ok(admission) => admission,
             Err(_) => self.queue.acquire().await.map_err(|_| GONE)?,
         };
         let permit = Arc::clone(&self.hashing)
@@ -117,8 +122,11 @@ impl Passwords {
 }
 
 /// Parses the cost and the salt from the beginning of a bcrypt hash.
-fn read_salted(salted: &[u8]) -> Option<(u32, [u8; 16])> {
-    let ["", _, cost, salt] = str::from_utf8(salted).ok()?.split('$').collect::<Vec<_>>()[..]
+fn parse_cost_and_salt(hash_prefix: &[u8]) -> Option<(u32, [u8; 16])> {
+    let ["", _, cost, salt] = str::from_utf8(hash_prefix)
+        .ok()?
+        .split('$')
+        .collect::<Vec<_>>()[..]
     else {
         return None;
     };
@@ -132,25 +140,25 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_right_password_gives_the_hash_again() {
+    async fn only_the_right_password_reproduces_the_hash() {
         let passwords = Passwords::new(1);
         let hash = passwords.hash_new("secret").await.unwrap();
         assert_eq!(
-            passwords.hash_like("secret", &hash[..29]).await,
+            passwords.hash_with_prefix("secret", &hash[..29]).await,
             Ok(hash.clone())
         );
         assert_ne!(
-            passwords.hash_like("Secret", &hash[..29]).await,
+            passwords.hash_with_prefix("Secret", &hash[..29]).await,
             Ok(hash.clone())
         );
         assert_eq!(
-            passwords.hash_like("secret", b"$2a$10$short").await,
+            passwords.hash_with_prefix("secret", b"$2a$10$short").await,
             Err(WRONG_PASSWORD)
         );
         let costly = [b"$2a$31", &hash[6..29]].concat();
         assert_eq!(
             passwords
-                .hash_like("secret", &costly)
+                .hash_with_prefix("secret", &costly)
                 .await
                 .unwrap_err()
                 .code,
@@ -160,22 +168,21 @@ mod tests {
 
     #[tokio::test]
     async fn a_new_arrival_does_not_wait_for_a_long_queue() {
-        let (passwords, done) = (Passwords::new(1), std::cell::Cell::new(0));
+        let (passwords, finished) = (Passwords::new(1), std::cell::Cell::new(0));
         let hash = async || {
             passwords.hash("secret", 4, [0; 16]).await.unwrap();
-            done.replace(done.get() + 1)
+            finished.replace(finished.get() + 1)
         };
-        let again = async {
+        let two_hashes = async {
             hash().await;
             hash().await
         };
-        let (place, _) =
-            tokio::join!(biased; again, futures_util::future::join_all((0..50).map(|_| hash())));
-        assert!(place < 25, "{place}");
+        let (finish_position, _) = tokio::join!(biased; two_hashes, futures_util::future::join_all((0..50).map(|_| hash())));
+        assert!(finish_position < 25, "{finish_position}");
     }
 
     #[tokio::test]
-    async fn a_flood_of_logins_waits_up_to_a_limit() {
+    async fn logins_beyond_the_waiting_limit_are_refused() {
         let passwords = Passwords::new(1);
         let all = (0..=HASHES_WAITING_MAX).map(|_| passwords.hash("wrong", 4, [0; 16]));
         let results = futures_util::future::join_all(all).await;

@@ -14,7 +14,7 @@ pub(super) enum BatchOutcome {
     Answered(Result<u64>),
     /// The put was not applied as part of a batch, and must be sent as its own command. Holds the time already spent on
     /// the batch, which counts toward the put's timeout.
-    Alone(Duration),
+    SendAlone(Duration),
 }
 
 pub(super) struct PendingPut {

@@ -4,7 +4,7 @@
 //! the metrics port. Unknown paths get an error. `/metrics` is served elsewhere.
 
 use super::maintenance::VERSION;
-use super::protocol::{Body, plain};
+use super::protocol::{Body, plain_response};
 use super::store::Store;
 use hyper::{Response, StatusCode, Uri};
 use serde_json::json;
@@ -21,8 +21,8 @@ pub(super) fn status(uri: &Uri, store: &Store) -> Option<StatusCode> {
 /// Returns the response to a probe, or an error response for any other path. The `code` in an error is a gRPC status
 /// code: 12 is `Unimplemented`, and 5 is `NotFound`.
 pub(super) fn answer(uri: &Uri, store: &Store) -> Response<Body> {
-    let (situation, trouble) = (store.situation(), store.health_problem());
-    let status = |is_well: bool| match is_well {
+    let (store_status, problem) = (store.situation(), store.health_problem());
+    let status = |is_healthy: bool| match is_healthy {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,
     };
@@ -36,29 +36,31 @@ pub(super) fn answer(uri: &Uri, store: &Store) -> Response<Body> {
         "health" => {
             // A liveness probe adds `serializable=true`, and its failure makes a supervisor restart the process. A
             // restart does not bring a quorum back, so such a probe succeeds even without a leader.
-            let has = |option| {
+            let has_option = |option| {
                 uri.query()
                     .unwrap_or_default()
                     .split('&')
                     .any(|it| it == option)
             };
-            let reason = match situation {
-                None if !has("serializable=true") => "RAFT NO LEADER",
-                Some(now) if now.is_full && !has("exclude=NOSPACE") => "ALARM NOSPACE",
-                _ if has("serializable=true") => "",
-                None | Some(_) => trouble.as_deref().unwrap_or_default(),
+            let reason = match store_status {
+                None if !has_option("serializable=true") => "RAFT NO LEADER",
+                Some(current) if current.is_full && !has_option("exclude=NOSPACE") => {
+                    "ALARM NOSPACE"
+                }
+                _ if has_option("serializable=true") => "",
+                None | Some(_) => problem.as_deref().unwrap_or_default(),
             };
-            let is_well = reason.is_empty();
+            let is_healthy = reason.is_empty();
             (
-                status(is_well),
-                json!({"health": is_well.to_string(), "reason": reason}),
+                status(is_healthy),
+                json!({"health": is_healthy.to_string(), "reason": reason}),
             )
         }
-        "livez" => return plain(StatusCode::OK, "text/plain", "ok\n"),
+        "livez" => return plain_response(StatusCode::OK, "text/plain", "ok\n"),
         "readyz" => {
-            let trouble = situation.map_or(Some("no leader"), |_| trouble.as_deref());
-            let text = format!("{}\n", trouble.unwrap_or("ok"));
-            return plain(status(trouble.is_none()), "text/plain", text);
+            let problem = store_status.map_or(Some("no leader"), |_| problem.as_deref());
+            let text = format!("{}\n", problem.unwrap_or("ok"));
+            return plain_response(status(problem.is_none()), "text/plain", text);
         }
         "v3" => (
             StatusCode::METHOD_NOT_ALLOWED,
@@ -69,5 +71,5 @@ pub(super) fn answer(uri: &Uri, store: &Store) -> Response<Body> {
             json!({"code": 5, "message": "Not Found"}),
         ),
     };
-    plain(status, "application/json", json.to_string())
+    plain_response(status, "application/json", json.to_string())
 }

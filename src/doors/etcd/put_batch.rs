@@ -20,10 +20,10 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 /// The output of a batch: a revision or a refusal for each put, or a refusal of the whole batch.
-type Revisions = std::result::Result<Vec<std::result::Result<u64, Refused>>, Refused>;
+type BatchOutput = std::result::Result<Vec<std::result::Result<u64, Refused>>, Refused>;
 
 /// Converts etcd's put request to the put of the state machine `kv`.
-pub(super) fn translate(request: &PutRequest) -> Put<'_> {
+pub(super) fn to_kv_put(request: &PutRequest) -> Put<'_> {
     let mut put = Put::new(&request.key, &request.value);
     put.value = put.value.filter(|_| !request.ignore_value);
     put.lease = (!request.ignore_lease).then_some(request.lease);
@@ -31,7 +31,7 @@ pub(super) fn translate(request: &PutRequest) -> Put<'_> {
 }
 
 /// Adds a validated put to this thread's next batch, and waits for the outcome. `bytes` is the size of the request.
-/// Returns `Alone` immediately if the put cannot be batched.
+/// Returns `SendAlone` immediately if the put cannot be batched.
 pub(super) async fn join_batch(
     access: StoreAccess<'_>,
     request: &PutRequest,
@@ -39,11 +39,11 @@ pub(super) async fn join_batch(
 ) -> BatchOutcome {
     // A put with a lease is batched only for an anonymous caller. For a user, the state machine must check the right to
     // use the lease. That check can be long enough to need a pause, which is impossible in the middle of a batch.
-    let is_quick = bytes <= BATCHED_PUT_BYTES_MAX
+    let is_cheap = bytes <= BATCHED_PUT_BYTES_MAX
         && (request.lease == 0 || access.caller == Caller::Anonymous);
-    let may_join = is_quick && !request.prev_kv && access.store.can_batch_puts();
+    let may_join = is_cheap && !request.prev_kv && access.store.can_batch_puts();
     let Some(credential) = Credential::of(access.caller).filter(|_| may_join) else {
-        return BatchOutcome::Alone(Duration::ZERO);
+        return BatchOutcome::SendAlone(Duration::ZERO);
     };
     let (sessions, (answer, answered)) = (access.store.sessions(), oneshot::channel());
     let is_first = {
@@ -59,15 +59,15 @@ pub(super) async fn join_batch(
         // The spawned task runs after the tasks that are already ready. That gives those tasks time to add their puts
         // to this batch.
         tokio::spawn(async move {
-            let mut first = std::mem::take(&mut *sessions.puts.lock());
-            while first.len() > PUTS_MAX {
-                let (writes, last) = (
+            let mut batch = std::mem::take(&mut *sessions.puts.lock());
+            while batch.len() > PUTS_MAX {
+                let (writes, excess) = (
                     sessions.writes.clone(),
-                    first.split_off(first.len() - PUTS_MAX),
+                    batch.split_off(batch.len() - PUTS_MAX),
                 );
-                tokio::spawn(async move { send(&writes, last).await });
+                tokio::spawn(async move { send(&writes, excess).await });
             }
-            send(&sessions.writes, first).await;
+            send(&sessions.writes, batch).await;
         });
     }
     answered.await.unwrap_or(BatchOutcome::Answered(Err(GONE)))
@@ -76,7 +76,7 @@ pub(super) async fn join_batch(
 /// Sends the puts as one command on the session `writes`, and reports each put's outcome to the task that waits for it.
 async fn send(writes: &Session<Kv>, mut puts: Vec<PendingPut>) {
     let began_ns = now_ns();
-    let failure: Option<Failure> = match commit(writes, &mut puts).await {
+    let failure: Option<Failure> = match submit_batch(writes, &mut puts).await {
         Fate::Done(Ok(revisions)) => {
             for (put, revision) in puts.into_iter().zip(revisions) {
                 let _ = put
@@ -95,16 +95,18 @@ async fn send(writes: &Session<Kv>, mut puts: Vec<PendingPut>) {
     };
     let spent = Duration::from_nanos(now_ns() - began_ns);
     for put in puts {
-        let outcome = failure.clone().map_or(BatchOutcome::Alone(spent), |it| {
-            BatchOutcome::Answered(Err(it))
-        });
+        let outcome = failure
+            .clone()
+            .map_or(BatchOutcome::SendAlone(spent), |it| {
+                BatchOutcome::Answered(Err(it))
+            });
         let _ = put.answer.send(outcome);
     }
 }
 
 /// Sends the puts as one command, and waits for its outcome. Before sending, removes from `puts` those for which no
 /// client waits any more.
-async fn commit(writes: &Session<Kv>, puts: &mut Vec<PendingPut>) -> Fate<Revisions> {
+async fn submit_batch(writes: &Session<Kv>, puts: &mut Vec<PendingPut>) -> Fate<BatchOutput> {
     // Wait only briefly for the session to open. The command's timeout starts afterwards, so this wait extends the time
     // that the puts may take.
     let Ok(Ok(session)) = timeout(PUT_BATCH_GRACE, writes.opened()).await else {
@@ -114,27 +116,27 @@ async fn commit(writes: &Session<Kv>, puts: &mut Vec<PendingPut>) -> Fate<Revisi
     if puts.is_empty() {
         return Fate::Done(Ok(Vec::new()));
     }
-    let all = puts
+    let kv_puts = puts
         .iter()
-        .map(|it| (it.credential.caller(), translate(&it.request)));
-    let mut call = session.call(&PutAs(all.collect()));
-    let caller_left = async {
+        .map(|it| (it.credential.caller(), to_kv_put(&it.request)));
+    let mut call = session.call(&PutAs(kv_puts.collect()));
+    let client_gone = async {
         sleep(PUT_BATCH_GRACE).await;
         select_all(puts.iter_mut().map(|it| Box::pin(it.answer.closed()))).await;
     };
-    let fate = tokio::select! {
+    let result = tokio::select! {
         biased;
-        fate = call.next_fate() => Some(fate),
-        () = caller_left => None,
+        result = call.next_fate() => Some(result),
+        () = client_gone => None,
     };
-    if matches!(fate, None | Some(Fate::UnderWay(_))) {
+    if matches!(result, None | Some(Fate::UnderWay(_))) {
         // Cancel the command, because a client has stopped waiting or the command has timed out. Cancelling fails only
         // if the cluster client is ending or overloaded. That error can be ignored, because the command's outcome still
         // says whether it may have been applied.
         let _ = session.give_up(&call);
     }
-    match fate {
-        Some(fate) => fate,
+    match result {
+        Some(result) => result,
         None => call.next_fate().await,
     }
 }

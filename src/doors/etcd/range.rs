@@ -39,7 +39,7 @@ const HEALTH_KEY: &[u8] = b"health";
 const PAGE_BYTES_MAX: usize = 640 << 10;
 
 /// Returns the approximate memory that a pair uses.
-pub(super) fn size_bytes(pair: &KeyValue) -> usize {
+pub(super) fn memory_bytes(pair: &KeyValue) -> usize {
     size_of::<KeyValue>() + pair.key.len() + pair.value.len()
 }
 
@@ -67,10 +67,10 @@ pub(super) async fn with_full_value(
 }
 
 pub(super) fn key_value(pair: &Pair<'_>, value: Bytes) -> KeyValue {
-    with_bytes(pair, Bytes::copy_from_slice(pair.key), value)
+    key_value_from_parts(pair, Bytes::copy_from_slice(pair.key), value)
 }
 
-pub(super) const fn with_bytes(pair: &Pair<'_>, key: Bytes, value: Bytes) -> KeyValue {
+pub(super) const fn key_value_from_parts(pair: &Pair<'_>, key: Bytes, value: Bytes) -> KeyValue {
     KeyValue {
         key,
         create_revision: pair.created.cast_signed(),
@@ -92,7 +92,7 @@ pub(super) async fn range(
     }
     match request.serializable {
         true => Box::pin(range_at_any_replica(access, &request, reservation)).await,
-        false => Scan::of(access, &request).all(reservation).await,
+        false => Scan::new(access, &request).read_all(reservation).await,
     }
 }
 
@@ -106,12 +106,12 @@ async fn range_at_any_replica(
     tokio::select! {
         biased;
         () = access.store.leader_lost() => {}
-        read = Scan::of(access, request).all(reservation) => return read,
+        read = Scan::new(access, request).read_all(reservation) => return read,
     }
     reservation.resize(0)?;
-    let mut scan = Scan::of(access, request);
+    let mut scan = Scan::new(access, request);
     scan.is_leaderless = true;
-    scan.all(reservation).await
+    scan.read_all(reservation).await
 }
 
 /// Reads a range on behalf of a transaction, from the state just before the change at `position` in the store's
@@ -122,9 +122,9 @@ pub(super) async fn range_before(
     position: Position,
     reservation: &mut Reservation,
 ) -> Result<RangeResponse> {
-    let mut scan = Scan::of(StoreAccess::as_owner(store), request);
+    let mut scan = Scan::new(StoreAccess::as_owner(store), request);
     (scan.at, scan.level) = (At::Before(position), QueryLevel::Sequential);
-    scan.all(reservation).await
+    scan.read_all(reservation).await
 }
 
 /// Streams a range to the client page by page. A range that needs sorting is sent in one message. The last message has
@@ -136,8 +136,11 @@ pub(super) async fn range_stream(
 ) -> Result<()> {
     Operation::Range(&request).check(0)?;
     let (mut scan, mut reservation) = (
-        Scan::of(access, &request),
-        access.store.pool.reserve_copies(Encoding::Json.copies()),
+        Scan::new(access, &request),
+        access
+            .store
+            .pool
+            .reserve_with_copies(Encoding::Json.copies()),
     );
     scan.is_leaderless = request.serializable && access.store.situation().is_none();
     let message = |response| RangeStreamResponse {
@@ -154,13 +157,13 @@ pub(super) async fn range_stream(
             ..RangeResponse::default()
         };
         let may_read_ahead = reservation.grow(PAGE_BYTES_MAX).is_ok();
-        let ahead = OptionFuture::from(may_read_ahead.then(|| scan.ask()));
+        let next_page = OptionFuture::from(may_read_ahead.then(|| scan.query_page()));
         // Read the next page while sending this one. `try_join!` would cancel the send if the read fails, and could
         // leave half a message in the stream.
-        let (ahead, sent) = tokio::join!(ahead, writer.send(message(page)));
+        let (next_page, sent) = tokio::join!(next_page, writer.send(message(page)));
         sent?;
         reservation.resize(0)?;
-        has_more = match ahead {
+        has_more = match next_page {
             Some(answer) => scan.add_page(&answer?, &mut reservation).await?,
             None => scan.read_page(&mut reservation).await?,
         };
@@ -181,36 +184,36 @@ struct Scan<'a> {
     at: At,
     level: QueryLevel,
     /// The key at which the next page starts. It is empty for the first page.
-    from: Vec<u8>,
+    next_key: Vec<u8>,
     /// The revision of the store when the first page was read.
     revision: Option<u64>,
     pairs: Vec<KeyValue>,
     /// The number of keys in the range that the store has counted so far, including those that it did not return.
     count: u64,
     /// The number of pairs that the store has returned and that passed the filters.
-    passed: u64,
+    matched: u64,
     /// Whether the result has stopped short of the request's limit, because more pairs would not fit into a response.
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 impl<'a> Scan<'a> {
-    fn of(StoreAccess { store, caller }: StoreAccess<'a>, request: &'a RangeRequest) -> Self {
+    fn new(StoreAccess { store, caller }: StoreAccess<'a>, request: &'a RangeRequest) -> Self {
         Self {
             store,
             caller,
             is_leaderless: false,
-            is_cut: false,
+            is_truncated: false,
             request,
             at: positive(request.revision).map_or(At::Now, At::Revision),
             level: match request.serializable {
                 true => QueryLevel::Sequential,
                 false => QueryLevel::Linearizable,
             },
-            from: Vec::new(),
+            next_key: Vec::new(),
             revision: None,
             pairs: Vec::new(),
             count: 0,
-            passed: 0,
+            matched: 0,
         }
     }
 
@@ -218,16 +221,16 @@ impl<'a> Scan<'a> {
     ///
     /// If the limit has cut off an unsorted and unfiltered range, caches the number of the remaining keys. The client
     /// will probably request those keys next, and they then need not be counted again.
-    async fn all(mut self, reservation: &mut Reservation) -> Result<RangeResponse> {
+    async fn read_all(mut self, reservation: &mut Reservation) -> Result<RangeResponse> {
         while self.read_page(reservation).await? {}
         if self.count > self.pairs.len() as u64
             && !self.needs_sorting()
             && !self.is_filtered()
-            && let (At::Before(state), Some(last)) = (self.at, self.pairs.last())
+            && let (At::Before(position), Some(last)) = (self.at, self.pairs.last())
         {
             let count = self.count - self.pairs.len() as u64;
-            self.store.sessions().remaining_counts.note(
-                state,
+            self.store.sessions().remaining_counts.insert(
+                position,
                 &last.key,
                 &self.request.range_end,
                 count,
@@ -238,7 +241,7 @@ impl<'a> Scan<'a> {
 
     /// Reads and processes the next page. Returns whether another page must be read.
     async fn read_page(&mut self, reservation: &mut Reservation) -> Result<bool> {
-        let answer = self.ask().await?;
+        let answer = self.query_page().await?;
         self.add_page(&answer, reservation).await
     }
 
@@ -250,17 +253,17 @@ impl<'a> Scan<'a> {
     }
 
     /// Queries the store for the next page.
-    async fn ask(&mut self) -> Result<QueryAnswer<Range<'static>>> {
+    async fn query_page(&mut self) -> Result<QueryAnswer<Range<'static>>> {
         let (request, sessions) = (self.request, self.store.sessions());
-        let from = std::mem::take(&mut self.from);
+        let next_key = std::mem::take(&mut self.next_key);
         let mut query = Range::new(Keys::of_range(&request.key, &request.range_end));
-        (query.at, query.from, query.pairs_max) = (self.at, &from, self.pairs_wanted());
+        (query.at, query.from, query.pairs_max) = (self.at, &next_key, self.pairs_wanted());
         query.has_values = !request.keys_only || request.sort_target == BY_VALUE;
         let _permit = match self.revision {
-            Some(_) => Box::pin(self.store.scans.acquire()).await.ok(),
+            Some(_) => Box::pin(self.store.scan_permits.acquire()).await.ok(),
             None => None,
         };
-        let (mut level, read_before) = (self.level, self.store.newest_read.load(Relaxed));
+        let (mut level, revision_min) = (self.level, self.store.newest_read_revision.load(Relaxed));
         let source = self.source(&sessions);
         let access = StoreAccess {
             store: self.store,
@@ -271,10 +274,10 @@ impl<'a> Scan<'a> {
             // A sequential read may be stale. This thread's read session may not have seen recent writes, which use
             // another session, or what other threads have read. So repeat the read as linearizable if the store refuses
             // it, or if it returns an older revision than an earlier read has seen.
-            let is_fit = |page: Page<'_>| self.at != At::Now || page.revision >= read_before;
+            let is_fresh = |page: Page<'_>| self.at != At::Now || page.revision >= revision_min;
             if level == QueryLevel::Linearizable
                 || self.is_leaderless
-                || answer.value()?.is_ok_and(is_fit)
+                || answer.value()?.is_ok_and(is_fresh)
             {
                 return Ok(answer.detach());
             }
@@ -291,31 +294,35 @@ impl<'a> Scan<'a> {
         let (request, sessions) = (self.request, self.store.sessions());
         let source = self.source(&sessions);
         let page = answer.value()??;
-        if page.revision > self.store.newest_read.load(Relaxed) {
-            self.store.newest_read.fetch_max(page.revision, Relaxed);
+        if page.revision > self.store.newest_read_revision.load(Relaxed) {
+            self.store
+                .newest_read_revision
+                .fetch_max(page.revision, Relaxed);
         }
         // Decide whether the result may borrow the page's buffer instead of copying from it. Borrowing keeps the whole
         // page in memory, while the reservation covers only the pairs in the result. So do not borrow if sorting or
         // filtering may drop pairs. Do not borrow either if the page has only part of a value.
-        let is_shared = !self.needs_sorting()
+        let can_borrow = !self.needs_sorting()
             && !self.is_filtered()
             && page
                 .pairs
                 .iter()
                 .all(|it| it.value.len() as u64 == it.value_bytes);
         for pair in page.pairs.iter().filter(|it| passes_filters(request, it)) {
-            self.passed += 1;
-            if (self.needs_sorting() || self.passed <= self.limit())
+            self.matched += 1;
+            if (self.needs_sorting() || self.matched <= self.limit())
                 && self.reserve_for(pair, reservation)?
             {
-                self.pairs.push(match is_shared {
-                    true => with_bytes(pair, answer.slice(pair.key), answer.slice(pair.value)),
+                self.pairs.push(match can_borrow {
+                    true => {
+                        key_value_from_parts(pair, answer.slice(pair.key), answer.slice(pair.value))
+                    }
                     false => Box::pin(with_full_value(self.store, source, pair)).await?,
                 });
             }
         }
         if self.pairs.len() as u64 / 2 > self.limit() {
-            let dropped: usize = self.sort_and_cut().iter().map(size_bytes).sum();
+            let dropped: usize = self.sort_and_truncate().iter().map(memory_bytes).sum();
             reservation.resize(reservation.bytes() - dropped)?;
         }
         Ok(self.advance(&page, &sessions.remaining_counts))
@@ -327,7 +334,7 @@ impl<'a> Scan<'a> {
         self.count += page.count;
         self.revision.get_or_insert(page.revision);
         (self.at, self.level) = (At::Before(page.before), QueryLevel::Sequential);
-        self.from = page.next.unwrap_or_default().to_vec();
+        self.next_key = page.next.unwrap_or_default().to_vec();
         if page.next.is_some()
             && self.pairs_wanted() == 0
             && let Some(count) =
@@ -346,36 +353,36 @@ impl<'a> Scan<'a> {
     fn reserve_for(&mut self, pair: &Pair<'_>, reservation: &mut Reservation) -> Result<bool> {
         let bytes =
             size_of::<KeyValue>() + pair.key.len() + usize::try_from(pair.value_bytes).unwrap_or(0);
-        if !self.is_cut {
+        if !self.is_truncated {
             match reservation.grow(bytes) {
                 Err(ReserveError::TooLarge)
                     if self.request.limit > 0
                         && !self.needs_sorting()
                         && !self.pairs.is_empty() =>
                 {
-                    self.is_cut = true;
+                    self.is_truncated = true;
                 }
                 grown => grown?,
             }
         }
-        Ok(!self.is_cut)
+        Ok(!self.is_truncated)
     }
 
     fn finish(mut self) -> RangeResponse {
-        self.sort_and_cut();
+        self.sort_and_truncate();
         if self.request.keys_only {
             for pair in &mut self.pairs {
                 pair.value = Bytes::new();
             }
         }
-        let passed = if self.is_filtered() {
-            self.passed
+        let matched = if self.is_filtered() {
+            self.matched
         } else {
             self.count
         };
         RangeResponse {
             header: self.store.header(self.revision.unwrap_or_default()),
-            more: self.is_cut || (!self.request.count_only && passed > self.limit()),
+            more: self.is_truncated || (!self.request.count_only && matched > self.limit()),
             count: self.count.cast_signed(),
             kvs: self.pairs,
         }
@@ -388,12 +395,12 @@ impl<'a> Scan<'a> {
     /// Returns the maximum number of pairs to request in the next query. The store counts any further keys, but does
     /// not return them.
     fn pairs_wanted(&self) -> u64 {
-        if self.request.count_only || self.is_cut {
+        if self.request.count_only || self.is_truncated {
             0
-        } else if self.needs_sorting() || (self.is_filtered() && self.passed <= self.limit()) {
+        } else if self.needs_sorting() || (self.is_filtered() && self.matched <= self.limit()) {
             u64::MAX
         } else {
-            self.limit().saturating_sub(self.passed)
+            self.limit().saturating_sub(self.matched)
         }
     }
 
@@ -413,7 +420,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Sorts the pairs if necessary. Removes and returns the pairs beyond the limit.
-    fn sort_and_cut(&mut self) -> Vec<KeyValue> {
+    fn sort_and_truncate(&mut self) -> Vec<KeyValue> {
         let request = self.request;
         if self.needs_sorting() {
             self.pairs.sort_by(|a, b| order(request, a, b));

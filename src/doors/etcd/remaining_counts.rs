@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The maximum number of cached counts. Beyond it, the oldest count is dropped, and its keys must be counted again.
-const REMAINDERS_MAX: usize = 128;
+const COUNTS_MAX: usize = 128;
 /// The maximum combined length of a range's start and end. The count of a range with longer bounds is not cached.
 const BOUND_BYTES_MAX: usize = 2 << 10;
 
@@ -21,25 +21,26 @@ pub(super) struct RemainingCounts(Mutex<VecDeque<RemainingCount>>);
 
 struct RemainingCount {
     /// The point in the keyspace's history at which the keys were counted: just before the change at this position.
-    state: Position,
+    position: Position,
     start: Vec<u8>,
     end: Vec<u8>,
     count: u64,
 }
 
 impl RemainingCounts {
-    fn all(&self) -> MutexGuard<'_, VecDeque<RemainingCount>> {
+    fn entries(&self) -> MutexGuard<'_, VecDeque<RemainingCount>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records that there were `count` keys after the key `last` and before `end`, at the point `state` in the history.
-    /// The count is stored for the range that starts at `last` plus a zero byte, which is the next possible key.
-    pub(super) fn note(&self, state: Position, last: &[u8], end: &[u8], count: u64) {
-        if last.len() + end.len() <= BOUND_BYTES_MAX {
-            let (start, end, mut all) = ([last, &[0]].concat(), end.to_vec(), self.all());
-            all.truncate(REMAINDERS_MAX - 1);
+    /// Records that there were `count` keys after the key `last_key` and before `end`, at the point `position` in the
+    /// history. The count is stored for the range that starts at `last_key` plus a zero byte, which is the next
+    /// possible key.
+    pub(super) fn insert(&self, position: Position, last_key: &[u8], end: &[u8], count: u64) {
+        if last_key.len() + end.len() <= BOUND_BYTES_MAX {
+            let (start, end, mut all) = ([last_key, &[0]].concat(), end.to_vec(), self.entries());
+            all.truncate(COUNTS_MAX - 1);
             all.push_front(RemainingCount {
-                state,
+                position,
                 start,
                 end,
                 count,
@@ -47,12 +48,12 @@ impl RemainingCounts {
         }
     }
 
-    /// Returns the cached number of keys from `start` up to `end`, at the point `state` in the history. All three must
-    /// match exactly.
-    pub(super) fn find(&self, state: Position, start: &[u8], end: &[u8]) -> Option<u64> {
-        let is_meant =
-            |it: &&RemainingCount| it.state == state && it.start == start && it.end == end;
-        self.all().iter().find(is_meant).map(|it| it.count)
+    /// Returns the cached number of keys from `start` up to `end`, at the point `position` in the history. All three
+    /// must match exactly.
+    pub(super) fn find(&self, position: Position, start: &[u8], end: &[u8]) -> Option<u64> {
+        let is_match =
+            |it: &&RemainingCount| it.position == position && it.start == start && it.end == end;
+        self.entries().iter().find(is_match).map(|it| it.count)
     }
 }
 
@@ -61,15 +62,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_very_next_page_of_a_recent_list_is_known() {
-        let (remaining_counts, [state, other]) =
+    fn a_count_is_found_only_for_the_exact_range_until_it_is_evicted() {
+        let (remaining_counts, [position, other]) =
             (RemainingCounts::default(), [5, 6].map(Position::after));
-        remaining_counts.note(state, b"a", b"z", 7);
-        assert_eq!(remaining_counts.find(state, b"a\0", b"z"), Some(7));
+        remaining_counts.insert(position, b"a", b"z", 7);
+        assert_eq!(remaining_counts.find(position, b"a\0", b"z"), Some(7));
         assert_eq!(remaining_counts.find(other, b"a\0", b"z"), None);
-        assert_eq!(remaining_counts.find(state, b"a", b"z"), None);
-        assert_eq!(remaining_counts.find(state, b"a\0", b"y"), None);
-        (0..REMAINDERS_MAX).for_each(|_| remaining_counts.note(other, b"a", b"z", 1));
-        assert_eq!(remaining_counts.find(state, b"a\0", b"z"), None);
+        assert_eq!(remaining_counts.find(position, b"a", b"z"), None);
+        assert_eq!(remaining_counts.find(position, b"a\0", b"y"), None);
+        (0..COUNTS_MAX).for_each(|_| remaining_counts.insert(other, b"a", b"z", 1));
+        assert_eq!(remaining_counts.find(position, b"a\0", b"z"), None);
     }
 }

@@ -21,33 +21,35 @@ pub(super) fn respond(
     connection: Connection,
 ) -> impl Future<Output = Response<Body>> {
     let is_grpc = |it: &HeaderValue| it.as_bytes().starts_with(b"application/grpc");
-    let dialect = match request.headers().get(CONTENT_TYPE).is_some_and(is_grpc) {
+    let encoding = match request.headers().get(CONTENT_TYPE).is_some_and(is_grpc) {
         true => Encoding::Grpc,
         false => Encoding::Json,
     };
-    let answer = begin(&state, request, connection, dialect);
+    let pending = start_request(&state, request, connection, encoding);
     async move {
-        let failure = match answer.await {
+        let failure = match pending.await {
             Ok(response) => return response,
             Err(failure) => failure,
         };
-        Box::pin(refuse(&state, dialect, &failure)).await
+        Box::pin(respond_with_failure(&state, encoding, &failure)).await
     }
 }
 
 /// Answers a probe or a request for metrics, or starts an etcd call.
-fn begin(
+fn start_request(
     state: &Arc<DoorState>,
     request: Request<Incoming>,
     connection: Connection,
-    dialect: Encoding,
+    encoding: Encoding,
 ) -> ResponseFuture {
     let (head, body) = request.into_parts();
     if head.method != hyper::Method::POST || connection.port == Port::Metrics {
         return Box::pin(ready(Ok(match head.uri.path() {
-            "/metrics" => {
-                protocol::plain(StatusCode::OK, metrics::CONTENT_TYPE, state.metrics_text())
-            }
+            "/metrics" => protocol::plain_response(
+                StatusCode::OK,
+                metrics::CONTENT_TYPE,
+                state.metrics_text(),
+            ),
             _ => probes::answer(&head.uri, &state.store),
         })));
     }
@@ -55,7 +57,7 @@ fn begin(
     // to a proxy that listens on loopback.
     if head.headers.contains_key(ORIGIN) {
         let text = "requests of browsers are refused\n";
-        return Box::pin(ready(Ok(protocol::plain(
+        return Box::pin(ready(Ok(protocol::plain_response(
             StatusCode::FORBIDDEN,
             "text/plain",
             text,
@@ -63,7 +65,7 @@ fn begin(
     }
     state.store.threads.note_call();
     route(
-        Call::new(Arc::clone(state), connection, dialect, &head.headers, body),
+        Call::new(Arc::clone(state), connection, encoding, &head.headers, body),
         head.uri.path(),
     )
 }
@@ -71,9 +73,13 @@ fn begin(
 /// Builds the response for a failed call. If the call failed for lack of space, adds the header `margay-full`, which
 /// says what is full. That detail cannot go into the error message, because clients compare the message with etcd's
 /// exact text.
-async fn refuse(state: &DoorState, dialect: Encoding, failure: &Failure) -> Response<Body> {
+async fn respond_with_failure(
+    state: &DoorState,
+    encoding: Encoding,
+    failure: &Failure,
+) -> Response<Body> {
     state.metrics.note_failure(failure.code);
-    let mut response = protocol::refusal(dialect, failure);
+    let mut response = protocol::failure_response(encoding, failure);
     if let Some(text) = state.store.describe_lack_of_space(failure).await
         && let Ok(value) = text.parse()
     {
@@ -174,7 +180,7 @@ fn route_services(call: Call, name: &str, path: &str) -> ResponseFuture {
             method(ELECTION, "Observe", SERVER_STREAM),
             StreamKind::Observe,
         ),
-        "Health/Check" => unary!(call, HEALTH, "Check", maintenance::check),
+        "Health/Check" => unary!(call, HEALTH, "Check", maintenance::check_health),
         "Health/Watch" => call.stream(method(HEALTH, "Watch", SERVER_STREAM), StreamKind::Health),
         "Cluster/MemberList" | "cluster/member/list" => {
             Box::pin(call.members(method("etcdserverpb.Cluster", "MemberList", "unary")))

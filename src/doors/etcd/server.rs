@@ -19,7 +19,7 @@ use super::{attendance, compaction, lease, probes};
 use super::{routes, tokens};
 use crate::body_worker::BodyWorker;
 use crate::listening::Activity;
-use crate::listening::{self, PAUSE, new_runtime};
+use crate::listening::{self, SHORT_WAIT, new_runtime};
 use crate::probes::answer_if_plain;
 use crate::tls::{HANDSHAKE_TIMEOUT, Handshakes};
 use hyper::service::service_fn;
@@ -46,7 +46,7 @@ pub struct Door {
     runtime: Runtime,
     listeners: Vec<(std::net::TcpListener, Port)>,
     /// Dropping these senders stops the threads that the door has started to serve connections and watches.
-    _running: Vec<oneshot::Sender<()>>,
+    _stop_signals: Vec<oneshot::Sender<()>>,
 }
 
 impl fmt::Debug for Door {
@@ -67,14 +67,14 @@ impl Door {
     pub fn connect(mut settings: Settings) -> Result<Self, ClientError> {
         settings.latency = ClusterLatency::ask(&settings.addresses, settings.timeout);
         let runtime = new_runtime().map_err(|error| settings.not_reached(&error))?;
-        let (threads, running) = Threads::start(runtime.handle().clone(), settings.threads)
+        let (threads, stop_signals) = Threads::start(runtime.handle().clone(), settings.threads)
             .map_err(|error| settings.not_reached(&error))?;
         let store = runtime.block_on(Box::pin(Store::connect(settings, threads)))?;
         Ok(Self {
             store,
             runtime,
             listeners: Vec::new(),
-            _running: running,
+            _stop_signals: stop_signals,
         })
     }
 
@@ -82,8 +82,8 @@ impl Door {
     /// the keyspace had no leader.
     #[must_use]
     pub fn size_and_limit_bytes(&self) -> Option<(u64, u64)> {
-        let standing = self.store.situation()?.standing;
-        Some((standing.bytes, standing.bytes_max))
+        let stats = self.store.situation()?.standing;
+        Some((stats.bytes, stats.bytes_max))
     }
 
     /// Returns a function for monitoring the door while `serve` runs. The function returns the reason if the door has
@@ -114,17 +114,24 @@ impl Door {
         should_stop: impl Fn() -> bool,
     ) -> io::Result<()> {
         self.listen_also(listener);
-        let handle = self.store.threads.watching().clone();
+        let watch_runtime = self.store.threads.watch_runtime().clone();
         let settings = &self.store.settings;
         let handshakes = Handshakes::start(
             settings.tls.clone(),
             &["h2", "http/1.1"],
             settings.takes_tls12,
         )?;
-        let (renewals, waiting) = mpsc::channel(lease::IN_FLIGHT_MAX);
+        let (renewals, renewal_queue) = mpsc::channel(lease::IN_FLIGHT_MAX);
         let door_state = Arc::new(DoorState::new(self.store, renewals, BodyWorker::start()?));
         self.runtime.block_on(async {
-            let [a, b, c, d, e, f] = [(); 6].map(|()| Arc::clone(&door_state));
+            let [
+                for_compaction,
+                for_polling,
+                for_watches,
+                for_renewals,
+                for_tokens,
+                for_attendance,
+            ] = [(); 6].map(|()| Arc::clone(&door_state));
             let (mut tasks, mut accepting) = (tokio::task::JoinSet::new(), Vec::new());
             for (listener, port) in self.listeners {
                 listener.set_nonblocking(true)?;
@@ -133,16 +140,22 @@ impl Door {
                 let handshakes = handshakes.clone().filter(|_| port == Port::Calls);
                 accepting.push(tasks.spawn(accept((listener, port), handshakes, door_state)));
             }
-            tasks.spawn(async move { compaction::compact(&a.store).await });
-            tasks.spawn(async move { b.store.observe().await });
-            tasks.spawn_on(async move { c.hub.follow(&c.store).await }, &handle);
-            tasks.spawn(async move { lease::run_renewals(&d.store, waiting).await });
-            tasks.spawn(async move { tokens::report_used(&e.store).await });
-            let attending = tasks.spawn(async move { attendance::attend(&f.store).await });
+            tasks.spawn(async move { compaction::compact(&for_compaction.store).await });
+            tasks.spawn(async move { for_polling.store.poll_status().await });
+            tasks.spawn_on(
+                async move { for_watches.hub.follow(&for_watches.store).await },
+                &watch_runtime,
+            );
+            tasks.spawn(
+                async move { lease::run_renewals(&for_renewals.store, renewal_queue).await },
+            );
+            tasks.spawn(async move { tokens::report_used(&for_tokens.store).await });
+            let attending =
+                tasks.spawn(async move { attendance::attend(&for_attendance.store).await });
             while !should_stop() {
                 // Stop the door if a background task has ended. Otherwise watches or leases could stall while the door
                 // seems healthy.
-                if let Ok(Some(ended)) = timeout(PAUSE, tasks.join_next()).await {
+                if let Ok(Some(ended)) = timeout(SHORT_WAIT, tasks.join_next()).await {
                     return Err(io::Error::other(format!(
                         "a task of the door has ended: {ended:?}"
                     )));
@@ -198,14 +211,19 @@ async fn accept(
         let (builder, handshakes, door_state) =
             (builder.clone(), handshakes.clone(), Arc::clone(&door_state));
         async move {
-            let there = Arc::clone(&door_state);
+            let moved_state = Arc::clone(&door_state);
             let serve = move |socket: TcpStream| {
                 Box::pin(async move {
-                    let (client, slots) = (socket.peer_addr().ok()?, Arc::clone(&there.slots));
-                    let (cause, reason) =
-                        Box::pin(serve_connection(builder, (socket, port), handshakes, there))
-                            .await?;
-                    slots.disconnects().note(client, cause, reason);
+                    let (client, slots) =
+                        (socket.peer_addr().ok()?, Arc::clone(&moved_state.slots));
+                    let (cause, reason) = Box::pin(serve_connection(
+                        builder,
+                        (socket, port),
+                        handshakes,
+                        moved_state,
+                    ))
+                    .await?;
+                    slots.disconnects().record(client, cause, reason);
                     Some(())
                 })
             };
@@ -248,7 +266,10 @@ async fn serve_connection(
     let Some((mut stream, client)) = handshakes.accept(socket).await else {
         return Some(("handshake", "its handshake of TLS has failed".to_owned()));
     };
-    let principal = settings.roles.as_ref().map(|it| it.of(client.chain.name()));
+    let principal = settings
+        .roles
+        .as_ref()
+        .map(|it| it.principal(client.chain.name()));
     let certificate = stream
         .get_ref()
         .1
@@ -259,24 +280,24 @@ async fn serve_connection(
     let name = name.filter(|it| (1..=NAME_BYTES_MAX).contains(&it.len()));
     let credential = name.map_or(Credential::Nothing, |it| Credential::Name(it.into()));
     // The timeouts of HTTP/1 and HTTP/2 start only once the protocol is known, so wait for the first bytes here.
-    let first = poll_fn(|context| Pin::new(&mut stream).poll_fill_buf(context).map_ok(drop));
-    match timeout(IDLE_TIMEOUT, first).await {
+    let first_bytes = poll_fn(|context| Pin::new(&mut stream).poll_fill_buf(context).map_ok(drop));
+    match timeout(IDLE_TIMEOUT, first_bytes).await {
         Ok(read) => read.ok()?,
         Err(_) => return Some(("timeout", "it has sent no request".to_owned())),
     }
     let connection = Connection::new(local, credential, principal.clone(), &door_state);
-    let revoked = async {
+    let role_lost = async {
         match &principal {
-            Some(principal) => principal.loses_role(&settings.keyspace).await,
+            Some(principal) => principal.await_role_loss(&settings.keyspace).await,
             None => pending().await,
         }
     };
     // Close the connection, and with it its streams, if the client loses its role or its certificate is no longer
-    // trusted. `revoked` must be polled before the first call is served, because its first poll records the role that
+    // trusted. `role_lost` must be polled before the first call is served, because its first poll records the role that
     // it compares with later.
     tokio::select! {
         biased;
-        () = revoked => Some(("revoked", "its role was revoked".to_owned())),
+        () = role_lost => Some(("revoked", "its role was revoked".to_owned())),
         disconnect = serve_http(&builder, stream, connection, Arc::clone(&door_state)) => disconnect,
         () = handshakes.await_distrust(client) => {
             Some(("revoked", "its authority is trusted no more".to_owned()))
@@ -295,9 +316,9 @@ async fn serve_http(
 
     let (hang_up, throttle) = (Arc::clone(&connection.hang_up), connection.throttle.clone());
     let (slots, activity) = (Arc::clone(&door_state.slots), Arc::new(Activity::default()));
-    let (calls, traffic) = (Arc::clone(&activity), door_state.metrics.traffic());
+    let (service_activity, traffic) = (Arc::clone(&activity), door_state.metrics.traffic());
     let service = service_fn(move |request| {
-        let (call_guard, unread) = (calls.begin_call(), connection.unread.clone());
+        let (call_guard, unread) = (service_activity.begin_call(), connection.unread.clone());
         let response = routes::respond(Arc::clone(&door_state), request, connection.clone());
         async move {
             let mut response = response.await;
@@ -306,17 +327,17 @@ async fn serve_http(
         }
     });
     let serve = |socket| async move {
-        let mut served = pin!(builder.serve_connection(
+        let mut serving = pin!(builder.serve_connection(
             TokioIo::new(AuthorityRewriter::new(socket, throttle, traffic)),
             service
         ));
         tokio::select! {
             biased;
-            ended = &mut served => return disconnect_of(&*ended.err()?),
-            _ = stopping.wait_for(|it| *it) => served.as_mut().graceful_shutdown(),
+            ended = &mut serving => return classify_error(&*ended.err()?),
+            _ = stopping.wait_for(|it| *it) => serving.as_mut().graceful_shutdown(),
         }
         // An error does not matter here, because the connection ends anyway.
-        let _ = served.await;
+        let _ = serving.await;
         None
     };
     tokio::select! {
@@ -329,7 +350,7 @@ async fn serve_http(
 }
 
 /// Classifies the error that ended a connection. Returns `None` if the error only means that the client has gone.
-fn disconnect_of(error: &(dyn Error + 'static)) -> Option<Disconnect> {
+fn classify_error(error: &(dyn Error + 'static)) -> Option<Disconnect> {
     let error = error.downcast_ref::<hyper::Error>()?;
     let cause = match error.source() {
         _ if error.is_timeout() => "timeout",

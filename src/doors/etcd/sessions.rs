@@ -37,8 +37,8 @@ pub(super) struct StoreSession {
     pub(super) client: Client,
     pub(super) cluster: ClusterId,
     /// The status of the store when the session was opened.
-    pub(super) first: Situation,
-    /// Whether `first` was read from the leader or from any replica.
+    pub(super) initial_status: Situation,
+    /// Whether `initial_status` was read from the leader or from any replica.
     read_at: ReadAt,
 }
 
@@ -61,23 +61,25 @@ impl StoreSession {
         options: Options,
         read_at: ReadAt,
     ) -> Result<Self, ClientError> {
-        let (addresses, limit) = (
+        let (addresses, opening_timeout) = (
             &settings.addresses,
             settings.latency.opening_timeout(settings.timeout),
         );
         let client = match &settings.cluster {
-            Some(cluster) => Client::connect_to(cluster, addresses, options, limit).await?,
-            None => Client::connect_with(addresses, options, limit).await?,
+            Some(cluster) => {
+                Client::connect_to(cluster, addresses, options, opening_timeout).await?
+            }
+            None => Client::connect_with(addresses, options, opening_timeout).await?,
         };
         let session = client
             .read_at(read_at)
             .session::<Kv>(&settings.keyspace)
             .await?;
-        let first = match read_at == ReadAt::Leader {
+        let initial_status = match read_at == ReadAt::Leader {
             true => read_situation(&session).await?.0,
             false => session.read(&Overview, QueryLevel::Causal).await?.value()?,
         };
-        if i64::try_from(first.standing.revision).is_err() {
+        if i64::try_from(initial_status.standing.revision).is_err() {
             let why =
                 "the revision of the keyspace is above 2^63, which etcd's clients cannot read";
             return Err(ClientError::NoKeyspace(why.to_owned()));
@@ -87,7 +89,7 @@ impl StoreSession {
             session: session.within(settings.timeout),
             client: client.within(settings.timeout),
             cluster,
-            first,
+            initial_status,
             read_at,
         })
     }
@@ -99,7 +101,11 @@ impl StoreSession {
     }
 
     pub(super) fn identity(&self) -> Identity {
-        (self.cluster, self.session.group(), self.first.standing.id)
+        (
+            self.cluster,
+            self.session.group(),
+            self.initial_status.standing.id,
+        )
     }
 }
 
@@ -189,14 +195,14 @@ impl DoorSessions {
     }
 
     pub(super) fn of_this_thread(&self) -> Arc<Sessions> {
-        Arc::clone(&self.by_thread[threads::own_number()])
+        Arc::clone(&self.by_thread[threads::current_index()])
     }
 
-    /// Closes all sessions, and waits at most `time` for that. The cluster eventually expires any session that could
+    /// Closes all sessions, and waits at most `timeout` for that. The cluster eventually expires any session that could
     /// not be closed.
-    pub(super) async fn close(&self, time: Duration) {
+    pub(super) async fn close(&self, timeout: Duration) {
         let clients = self.by_thread.iter().flat_map(|it| &it.clients);
         let clients = clients.chain([&self.renewals.client]);
-        join_all(clients.map(|it| it.within(time).close())).await;
+        join_all(clients.map(|it| it.within(timeout).close())).await;
     }
 }

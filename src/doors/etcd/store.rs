@@ -1,7 +1,7 @@
 //! Connects the etcd proxy (the *door*) to its *store*, the keyspace that runs the state machine `kv`.
 //!
-//! The store can lose its leader, or be deleted and restored under the same name. `observe` therefore polls the store's
-//! status (a `Situation`), and opens new sessions when necessary.
+//! The store can lose its leader, or be deleted and restored under the same name. `poll_status` therefore polls the
+//! store's status (a `Situation`), and opens new sessions when necessary.
 //!
 //! The door also tracks which version of `kv` is *in force*, that is, enabled by a finalized upgrade. The store refuses
 //! the operations of later versions.
@@ -37,10 +37,10 @@ pub(super) struct Store {
     /// The memory for large requests and responses.
     pub(super) pool: MemoryPool,
     /// Limits how many queries for the second or a later page of a range read can run at once.
-    pub(super) scans: Semaphore,
+    pub(super) scan_permits: Semaphore,
     /// The highest store revision that a range read has seen, on any thread. Later reads of the current state must not
     /// return an older revision. Reads without a leader are exempt.
-    pub(super) newest_read: AtomicU64,
+    pub(super) newest_read_revision: AtomicU64,
     /// The *rights epoch* that came with the latest watch events. This is a number that the store increases when a user
     /// may have lost a permission.
     rights_epoch: AtomicU64,
@@ -58,7 +58,7 @@ pub(super) struct Store {
     /// Whether version 4 of `kv` is known to be in force.
     has_version_4: AtomicBool,
     /// The highest revision that a client may have seen.
-    seen: AtomicU64,
+    seen_revision: AtomicU64,
     pub(super) passwords: Passwords,
     pub(super) used_tokens: UsedTokens,
     /// The id under which the door appears as an etcd member.
@@ -71,7 +71,7 @@ pub(super) struct Store {
 
 impl Store {
     /// Opens the sessions with the store. If the leader cannot be reached, opens *provisional* sessions through any
-    /// replica. `observe` replaces those once a leader responds.
+    /// replica. `poll_status` replaces those once a leader responds.
     pub(super) async fn connect(
         settings: Settings,
         threads: Threads,
@@ -85,7 +85,10 @@ impl Store {
             }
             opened => opened?,
         };
-        let (first, has_leader) = (store_session.first, !store_session.is_provisional());
+        let (initial_status, has_leader) = (
+            store_session.initial_status,
+            !store_session.is_provisional(),
+        );
         let endpoints = Vec::from_iter(settings.addresses.split(',').map(str::to_owned));
         let group = store_session.session.group();
         let members = settings
@@ -99,24 +102,24 @@ impl Store {
         Ok(Self {
             member_id: settings
                 .node
-                .map_or(members::member_id(url), members::id_of),
+                .map_or(members::member_id(url), members::node_member_id),
             members,
             pool: MemoryPool::new(settings.budget.bytes() / POOL_DIVISOR),
             full_nodes: FullNodes::new(&settings.addresses),
             passwords: Passwords::new(settings.threads),
             used_tokens: UsedTokens::default(),
             settings,
-            scans: Semaphore::new(SCANS_MAX),
-            newest_read: AtomicU64::new(0),
+            scan_permits: Semaphore::new(SCANS_MAX),
+            newest_read_revision: AtomicU64::new(0),
             rights_epoch: AtomicU64::new(0),
             rights_changes: AtomicU64::new(0),
             threads,
             sessions: watch::Sender::new(Arc::new(sessions)),
-            situation: watch::Sender::new(has_leader.then_some(first)),
+            situation: watch::Sender::new(has_leader.then_some(initial_status)),
             outage: watch::Sender::new(None),
             has_version_4: AtomicBool::new(false),
-            takes_callers: first.takes_callers.into(),
-            seen: first.standing.revision.into(),
+            takes_callers: initial_status.takes_callers.into(),
+            seen_revision: initial_status.standing.revision.into(),
         })
     }
 
@@ -147,7 +150,7 @@ impl Store {
     pub(super) fn header(&self, revision: u64) -> Option<ResponseHeader> {
         self.note_seen(revision);
         Some(ResponseHeader {
-            cluster_id: self.sessions.borrow().renewals.first.standing.id,
+            cluster_id: self.sessions.borrow().renewals.initial_status.standing.id,
             member_id: self.member_id,
             revision: revision.cast_signed(),
             raft_term: 1,
@@ -157,8 +160,8 @@ impl Store {
     /// Records that a client may have seen `revision`.
     fn note_seen(&self, revision: u64) {
         // Load first, because an unnecessary write would invalidate the cache line on the other threads.
-        if self.seen.load(Relaxed) < revision {
-            self.seen.fetch_max(revision, Relaxed);
+        if self.seen_revision.load(Relaxed) < revision {
+            self.seen_revision.fetch_max(revision, Relaxed);
         }
     }
 
@@ -173,12 +176,12 @@ impl Store {
         &self,
         session: &Session<Kv>,
     ) -> std::result::Result<Situation, ClientError> {
-        let (now, index) = sessions::read_situation(session).await?;
+        let (status, index) = sessions::read_situation(session).await?;
         if let Some(members) = &self.members {
             members.note_index(session.group(), index);
         }
-        self.takes_callers.fetch_or(now.takes_callers, Relaxed);
-        Ok(now)
+        self.takes_callers.fetch_or(status.takes_callers, Relaxed);
+        Ok(status)
     }
 
     /// Returns the store's status from the last poll, or `None` if the store has no leader.
@@ -202,8 +205,8 @@ impl Store {
     /// This is the check behind `etcdctl endpoint health`, which scripts use to decide whether they may stop another
     /// node.
     pub(super) fn require_health(&self) -> Result<()> {
-        let trouble = self.members.as_ref().and_then(|it| it.any_health_problem());
-        trouble.map_or(Ok(()), |why| {
+        let problem = self.members.as_ref().and_then(|it| it.any_health_problem());
+        problem.map_or(Ok(()), |why| {
             let text = format!("not healthy: {why}");
             Err(Failure::new(Code::Unavailable, text))
         })
@@ -285,21 +288,21 @@ impl Store {
 
     /// Polls the store's status forever, and tries to reconnect when a poll fails. Uses the session for renewals, so
     /// that a queue of slow reads is not mistaken for an outage.
-    pub(super) async fn observe(&self) {
-        let mut behind = None;
+    pub(super) async fn poll_status(&self) {
+        let mut rejected_store = None;
         loop {
             let session = self.renewals().within(LEADERLESS_TIMEOUT);
-            let now = match self.all_sessions().renewals.is_provisional() {
+            let status = match self.all_sessions().renewals.is_provisional() {
                 true => Err(ClientError::TimedOut),
                 false => self.read_situation_in(&session).await,
             };
             let had_leader = self
                 .situation
-                .send_replace(now.as_ref().ok().copied())
+                .send_replace(status.as_ref().ok().copied())
                 .is_some();
-            match now {
-                Ok(now) => {
-                    self.note_seen(now.standing.revision);
+            match status {
+                Ok(status) => {
+                    self.note_seen(status.standing.revision);
                     self.outage.send_replace(None);
                     if !had_leader {
                         tracing::info!("the keyspace answers again");
@@ -310,7 +313,7 @@ impl Store {
                         tracing::warn!(%error, "the keyspace does not answer");
                     }
                     if let Err(why) =
-                        Box::pin(self.reconnect(error.conclusion(), &mut behind)).await
+                        Box::pin(self.reconnect(error.conclusion(), &mut rejected_store)).await
                         && self.outage.send_replace(Some(why.clone())).as_ref() != Some(&why)
                     {
                         tracing::warn!(why, "the door has no store to serve");
@@ -330,17 +333,17 @@ impl Store {
     /// restore would then find the name taken.
     ///
     /// A store is rejected if clients have already seen a higher revision than it has. Unless it is the door's current
-    /// store, it is also recorded in `behind`, and stays rejected after its revision has caught up. By then it has
-    /// reused revision numbers that clients know for other changes.
+    /// store, it is also recorded in `rejected_store`, and stays rejected after its revision has caught up. By then it
+    /// has reused revision numbers that clients know for other changes.
     async fn reconnect(
         &self,
         conclusion: Conclusion,
-        behind: &mut Option<Identity>,
+        rejected_store: &mut Option<Identity>,
     ) -> std::result::Result<(), String> {
-        let (all, mut settings) = (self.all_sessions(), self.settings.clone());
-        let (known, seen) = (&all.renewals, self.seen.load(Relaxed));
+        let (sessions, mut settings) = (self.all_sessions(), self.settings.clone());
+        let (current, seen_revision) = (&sessions.renewals, self.seen_revision.load(Relaxed));
         // Also try the cluster's current nodes, because the configured nodes may all have left the cluster.
-        if let Ok(map) = known
+        if let Ok(map) = current
             .client
             .within(POLL_INTERVAL)
             .driver()
@@ -360,22 +363,24 @@ impl Store {
         )
         .await;
         let found = flatten_timeout(found)?;
-        if found.cluster != known.cluster && settings.cluster.is_none() {
+        if found.cluster != current.cluster && settings.cluster.is_none() {
             return Err(
                 "another cluster has taken the addresses; restart the door if it is to serve that"
                     .to_owned(),
             );
         }
-        if found.first.standing.revision < seen || *behind == Some(found.identity()) {
-            *behind = Some(found.identity()).filter(|it| *it != known.identity());
+        if found.initial_status.standing.revision < seen_revision
+            || *rejected_store == Some(found.identity())
+        {
+            *rejected_store = Some(found.identity()).filter(|it| *it != current.identity());
             return Err(format!(
-                "its revision is below {seen}, so watchers would miss changes; delete it, and restore with `--above` \
+                "its revision is below {seen_revision}, so watchers would miss changes; delete it, and restore with `--above` \
                  that number, or restart all clients and then the door"
             ));
         }
-        if found.identity() != known.identity()
+        if found.identity() != current.identity()
             || conclusion == Conclusion::Refused
-            || known.is_provisional()
+            || current.is_provisional()
         {
             let found = flatten_timeout(
                 timeout(
@@ -386,7 +391,7 @@ impl Store {
             )?;
             tracing::info!("the door has found its keyspace anew; all streams begin again");
             self.takes_callers
-                .store(found.renewals.first.takes_callers, Relaxed);
+                .store(found.renewals.initial_status.takes_callers, Relaxed);
             self.has_version_4.store(false, Relaxed);
             self.sessions.send_replace(Arc::new(found));
         }

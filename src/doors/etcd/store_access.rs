@@ -65,13 +65,13 @@ impl ReadSource<'_> {
     /// `Replica`.
     pub(super) async fn ask<Q: Query<Kv>>(self, query: &Q) -> Result<QueryAnswer<Q>> {
         Ok(QueryAnswer(
-            self.reply(query, QueryLevel::Linearizable).await?,
+            self.raw_response(query, QueryLevel::Linearizable).await?,
             PhantomData,
         ))
     }
 
     /// Runs a query, and returns the encoded response. `Replica` ignores `level`.
-    async fn reply<Q: Query<Kv>>(self, query: &Q, level: QueryLevel) -> Result<Bytes> {
+    async fn raw_response<Q: Query<Kv>>(self, query: &Q, level: QueryLevel) -> Result<Bytes> {
         let answer = match self {
             Self::Session(session) => session.ask(query, level).await,
             Self::Replica(replica) => Box::pin(replica.read(query, QueryLevel::Causal)).await,
@@ -113,19 +113,19 @@ impl<'a> StoreAccess<'a> {
         As<'a, Q>: Query<Kv>,
     {
         let reply = match self.store.takes_callers() {
-            true => source.reply(&As(self.caller, query), level).await?,
-            false => source.reply(&query, level).await?,
+            true => source.raw_response(&As(self.caller, query), level).await?,
+            false => source.raw_response(&query, level).await?,
         };
         Ok(QueryAnswer(reply, PhantomData))
     }
 
-    /// Fails unless the caller currently has the right `what`. Returns the caller's user name, or `None` if users are
+    /// Fails unless the caller currently has the right `right`. Returns the caller's user name, or `None` if users are
     /// not enabled or the caller is `Caller::Owner`.
-    pub(super) async fn authorize(self, what: Authorize<'_>) -> Result<Option<Credential>> {
+    pub(super) async fn authorize(self, right: Authorize<'_>) -> Result<Option<Credential>> {
         if !self.store.takes_callers() {
             return Ok(None);
         }
-        let (sessions, query) = (self.store.sessions(), As(self.caller, what));
+        let (sessions, query) = (self.store.sessions(), As(self.caller, right));
         let name = sessions
             .reads
             .ask(&query, QueryLevel::Linearizable)

@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 thread_local! {
     /// The index of the current thread, which selects the cluster clients that it uses. Threads that are not part of
     /// `Threads` keep the default 0, and so use the clients of the first thread.
-    static NUMBER: Cell<usize> = const { Cell::new(0) };
+    static THREAD_INDEX: Cell<usize> = const { Cell::new(0) };
 }
 
 /// A metric that counts calls, labelled by thread index.
@@ -34,16 +34,16 @@ pub(super) fn default_count() -> usize {
 }
 
 /// Returns the index of the current thread among the [`Threads`].
-pub(super) fn own_number() -> usize {
-    NUMBER.get()
+pub(super) fn current_index() -> usize {
+    THREAD_INDEX.get()
 }
 
 pub(super) struct Threads {
     /// The threads that serve connections.
-    all: Vec<Thread>,
+    serving: Vec<Thread>,
     /// The thread for watches. One change may have to be sent to thousands of watchers, which must not delay requests
     /// or lease renewals.
-    watching: Handle,
+    watch_runtime: Handle,
     calls: CallsByThread,
 }
 
@@ -62,42 +62,45 @@ impl Threads {
         first: Handle,
         count: usize,
     ) -> io::Result<(Self, Vec<oneshot::Sender<()>>)> {
-        let (mut handles, mut running) = (vec![first], Vec::new());
-        for number in 1..count.min(THREADS_MAX) {
-            let (handle, sender) = new_thread(&format!("calls-{number}"))?;
+        let (mut handles, mut stop_senders) = (vec![first], Vec::new());
+        for index in 1..count.min(THREADS_MAX) {
+            let (handle, sender) = new_thread(&format!("calls-{index}"))?;
             // Tasks start in the order in which they are spawned, so the index is set before any call runs.
-            handle.spawn(async move { NUMBER.set(number) });
+            handle.spawn(async move { THREAD_INDEX.set(index) });
             handles.push(handle);
-            running.push(sender);
+            stop_senders.push(sender);
         }
-        let ((watching, sender), number) = (new_thread("watches")?, handles.len());
-        watching.spawn(async move { NUMBER.set(number) });
-        running.push(sender);
+        let ((watch_runtime, sender), index) = (new_thread("watches")?, handles.len());
+        watch_runtime.spawn(async move { THREAD_INDEX.set(index) });
+        stop_senders.push(sender);
         let calls = CallsByThread::default();
-        let thread = |(number, handle)| Thread {
+        let thread = |(index, handle)| Thread {
             handle,
             connections: Arc::default(),
-            calls: calls.get_or_create(&[("thread", number)]).clone(),
+            calls: calls.get_or_create(&[("thread", index)]).clone(),
         };
-        let all = handles.into_iter().enumerate().map(thread).collect();
+        let serving = handles.into_iter().enumerate().map(thread).collect();
         Ok((
             Self {
-                all,
-                watching,
+                serving,
+                watch_runtime,
                 calls,
             },
-            running,
+            stop_senders,
         ))
     }
 
     /// Returns the runtimes of all threads, in the order of their indexes. The thread for watches comes last.
     pub(super) fn handles(&self) -> impl Iterator<Item = &Handle> {
-        self.all.iter().map(|it| &it.handle).chain([&self.watching])
+        self.serving
+            .iter()
+            .map(|it| &it.handle)
+            .chain([&self.watch_runtime])
     }
 
     /// Returns the runtime of the thread for watches.
-    pub(super) const fn watching(&self) -> &Handle {
-        &self.watching
+    pub(super) const fn watch_runtime(&self) -> &Handle {
+        &self.watch_runtime
     }
 
     /// Moves a connection to the thread with the fewest connections, runs `serve` there, and returns its result.
@@ -108,10 +111,10 @@ impl Threads {
         serve: impl FnOnce(TcpStream) -> F + Send + 'static,
     ) -> Option<()> {
         let thread = self
-            .all
+            .serving
             .iter()
             .min_by_key(|it| Arc::strong_count(&it.connections))?;
-        let (_counted, socket) = (Arc::clone(&thread.connections), socket.into_std().ok()?);
+        let (_count_guard, socket) = (Arc::clone(&thread.connections), socket.into_std().ok()?);
         let served = async move { serve(TcpStream::from_std(socket).ok()?).await };
         thread.handle.spawn(served).await.ok()?
     }
@@ -119,7 +122,7 @@ impl Threads {
     /// Counts a call in the current thread's metric. Must not be called on the thread for watches, which has no
     /// counter.
     pub(super) fn note_call(&self) {
-        self.all[own_number()].calls.inc();
+        self.serving[current_index()].calls.inc();
     }
 
     /// Returns the metric that counts the calls of each thread.

@@ -17,7 +17,7 @@ const REPORT_PAUSE: Duration = Duration::from_secs(4);
 
 /// The margin that is added to a configured token TTL. The store learns of a token's use only with the next report, and
 /// must not expire the token before then.
-const UNREPORTED_SECONDS: u32 = 5;
+const TTL_MARGIN_SECONDS: u32 = 5;
 
 /// Returns the hash by which the store knows a token: the first bytes of its SHA-256 digest.
 pub(super) fn hash(token: &[u8]) -> TokenHash {
@@ -38,8 +38,8 @@ pub(super) async fn keep_alive(store: &Store, tokens: Vec<TokenHash>) -> Result<
     let sessions = store.sessions();
     if let Some(seconds) = store.settings.token_ttl_seconds {
         if store.has_version_4().await? {
-            let keep = KeepTokensFor(seconds.saturating_add(UNREPORTED_SECONDS), tokens);
-            return Ok(sessions.writes.call(&keep).await?);
+            let command = KeepTokensFor(seconds.saturating_add(TTL_MARGIN_SECONDS), tokens);
+            return Ok(sessions.writes.call(&command).await?);
         }
         static WARNED: Once = Once::new();
         WARNED.call_once(|| {

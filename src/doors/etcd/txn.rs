@@ -45,13 +45,13 @@ pub(super) async fn put(
             header: access.store.header(revision?),
             prev_kv: None,
         }),
-        BatchOutcome::Alone(Duration::ZERO) => {
+        BatchOutcome::SendAlone(Duration::ZERO) => {
             Box::pin(put_alone(access, &request, reservation)).await
         }
-        BatchOutcome::Alone(spent) => {
-            let left = access.store.settings.timeout.checked_sub(spent);
-            let left = left.ok_or(TIMED_OUT)?;
-            let alone = Box::pin(timeout(left, put_alone(access, &request, reservation)));
+        BatchOutcome::SendAlone(spent) => {
+            let time_left = access.store.settings.timeout.checked_sub(spent);
+            let time_left = time_left.ok_or(TIMED_OUT)?;
+            let alone = Box::pin(timeout(time_left, put_alone(access, &request, reservation)));
             alone.await.map_err(|_| TIMED_OUT)?
         }
     }
@@ -146,7 +146,7 @@ async fn run<'a>(
 ) -> Result<ResponseBuilder<'a>> {
     check_request(access.store, operation, bytes)?;
     let mut transaction = Transaction::from(translate(operation)?);
-    list_reads(operation, &mut transaction.reads)?;
+    collect_reads(operation, &mut transaction.reads)?;
     let committed = if upload::is_needed(access.store, &transaction, bytes) {
         Box::pin(upload::commit(access, &transaction)).await?
     } else if transaction
@@ -162,8 +162,8 @@ async fn run<'a>(
     Ok(ResponseBuilder {
         store: access.store,
         reservation,
-        next: Position::after(committed.revision - u64::from(committed.changes > 0)),
-        taken: 0,
+        next_change: Position::after(committed.revision - u64::from(committed.changes > 0)),
+        steps_consumed: 0,
         committed,
     })
 }
@@ -205,7 +205,7 @@ async fn run_read_only(access: StoreAccess<'_>, transaction: Transaction<'_>) ->
 
 /// Adds to `reads` the key ranges that the response may reveal, in either branch of a transaction. The state machine
 /// checks the caller's right to read them.
-fn list_reads<'a>(operation: Operation<'a>, reads: &mut Vec<Keys<'a>>) -> Result<()> {
+fn collect_reads<'a>(operation: Operation<'a>, reads: &mut Vec<Keys<'a>>) -> Result<()> {
     match operation {
         Operation::Range(it) => reads.push(Keys::of_range(&it.key, &it.range_end)),
         Operation::Delete(it) if it.prev_kv => reads.push(Keys::of_range(&it.key, &it.range_end)),
@@ -213,7 +213,7 @@ fn list_reads<'a>(operation: Operation<'a>, reads: &mut Vec<Keys<'a>>) -> Result
         Operation::Delete(_) | Operation::Put(_) => {}
         Operation::Txn(txn) => {
             for op in txn.success.iter().chain(&txn.failure) {
-                list_reads(Operation::of(op)?, reads)?;
+                collect_reads(Operation::of(op)?, reads)?;
             }
         }
     }
@@ -226,7 +226,7 @@ fn translate(operation: Operation<'_>) -> Result<Txn<'_>> {
     Ok(match operation {
         Operation::Range(range) => Step::Read(positive(range.revision).unwrap_or(0)).into(),
         Operation::Delete(delete) => Txn::delete(Keys::of_range(&delete.key, &delete.range_end)),
-        Operation::Put(request) => Step::Put(put_batch::translate(request)).into(),
+        Operation::Put(request) => Step::Put(put_batch::to_kv_put(request)).into(),
         Operation::Txn(txn) => {
             let compares = txn
                 .compare
@@ -292,10 +292,10 @@ struct ResponseBuilder<'a> {
     reservation: &'a mut Reservation,
     committed: Committed,
     /// The number of entries of `committed.steps` that were consumed.
-    taken: usize,
+    steps_consumed: usize,
     /// The position (revision, and number within it) of the first change that the walk has not passed yet. A read just
     /// before this position sees the state at the current point of the transaction.
-    next: Position,
+    next_change: Position,
 }
 
 impl ResponseBuilder<'_> {
@@ -307,7 +307,8 @@ impl ResponseBuilder<'_> {
     /// revision until the transaction's first change, and the new revision from then on.
     fn inner_header(&self) -> Option<ResponseHeader> {
         Some(ResponseHeader {
-            revision: (self.next.revision - u64::from(self.next.change == 0)).cast_signed(),
+            revision: (self.next_change.revision - u64::from(self.next_change.change == 0))
+                .cast_signed(),
             ..ResponseHeader::default()
         })
     }
@@ -315,10 +316,10 @@ impl ResponseBuilder<'_> {
     /// Consumes and returns the result of the next step. For a write, that is the number of changed keys. For a
     /// condition, it is 1 if the condition held, and otherwise 0.
     fn take_step(&mut self) -> u32 {
-        self.taken += 1;
+        self.steps_consumed += 1;
         self.committed
             .steps
-            .get(self.taken - 1)
+            .get(self.steps_consumed - 1)
             .copied()
             .unwrap_or_default()
     }
@@ -329,7 +330,7 @@ impl ResponseBuilder<'_> {
     /// If the read fails but the transaction has made changes, the client must not conclude that nothing was written.
     /// The error then either says that the write was applied, or is a timeout, which leaves the outcome open.
     async fn read(&mut self, request: &RangeRequest) -> Result<messages::RangeResponse> {
-        let position = positive(request.revision).map_or(self.next, Position::after);
+        let position = positive(request.revision).map_or(self.next_change, Position::after);
         let read = Box::pin(range_before(
             self.store,
             request,
@@ -348,7 +349,7 @@ impl ResponseBuilder<'_> {
     }
 
     /// Returns the keys and values of a range as they were before the transaction's next change.
-    async fn previous(&mut self, key: &Bytes, range_end: &Bytes) -> Result<Vec<KeyValue>> {
+    async fn read_previous(&mut self, key: &Bytes, range_end: &Bytes) -> Result<Vec<KeyValue>> {
         let request = RangeRequest {
             key: key.clone(),
             range_end: range_end.clone(),
@@ -359,10 +360,10 @@ impl ResponseBuilder<'_> {
 
     async fn put(&mut self, request: &PutRequest) -> Result<PutResponse> {
         let prev_kv = match request.prev_kv {
-            true => self.previous(&request.key, &Bytes::new()).await?.pop(),
+            true => self.read_previous(&request.key, &Bytes::new()).await?.pop(),
             false => None,
         };
-        self.next.change += self.take_step();
+        self.next_change.change += self.take_step();
         let header = self.inner_header();
         Ok(PutResponse { header, prev_kv })
     }
@@ -370,10 +371,10 @@ impl ResponseBuilder<'_> {
     async fn delete(&mut self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse> {
         let deleted = self.take_step();
         let prev_kvs = match request.prev_kv && deleted > 0 {
-            true => self.previous(&request.key, &request.range_end).await?,
+            true => self.read_previous(&request.key, &request.range_end).await?,
             false => Vec::new(),
         };
-        self.next.change += deleted;
+        self.next_change.change += deleted;
         Ok(DeleteRangeResponse {
             header: self.inner_header(),
             deleted: deleted.into(),

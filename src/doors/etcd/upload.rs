@@ -41,7 +41,7 @@ pub(super) async fn commit(
     // machine's memory with pieces.
     access.authorize(Authorize::Any).await?;
     let sessions = access.store.sessions();
-    let (_turn, session) = (sessions.upload_lock.lock().await, &sessions.writes);
+    let (_upload_guard, session) = (sessions.upload_lock.lock().await, &sessions.writes);
     if !access.store.takes_callers() {
         let bytes = encoded(&transaction.txn);
         if bytes.len() > 2 * PIECE_BYTES_MAX {
@@ -55,9 +55,9 @@ pub(super) async fn commit(
     for piece in encoded(transaction).chunks(PIECE_BYTES_MAX) {
         ticket = session.call(&Upload(ticket, piece)).await??;
     }
-    let is_range =
+    let deletes_range =
         |it: &Step<'_>| matches!(it, Step::Delete(keys) if !matches!(keys, Keys::One(_)));
-    let uploaded = Uploaded(ticket, transaction.txn.steps.iter().any(is_range));
+    let uploaded = Uploaded(ticket, transaction.txn.steps.iter().any(deletes_range));
     let mut committed = session.call(&As(access.caller, uploaded)).await??;
     if committed.steps.len() == DIRECT_STEPS_MAX {
         // The output may have been cut off at `DIRECT_STEPS_MAX` results, so read the rest. Report a failure as a

@@ -18,7 +18,7 @@ impl UsedTokens {
     /// waiting to be reported.
     pub(super) fn note(&self, caller: Caller<'_>) {
         if let Caller::Token(token) = caller {
-            let mut all = self.all();
+            let mut all = self.locked();
             if all.len() < USED_MAX {
                 all.insert(token);
             }
@@ -27,10 +27,10 @@ impl UsedTokens {
 
     /// Removes and returns the tokens that were noted since the last call.
     pub(super) fn take(&self) -> Vec<TokenHash> {
-        Vec::from_iter(std::mem::take(&mut *self.all()))
+        Vec::from_iter(std::mem::take(&mut *self.locked()))
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeSet<TokenHash>> {
+    fn locked(&self) -> MutexGuard<'_, BTreeSet<TokenHash>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

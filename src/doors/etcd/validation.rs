@@ -34,10 +34,10 @@ impl<'a> Operation<'a> {
     /// Validates the request. In a transaction, `operations_max` limits the length of each of the three lists: the
     /// comparisons, the success branch and the failure branch.
     pub(super) fn check(self, operations_max: usize) -> Result<()> {
-        self.check_within(operations_max)?;
+        self.check_fields(operations_max)?;
         if let Self::Txn(txn) = self {
-            writes_of(&txn.success)?;
-            writes_of(&txn.failure)?;
+            check_writes(&txn.success)?;
+            check_writes(&txn.failure)?;
         }
         Ok(())
     }
@@ -46,13 +46,13 @@ impl<'a> Operation<'a> {
     /// transaction is `operations_max` minus the length of its parent's longest list.
     ///
     /// etcd defines three sort orders and five sort targets, both numbered from 0.
-    fn check_within(self, operations_max: usize) -> Result<()> {
+    fn check_fields(self, operations_max: usize) -> Result<()> {
         match self {
             Self::Range(range) => {
                 fail_if(range.key.is_empty(), EMPTY_KEY)?;
-                let is_known =
+                let is_valid_sort =
                     (0..3).contains(&range.sort_order) && (0..5).contains(&range.sort_target);
-                fail_if(!is_known, INVALID_SORT)
+                fail_if(!is_valid_sort, INVALID_SORT)
             }
             Self::Put(put) => {
                 fail_if(put.key.is_empty(), EMPTY_KEY)?;
@@ -66,12 +66,12 @@ impl<'a> Operation<'a> {
                     .len()
                     .max(txn.success.len())
                     .max(txn.failure.len());
-                let left = operations_max
+                let nested_max = operations_max
                     .checked_sub(count)
                     .ok_or(TOO_MANY_OPERATIONS)?;
                 fail_if(txn.compare.iter().any(|it| it.key.is_empty()), EMPTY_KEY)?;
                 let mut all = txn.success.iter().chain(&txn.failure);
-                all.try_for_each(|op| Self::of(op)?.check_within(left))
+                all.try_for_each(|op| Self::of(op)?.check_fields(nested_max))
             }
         }
     }
@@ -107,7 +107,7 @@ impl<'a> Writes<'a> {
 ///
 /// * The key is deleted by a range that has no upper bound (`range_end` is `[0]`).
 /// * The key is put in one nested transaction, and deleted in a later nested transaction.
-fn writes_of(branch: &[RequestOp]) -> Result<Writes<'_>> {
+fn check_writes(branch: &[RequestOp]) -> Result<Writes<'_>> {
     let mut writes = Writes::default();
     let deletions = branch
         .iter()
@@ -123,7 +123,7 @@ fn writes_of(branch: &[RequestOp]) -> Result<Writes<'_>> {
     }
     for op in branch {
         if let Operation::Txn(txn) = Operation::of(op)? {
-            let (then, otherwise) = (writes_of(&txn.success)?, writes_of(&txn.failure)?);
+            let (then, otherwise) = (check_writes(&txn.success)?, check_writes(&txn.failure)?);
             then.puts
                 .union(&otherwise.puts)
                 .try_for_each(|key| writes.put(key))?;

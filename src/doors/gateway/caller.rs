@@ -25,7 +25,7 @@ impl Caller {
     /// Completes when the client may no longer read the keyspace.
     pub(super) async fn revoked(&self, keyspace: &str) {
         match &self.0 {
-            Some(principal) => principal.falls_below(Role::Read, keyspace).await,
+            Some(principal) => principal.await_role_below(Role::Read, keyspace).await,
             None => pending().await,
         }
     }

@@ -30,7 +30,7 @@ const COPIES: usize = 3;
 pub(super) struct Capacity {
     budget: Budget,
     /// Limits the number of client connections.
-    pub(super) slots: Arc<ConnectionSlots>,
+    pub(super) connection_slots: Arc<ConnectionSlots>,
     /// The thread that converts large requests, responses and events between JSON and the state machine's encoding.
     pub(super) worker: BodyWorker,
     /// Finds out which nodes are full, to explain a refusal for lack of space.
@@ -41,11 +41,11 @@ pub(super) struct Capacity {
     ///
     /// The command `Take` of the built-in queue uses these permits too, because its large items are fetched with
     /// queries. By POST, each `Take` needs a permit. By WebSocket, it needs one only if it has such items.
-    pub(super) posted_queries: Semaphore,
+    pub(super) post_permits: Semaphore,
     /// The permits for WebSocket queries. A WebSocket needs one for a query if it already has a query in flight.
-    pub(super) socket_queries: Arc<Semaphore>,
+    pub(super) socket_query_permits: Arc<Semaphore>,
     /// Limits the number of WebSockets. Each open WebSocket holds one permit.
-    sockets: Arc<Semaphore>,
+    socket_slots: Arc<Semaphore>,
     sockets_max: usize,
     /// The number of event bytes that each WebSocket may leave unread.
     pub(super) unread_bytes_max: Arc<AtomicUsize>,
@@ -54,17 +54,17 @@ pub(super) struct Capacity {
 impl Capacity {
     /// Divides `budget` as the header describes. `endpoints` has the addresses of nodes, separated by commas.
     pub(super) fn new(budget: Budget, endpoints: &str) -> io::Result<Self> {
-        let queries = budget.bytes() / 16 / OUTPUT_BYTES_MAX;
+        let query_permits = budget.bytes() / 16 / OUTPUT_BYTES_MAX;
         let sockets_max = SOCKETS_MAX.min(budget.bytes() / 2 / OUTPUT_BYTES_MAX);
         Ok(Self {
             budget,
-            slots: ConnectionSlots::new(budget.connections_max(CONNECTIONS_MAX, 1)),
+            connection_slots: ConnectionSlots::new(budget.connections_max(CONNECTIONS_MAX, 1)),
             worker: BodyWorker::start()?,
             full_nodes: FullNodes::new(endpoints),
             pool: MemoryPool::new(budget.bytes() / 8 * 3),
-            posted_queries: Semaphore::new(queries),
-            socket_queries: Arc::new(Semaphore::new(queries)),
-            sockets: Arc::new(Semaphore::new(sockets_max)),
+            post_permits: Semaphore::new(query_permits),
+            socket_query_permits: Arc::new(Semaphore::new(query_permits)),
+            socket_slots: Arc::new(Semaphore::new(sockets_max)),
             sockets_max,
             unread_bytes_max: Arc::new(AtomicUsize::new(usize::MAX)),
         })
@@ -72,40 +72,40 @@ impl Capacity {
 
     /// Returns an empty memory reservation for a request or a response.
     pub(super) fn reserve(&self) -> Reservation {
-        self.pool.reserve_copies(COPIES)
+        self.pool.reserve_with_copies(COPIES)
     }
 
     pub(super) async fn acquire_post_permit(
         &self,
         wait_max: Duration,
     ) -> Result<SemaphorePermit<'_>, Failure> {
-        let permit = timeout(wait_max, self.posted_queries.acquire()).await;
+        let permit = timeout(wait_max, self.post_permits.acquire()).await;
         let permit = permit.ok().and_then(Result::ok);
         permit.ok_or_else(|| Cause::Unavailable.because("too many queries are under way"))
     }
 
     pub(super) fn acquire_socket_slot(&self) -> Result<OwnedSemaphorePermit, Failure> {
-        let slot = Arc::clone(&self.sockets).try_acquire_owned();
-        self.divide_events();
+        let slot = Arc::clone(&self.socket_slots).try_acquire_owned();
+        self.divide_event_memory();
         slot.map_err(|_| {
             Cause::Unavailable.because(format!("the gateway has {} WebSockets", self.sockets_max))
         })
     }
 
     /// Recomputes `unread_bytes_max`, by dividing the memory for unread events among the open WebSockets.
-    pub(super) fn divide_events(&self) {
-        let each = self.budget.bytes() / 8 / self.socket_count().max(1);
+    pub(super) fn divide_event_memory(&self) {
+        let per_socket = self.budget.bytes() / 8 / self.socket_count().max(1);
         self.unread_bytes_max
-            .store(each.max(UNREAD_BYTES_MIN), Relaxed);
+            .store(per_socket.max(UNREAD_BYTES_MIN), Relaxed);
     }
 
     fn socket_count(&self) -> usize {
-        self.sockets_max - self.sockets.available_permits()
+        self.sockets_max - self.socket_slots.available_permits()
     }
 
     /// Returns the name, the description and the value of each capacity metric.
-    pub(super) fn counts(&self) -> Vec<(&'static str, &'static str, usize)> {
-        let own = [
+    pub(super) fn gauges(&self) -> Vec<(&'static str, &'static str, usize)> {
+        let own_gauges = [
             ("websockets", "Open WebSockets", self.socket_count()),
             (
                 "websockets_limit",
@@ -123,6 +123,6 @@ impl Capacity {
                 self.budget.bytes(),
             ),
         ];
-        [&own[..], &self.slots.counts()].concat()
+        [&own_gauges[..], &self.connection_slots.metrics()].concat()
     }
 }

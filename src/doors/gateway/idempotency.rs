@@ -22,14 +22,14 @@ pub(super) const HEADER: &str = "Idempotency-Key";
 
 /// The hash of an idempotency key, and a fingerprint of the request that carried the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Key {
+pub(super) struct KeyHashes {
     /// The hash of the idempotency key, which identifies the key's session.
     name: u128,
     /// The hash of the command's name and the request's body.
     fingerprint: u64,
 }
 
-impl Key {
+impl KeyHashes {
     /// Reads the header `Idempotency-Key`, and computes both hashes. Returns `None` if the header is absent.
     ///
     /// The fingerprint covers the JSON body as it was sent, and not the encoded command, because two gateways may
@@ -43,7 +43,7 @@ impl Key {
         let mut values = headers.get_all(HEADER).iter();
         let key = match (values.next(), values.next()) {
             (None, _) => return Ok(None),
-            (Some(value), None) => text_of(value.as_bytes()),
+            (Some(value), None) => parse_key(value.as_bytes()),
             (Some(_), Some(_)) => Err(Mistake::new("it is given twice")),
         };
         Ok(Some(Self {
@@ -76,7 +76,7 @@ impl KeyedPosts {
     pub(super) async fn call(
         &self,
         shared: &Session<AnyMachine>,
-        key: Key,
+        key: KeyHashes,
         (operation, bytes): (&Operation, Vec<u8>),
         until: Until,
     ) -> Result<Fate<Delivered<Reply>>, Failure> {
@@ -93,14 +93,14 @@ impl KeyedPosts {
         }
         let _permit = self.acquire_permit()?;
         let key = IdempotencyKey::new(key.name, key.fingerprint, self.lifetime);
-        let fate = shared.call_encoded_once(key, operation.id(), bytes).await;
+        let call_result = shared.call_encoded_once(key, operation.id(), bytes).await;
         if let Fate::NotSent(ClientError::Refused(why)) | Fate::Refused(ClientError::Refused(why)) =
-            &fate
+            &call_result
             && let Some(failure) = translate_refusal(*why)
         {
             return Err(failure);
         }
-        Ok(fate)
+        Ok(call_result)
     }
 
     fn acquire_permit(&self) -> Result<SemaphorePermit<'_>, Failure> {
@@ -140,9 +140,9 @@ fn translate_refusal(refusal: Refusal) -> Option<Failure> {
 }
 
 /// Parses the header's value. The key may be unquoted, or a quoted string as defined by RFC 8941.
-fn text_of(value: &[u8]) -> Result<Vec<u8>, Mistake> {
+fn parse_key(value: &[u8]) -> Result<Vec<u8>, Mistake> {
     let text = match value.strip_prefix(b"\"") {
-        Some(rest) => unquoted(rest).ok_or_else(|| {
+        Some(rest) => unquote(rest).ok_or_else(|| {
             Mistake::new(r#"a quoted key ends with its quote, and has no escapes but \" and \\"#)
         })?,
         None => value.to_vec(),
@@ -156,7 +156,7 @@ fn text_of(value: &[u8]) -> Result<Vec<u8>, Mistake> {
 }
 
 /// Unescapes a quoted string. `rest` is the text after the opening quote. Returns `None` if it is malformed.
-fn unquoted(rest: &[u8]) -> Option<Vec<u8>> {
+fn unquote(rest: &[u8]) -> Option<Vec<u8>> {
     let (mut bytes, mut text) = (rest.iter().copied(), Vec::new());
     loop {
         match bytes.next()? {
@@ -173,23 +173,23 @@ mod tests {
 
     #[test]
     fn a_key_is_bare_or_quoted() {
-        assert_eq!(text_of(br#""a \"b\\""#).unwrap(), br#"a "b\"#);
-        assert_eq!(text_of(br#"a "b\"#).unwrap(), br#"a "b\"#);
+        assert_eq!(parse_key(br#""a \"b\\""#).unwrap(), br#"a "b\"#);
+        assert_eq!(parse_key(br#"a "b\"#).unwrap(), br#"a "b\"#);
         for bad in ["", "\"\"", "\"a", "\"a\"b", r#""\a""#, "a\tb", "\u{e9}"] {
-            assert!(text_of(bad.as_bytes()).is_err(), "{bad}");
+            assert!(parse_key(bad.as_bytes()).is_err(), "{bad}");
         }
     }
 
     #[test]
-    fn only_so_many_posts_with_keys_are_under_way() {
+    fn posts_with_keys_beyond_the_limit_are_refused() {
         let posts = KeyedPosts::new(Duration::ZERO);
-        let mut slots =
+        let mut permits_held =
             Vec::from_iter((0..KEYED_POSTS_MAX).map(|_| posts.acquire_permit().unwrap()));
         assert_eq!(
             posts.acquire_permit().unwrap_err().cause,
             Cause::Unavailable
         );
-        slots.pop();
+        permits_held.pop();
         assert!(posts.acquire_permit().is_ok());
     }
 }

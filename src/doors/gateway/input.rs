@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_many_objects_are_refused_and_brackets_in_strings_are_none() {
+    fn too_many_objects_are_refused_but_brackets_in_strings_do_not_count() {
         let objects = format!("[{}0]", "{},".repeat(CONTAINERS_MAX));
         assert_eq!(
             parse(objects.as_bytes()).map_err(|it| it.cause),

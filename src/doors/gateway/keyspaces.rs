@@ -17,7 +17,7 @@ pub(super) struct Keyspaces {
     catalog: Catalog,
     refuses_wrong_groups: bool,
     /// The cached keyspaces, by name.
-    known: Mutex<BTreeMap<String, Arc<ServedKeyspace>>>,
+    cached: Mutex<BTreeMap<String, Arc<ServedKeyspace>>>,
     /// The descriptions that were already built, by the names of their state machine. They are cached because building
     /// one takes longer than serving a request.
     descriptions: Mutex<BTreeMap<MachineNames, Arc<Description>>>,
@@ -34,8 +34,8 @@ pub(super) struct ServedKeyspace {
     refuses_wrong_groups: bool,
 }
 
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Keyspaces {
@@ -44,7 +44,7 @@ impl Keyspaces {
             client,
             catalog: settings.catalog.clone(),
             refuses_wrong_groups: settings.refuses_wrong_groups,
-            known: Mutex::default(),
+            cached: Mutex::default(),
             descriptions: Mutex::default(),
         }
     }
@@ -54,39 +54,39 @@ impl Keyspaces {
     /// The cached keyspace may have been deleted, and its name reused, even for another state machine. So if `work`
     /// fails with `NotFound` or `BadInput`, the name is looked up again. If it belongs to a different keyspace, `work`
     /// runs a second time.
-    pub(super) async fn with<T, F: Future<Output = Result<T, Failure>>>(
+    pub(super) async fn with_keyspace<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         name: &str,
         work: impl Fn(Arc<ServedKeyspace>) -> F,
     ) -> Result<T, Failure> {
-        let known = lock(&self.known).get(name).cloned();
-        let Some(known) = known else {
+        let cached = lock(&self.cached).get(name).cloned();
+        let Some(cached) = cached else {
             return work(Box::pin(self.find(name)).await?).await;
         };
-        let failure = match work(Arc::clone(&known)).await {
+        let failure = match work(Arc::clone(&cached)).await {
             Err(failure) if matches!(failure.cause, Cause::NotFound | Cause::BadInput) => failure,
             outcome => return outcome,
         };
         match Box::pin(self.find(name)).await {
-            Ok(found) if !found.is_same_keyspace(&known) => Box::pin(work(found)).await,
-            Err(gone) if gone.cause == Cause::NotFound => Err(gone),
+            Ok(found) if !found.is_same_keyspace(&cached) => Box::pin(work(found)).await,
+            Err(not_found) if not_found.cause == Cause::NotFound => Err(not_found),
             Ok(_) | Err(_) => Err(failure),
         }
     }
 
     /// Looks up a keyspace in the cluster, and updates the cache.
     pub(super) async fn find(&self, name: &str) -> Result<Arc<ServedKeyspace>, Failure> {
-        let found = self.ask(name).await;
+        let found = self.fetch(name).await;
         match &found {
-            Ok(found) => _ = lock(&self.known).insert(name.to_owned(), Arc::clone(found)),
-            Err(failure) if failure.cause == Cause::NotFound => _ = lock(&self.known).remove(name),
+            Ok(found) => _ = lock(&self.cached).insert(name.to_owned(), Arc::clone(found)),
+            Err(failure) if failure.cause == Cause::NotFound => _ = lock(&self.cached).remove(name),
             Err(_) => {}
         }
         found
     }
 
     /// Asks the cluster for a keyspace, and finds the description of its state machine.
-    async fn ask(&self, name: &str) -> Result<Arc<ServedKeyspace>, Failure> {
+    async fn fetch(&self, name: &str) -> Result<Arc<ServedKeyspace>, Failure> {
         let found = match self.client.any_keyspace(name).await {
             // The refusal comes from a deleted keyspace of this name, which the client still had in its cached map of
             // the cluster. The client refreshes that map after such a refusal, so try again.
@@ -95,13 +95,13 @@ impl Keyspaces {
         };
         let (keyspace, names) = found?;
         let machine = names.registered.clone();
-        let known = lock(&self.descriptions).get(&names).cloned();
+        let cached = lock(&self.descriptions).get(&names).cloned();
         let find = || {
             self.catalog
                 .find(&machine, names.own.as_deref())
                 .map(Arc::new)
         };
-        let description = known.map_or_else(find, Ok);
+        let description = cached.map_or_else(find, Ok);
         let description = description.map_err(|reason| Cause::NotFound.because(reason))?;
         lock(&self.descriptions).insert(names, Arc::clone(&description));
         let is_spread = keyspace.sessions().count() > 1;
@@ -120,11 +120,11 @@ impl ServedKeyspace {
     /// URL parameter `key` or `group` takes precedence over `routing_key`, the key in the operation's input.
     pub(super) fn session(
         &self,
-        request: &Parameters,
+        parameters: &Parameters,
         routing_key: Option<&[u8]>,
     ) -> Result<Session<AnyMachine>, Mistake> {
         let groups = || self.groups().join(", ");
-        match (request.key.as_deref(), &request.group) {
+        match (parameters.key.as_deref(), &parameters.group) {
             (None, None) if self.is_spread && routing_key.is_none() => {
                 let reason = format!(
                     "the keyspace is spread, so the URL needs ?key=, or ?group= with one of {}",
@@ -153,15 +153,15 @@ impl ServedKeyspace {
         session: &Session<AnyMachine>,
         routing_key: Option<&[u8]>,
     ) -> Result<Option<String>, Mistake> {
-        let (chosen, right) = (
+        let (chosen, owner) = (
             session.group(),
             routing_key.map(|it| self.keyspace.of(it).group()),
         );
-        let Some(right) = right.filter(|it| *it != chosen) else {
+        let Some(owner) = owner.filter(|it| *it != chosen) else {
             return Ok(None);
         };
         let text = format!(
-            "the URL has chosen group {chosen}, but other clients have this key in group {right}"
+            "the URL has chosen group {chosen}, but other clients have this key in group {owner}"
         );
         match self.refuses_wrong_groups {
             true => Err(Mistake::new(text).in_field("key")),

@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 /// The pause between two attempts to reserve memory.
-const RETRY: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct MeteredConnection {
     connection: TokioIo<Upgraded>,
@@ -28,7 +28,7 @@ pub(super) struct MeteredConnection {
     /// The number of bytes read since the last complete message.
     read_bytes: usize,
     /// The timer for the next attempt to reserve memory, while reading is paused.
-    waiting: Option<Pin<Box<Sleep>>>,
+    retry_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl MeteredConnection {
@@ -38,7 +38,7 @@ impl MeteredConnection {
             reservation,
             largest_bytes: 0,
             read_bytes: 0,
-            waiting: None,
+            retry_timer: None,
         }
     }
 
@@ -47,13 +47,13 @@ impl MeteredConnection {
     pub(super) fn on_message(&mut self, bytes: usize) {
         self.largest_bytes = self.largest_bytes.max(bytes);
         self.read_bytes = 0;
-        self.reservation.force(self.largest_bytes);
+        self.reservation.force_resize(self.largest_bytes);
     }
 
     /// Returns whether reading is paused for lack of memory. In that case, silence on the connection is not the
     /// client's fault.
     pub(super) const fn is_waiting(&self) -> bool {
-        self.waiting.is_some()
+        self.retry_timer.is_some()
     }
 }
 
@@ -69,14 +69,14 @@ impl AsyncRead for MeteredConnection {
             && self.reservation.resize(BODY_BYTES_MAX).is_err()
         {
             ready!(
-                self.waiting
-                    .get_or_insert_with(|| Box::pin(sleep(RETRY)))
+                self.retry_timer
+                    .get_or_insert_with(|| Box::pin(sleep(RETRY_PAUSE)))
                     .as_mut()
                     .poll(context)
             );
-            self.waiting = None;
+            self.retry_timer = None;
         }
-        self.waiting = None;
+        self.retry_timer = None;
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.connection).poll_read(context, buffer))?;
         self.read_bytes += buffer.filled().len() - before;

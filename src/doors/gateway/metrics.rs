@@ -18,22 +18,22 @@ pub(super) struct Metrics {
 
 impl Metrics {
     /// Counts a request. Its label is its error code if it failed, and otherwise its status.
-    pub(super) fn note(&self, outcome: &Outcome) {
+    pub(super) fn count_request(&self, outcome: &Outcome) {
         let label = outcome
             .as_ref()
-            .map_or_else(|it| it.cause.facts().1, |it| status_of(it.kind));
+            .map_or_else(|it| it.cause.details().1, |it| status_of(it.kind));
         self.requests.get_or_create(&[("outcome", label)]).inc();
     }
 
-    /// Renders all metrics. `counts` has the name, the help text and the value of each gauge.
-    pub(super) fn text(&self, counts: Vec<(&str, &str, usize)>, is_connected: bool) -> String {
+    /// Renders all metrics. `gauges` has the name, the help text and the value of each gauge.
+    pub(super) fn text(&self, gauges: Vec<(&str, &str, usize)>, is_connected: bool) -> String {
         let mut registry = Registry::with_prefix("margay_gateway");
         registry.register(
             "requests",
             "Commands and queries, by their status or the code of their error",
             self.requests.clone(),
         );
-        for (name, help, count) in counts.into_iter().chain([(
+        for (name, help, count) in gauges.into_iter().chain([(
             "connected",
             "Whether a node is reached",
             is_connected.into(),

@@ -14,7 +14,7 @@ const LOOKUPS_AT_ONCE: usize = 64;
 
 /// The end of a sentence about a command that acquires something, such as a lock, until its session ends. The user of
 /// this text puts the command in front, as the subject.
-pub(super) const HOLDS: &str = "holds something until its session ends, and all POSTs to a gateway share one session: \
+pub(super) const HOLDS_NOTE: &str = "holds something until its session ends, and all POSTs to a gateway share one session: \
                                 send it through the WebSocket /v1/KEYSPACE/session";
 
 const SESSION_NOTE: &str = "A WebSocket that is one session. Send {id, command or query, input, level, token}. The \
@@ -25,9 +25,9 @@ const SESSION_NOTE: &str = "A WebSocket that is one session. Send {id, command o
 pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
     let (mut paths, mut schemas) = (Map::new(), Map::new());
     let mut unavailable = Vec::new();
-    for some in all.chunks(LOOKUPS_AT_ONCE) {
-        let all = join_all(some.iter().map(|it| keyspaces.find(it))).await;
-        for (keyspace, served) in some.iter().zip(all) {
+    for chunk in all.chunks(LOOKUPS_AT_ONCE) {
+        let all = join_all(chunk.iter().map(|it| keyspaces.find(it))).await;
+        for (keyspace, served) in chunk.iter().zip(all) {
             let served = match served {
                 Err(it) if matches!(it.cause, Cause::NotFound | Cause::Forbidden) => continue,
                 Err(_) => {
@@ -45,19 +45,25 @@ pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
                     format!("{}.{name}", served.machine),
                     relink_schema(schema, &served),
                 );
-                name_variants(&name, &mut schema, &mut schemas);
+                extract_variants(&name, &mut schema, &mut schemas);
                 schemas.insert(name, schema);
             }
         }
     }
     let connected = json!({"type": "object", "properties": {"status": {"const": "connected"}}});
-    let mut health = refusals(|cause| matches!(cause, Cause::Forbidden | Cause::Unavailable));
+    let mut health =
+        failure_responses(|cause| matches!(cause, Cause::Forbidden | Cause::Unavailable));
     health["200"] = response("The gateway is connected to a node.", &connected);
     paths.insert(
         "/health".to_owned(),
         json!({"get": {"operationId": "health", "responses": health}}),
     );
-    let responses = Cause::ALL.map(|it| (it.facts().1, response(it.facts().2, &failure(it))));
+    let responses = Cause::ALL.map(|it| {
+        (
+            it.details().1,
+            response(it.details().2, &failure_schema(it)),
+        )
+    });
     json!({
         "openapi": "3.1.0",
         "info": {"title": "Margay gateway", "version": "1"},
@@ -71,16 +77,16 @@ pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
 fn paths_of(keyspace: &str, served: &ServedKeyspace) -> Vec<(String, Value)> {
     let operations = served.description.operations().iter();
     let calls = operations.map(|operation| {
-        let kinds = match operation.kind() == Kind::Command {
+        let segment = match operation.kind() == Kind::Command {
             true => "commands",
             false => "queries",
         };
-        let path = format!("/v1/{keyspace}/{kinds}/{}", operation.name());
+        let path = format!("/v1/{keyspace}/{segment}/{}", operation.name());
         (path, json!({"post": call(keyspace, served, operation)}))
     });
     let session = (
         format!("/v1/{keyspace}/session"),
-        json!({"get": session(keyspace, served)}),
+        json!({"get": socket_spec(keyspace, served)}),
     );
     calls.chain([session]).collect()
 }
@@ -106,12 +112,12 @@ fn call(keyspace: &str, served: &ServedKeyspace, operation: &Operation) -> Value
             .push(json!({"name": "token", "in": "query", "description": about, "schema": schema}));
     }
     let takes_key = is_command && !operation.holds_for_session();
-    parameters.extend(takes_key.then(idempotency_key));
-    let mut responses = refusals(|it| match it == Cause::KeyReused {
+    parameters.extend(takes_key.then(idempotency_header));
+    let mut responses = failure_responses(|it| match it == Cause::KeyReused {
         true => takes_key,
         false => is_command || it.status() == "refused",
     });
-    let done = json!({
+    let success = json!({
         "type": "object",
         "required": ["status", "output"],
         "properties": {
@@ -123,7 +129,7 @@ fn call(keyspace: &str, served: &ServedKeyspace, operation: &Operation) -> Value
             "received": {"type": "boolean", "description": "Whether all sessions have its events."},
         },
     });
-    responses["200"] = response("The output of the machine.", &done);
+    responses["200"] = response("The output of the machine.", &success);
     let schema = match input["type"] == "null" {
         true => json!({"type": ["object", "null"], "additionalProperties": false}),
         false => relink_schema(operation.input(), served),
@@ -139,15 +145,15 @@ fn call(keyspace: &str, served: &ServedKeyspace, operation: &Operation) -> Value
         "responses": responses,
     });
     if operation.holds_for_session() {
-        call["description"] = format!("{about}\n\nThis command {HOLDS}.").into();
+        call["description"] = format!("{about}\n\nThis command {HOLDS_NOTE}.").into();
         call["x-holds-for-session"] = true.into();
     }
     call
 }
 
 /// Describes the WebSocket of a keyspace.
-fn session(keyspace: &str, served: &ServedKeyspace) -> Value {
-    let mut responses = refusals(|it| it.status() == "refused" && it != Cause::KeyReused);
+fn socket_spec(keyspace: &str, served: &ServedKeyspace) -> Value {
+    let mut responses = failure_responses(|it| it.status() == "refused" && it != Cause::KeyReused);
     responses["101"] = json!({"description": "The session is open."});
     let message = |kind: &str, mut fields: Value| {
         fields["type"] = json!({"const": kind});
@@ -176,7 +182,7 @@ fn session(keyspace: &str, served: &ServedKeyspace) -> Value {
 }
 
 /// Describes the header parameter `Idempotency-Key`.
-fn idempotency_key() -> Value {
+fn idempotency_header() -> Value {
     let about = "Repetitions with this key and the same body are applied once, and get the first output. A key is \
                  remembered for the gateway's --idempotency-time after its last use, ten minutes by default.";
     let schema = json!({"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX});
@@ -206,14 +212,14 @@ fn routing_parameters(served: &ServedKeyspace) -> Vec<Value> {
 /// If `schema` describes an enum, moves the payload of each variant into `schemas` as `NAME.VARIANT`, and leaves a
 /// reference to it. Only payloads that are lists or objects with fields are moved. Client generators fail on unnamed
 /// variants.
-fn name_variants(name: &str, schema: &mut Value, schemas: &mut Map<String, Value>) {
+fn extract_variants(name: &str, schema: &mut Value, schemas: &mut Map<String, Value>) {
     let variants = schema.get_mut("oneOf").and_then(Value::as_array_mut);
     let fields = variants
         .into_iter()
         .flatten()
         .filter_map(|it| it.get_mut("properties")?.as_object_mut());
-    let has_parts = |data: &Value| data.get("properties").or(data.get("items")).is_some();
-    for (variant, data) in fields.flatten().filter(|(_, data)| has_parts(data)) {
+    let is_compound = |data: &Value| data.get("properties").or(data.get("items")).is_some();
+    for (variant, data) in fields.flatten().filter(|(_, data)| is_compound(data)) {
         let name = format!("{name}.{variant}");
         let reference = json!({"$ref": format!("#/components/schemas/{name}")});
         schemas.insert(name, std::mem::replace(data, reference));
@@ -222,13 +228,13 @@ fn name_variants(name: &str, schema: &mut Value, schemas: &mut Map<String, Value
 
 /// Returns the OpenAPI responses, keyed by HTTP status, for the causes of failure that pass `is_possible`. These can
 /// include 202 (applied, but the output is lost) and 504 (outcome unknown).
-fn refusals(is_possible: impl Fn(Cause) -> bool) -> Value {
+fn failure_responses(is_possible: impl Fn(Cause) -> bool) -> Value {
     let possible = Cause::ALL.into_iter().filter(|it| is_possible(*it));
     let reference = |(number, code, _): (u16, &str, &str)| {
         let path = format!("#/components/responses/{code}");
         (number.to_string(), json!({"$ref": path}))
     };
-    possible.map(Cause::facts).map(reference).collect()
+    possible.map(Cause::details).map(reference).collect()
 }
 
 fn response(description: &str, schema: &Value) -> Value {
@@ -236,12 +242,12 @@ fn response(description: &str, schema: &Value) -> Value {
 }
 
 /// Returns the schema of the response body for a failure with this cause.
-fn failure(cause: Cause) -> Value {
+fn failure_schema(cause: Cause) -> Value {
     let error = json!({
         "type": "object",
         "required": ["code", "message"],
         "properties": {
-            "code": {"const": cause.facts().1},
+            "code": {"const": cause.details().1},
             "message": {"type": "string"},
             "field": {"type": "string"},
         },
@@ -256,7 +262,7 @@ fn failure(cause: Cause) -> Value {
 /// Returns a copy of `schema` for use in the OpenAPI document. A reference to `#/$defs/NAME` becomes one to
 /// `#/components/schemas/MACHINE.NAME`, and tuples become lists.
 fn relink_schema(schema: &Value, served: &ServedKeyspace) -> Value {
-    let field = |(key, value): (&String, &Value)| {
+    let relink_field = |(key, value): (&String, &Value)| {
         let name = value.as_str().and_then(|it| it.strip_prefix("#/$defs/"));
         let value = match name.filter(|_| key == "$ref") {
             Some(name) => format!("#/components/schemas/{}.{name}", served.machine).into(),
@@ -265,7 +271,7 @@ fn relink_schema(schema: &Value, served: &ServedKeyspace) -> Value {
         (key.clone(), value)
     };
     match schema {
-        Value::Object(fields) => with_plain_items(fields.iter().map(field).collect()),
+        Value::Object(fields) => tuple_as_list(fields.iter().map(relink_field).collect()),
         Value::Array(items) => items.iter().map(|it| relink_schema(it, served)).collect(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => schema.clone(),
     }
@@ -273,7 +279,7 @@ fn relink_schema(schema: &Value, served: &ServedKeyspace) -> Value {
 
 /// If `schema` describes a tuple, rewrites it as a list whose items may have any of the tuple's types. OpenAPI tools
 /// fail on `prefixItems`, the keyword for tuples.
-fn with_plain_items(mut schema: Map<String, Value>) -> Value {
+fn tuple_as_list(mut schema: Map<String, Value>) -> Value {
     if let Some(Value::Array(types)) = schema.get("prefixItems").cloned() {
         let items = match &types[..] {
             [first, others @ ..] if others.iter().all(|it| it == first) => first.clone(),

@@ -58,7 +58,7 @@ pub(super) struct Failure {
     lacks_space: bool,
 }
 
-/// The reason why a request has no output. The method `facts` has a description of each variant.
+/// The reason why a request has no output. The method `details` has a description of each variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     NoOutput,
@@ -90,7 +90,7 @@ impl Cause {
     ];
 
     /// Returns the HTTP status, the error code for the JSON response, and a description.
-    pub(super) const fn facts(self) -> (u16, &'static str, &'static str) {
+    pub(super) const fn details(self) -> (u16, &'static str, &'static str) {
         match self {
             Self::NoOutput => (202, "no_output", "Applied, but its output is lost."),
             Self::BadInput => (400, "bad_input", "Not applied: the request has a mistake."),
@@ -234,7 +234,7 @@ impl PendingCall {
 
     /// Converts `fate`, the result that the cluster client reports for a command. `wants_receipt` says whether the
     /// response gets the field `received` (see `Success::is_received`).
-    pub(super) fn on_fate(
+    pub(super) fn on_command_result(
         self,
         fate: Fate<Delivered<Reply>>,
         wants_receipt: bool,
@@ -321,7 +321,7 @@ impl Output {
             is_repeated,
             mut reservation,
         } = self;
-        let failed = |failure: Failure| match kind == Kind::Command {
+        let adjust_failure = |failure: Failure| match kind == Kind::Command {
             true => Cause::NoOutput.of(failure.mistake),
             false => failure,
         };
@@ -332,28 +332,30 @@ impl Output {
                     .read_encoded(query, input, QueryLevel::Linearizable)
                     .err_into()
             };
-            let pay = |more| {
+            let reserve_more = |more| {
                 match kind == Kind::Command {
                     // Exceed the pool's limit if necessary. The items are already leased, so a failure would waste one
                     // of their delivery attempts.
-                    true => reservation.force(reservation.bytes() + more),
+                    true => reservation.force_resize(reservation.bytes() + more),
                     false => reservation.grow(more)?,
                 }
                 Ok(())
             };
-            let whole = paging.complete(bytes, ask, pay, |why| Cause::Unavailable.because(why));
-            bytes = Box::pin(whole).await.map_err(failed)?;
+            let completed = paging.complete(bytes, ask, reserve_more, |why| {
+                Cause::Unavailable.because(why)
+            });
+            bytes = Box::pin(completed).await.map_err(adjust_failure)?;
         }
         let is_large = bytes.len() > SMALL_BYTES_MAX;
-        let write = move || description.output_json(description.operation(kind, &name)?, &bytes);
+        let to_json = move || description.output_json(description.operation(kind, &name)?, &bytes);
         let json = worker
-            .run(is_large, write)
+            .run(is_large, to_json)
             .await
             .unwrap_or_else(|| Err(Mistake::new("the output cannot be written")));
-        let json = json.map_err(|it| failed(Cause::Refused.of(it)))?;
+        let json = json.map_err(|it| adjust_failure(Cause::Refused.of(it)))?;
         match kind == Kind::Command {
             // A command's output cannot be requested again, so keep it even if the pool is exhausted.
-            true => reservation.force(json.len()),
+            true => reservation.force_resize(json.len()),
             false => reservation.resize(json.len())?,
         }
         Ok(Success {
@@ -391,28 +393,31 @@ pub(super) fn status_of(kind: Kind) -> &'static str {
 pub(super) fn status_code(outcome: &Outcome) -> StatusCode {
     let number = outcome
         .as_ref()
-        .map_or_else(|it| it.cause.facts().0, |_| 200);
+        .map_or_else(|it| it.cause.details().0, |_| 200);
     StatusCode::from_u16(number).expect("the table has only such numbers")
 }
 
-/// Renders the outcome as a JSON object. `before` has additional fields for the start of the object, each followed by a
-/// comma, such as `"id":7,`. It may be empty.
-pub(super) fn text(before: &str, outcome: &Outcome) -> String {
+/// Renders the outcome as a JSON object. `extra_fields` has additional fields for the start of the object, each
+/// followed by a comma, such as `"id":7,`. It may be empty.
+pub(super) fn text(extra_fields: &str, outcome: &Outcome) -> String {
     let success = match outcome {
         Ok(success) => success,
         Err(Failure { cause, mistake, .. }) => {
-            let mut error = json!({"code": cause.facts().1, "message": mistake.to_string()});
+            let mut error = json!({"code": cause.details().1, "message": mistake.to_string()});
             if !mistake.field.is_empty() {
                 error["field"] = mistake.field.as_str().into();
             }
             let status = cause.status();
-            return format!(r#"{{{before}"status":"{status}","error":{error}}}"#);
+            return format!(r#"{{{extra_fields}"status":"{status}","error":{error}}}"#);
         }
     };
     let mut text = String::with_capacity(success.json.len() + 256);
     let (status, output) = (status_of(success.kind), &success.json);
     // Writing to a `String` cannot fail.
-    let _ = write!(text, r#"{{{before}"status":"{status}","output":{output}"#);
+    let _ = write!(
+        text,
+        r#"{{{extra_fields}"status":"{status}","output":{output}"#
+    );
     if let Some(is_received) = success.is_received {
         let _ = write!(text, r#","received":{is_received}"#);
     }

@@ -16,9 +16,9 @@ type KvOutput<T> = Result<T, kv::Refused>;
 /// large queue items or truncate long values. `complete` fetches the missing bytes.
 #[derive(Debug)]
 pub struct Paging {
-    paged: PagedOperation,
+    operation_kind: PagedOperation,
     /// The id of the query that fetches the missing bytes.
-    rest: OperationId,
+    rest_query: OperationId,
     input: Vec<u8>,
 }
 
@@ -38,7 +38,7 @@ impl Paging {
     /// operation is not one whose output this type completes.
     #[must_use]
     pub fn of(description: &Description, operation: &Operation, input: &[u8]) -> Option<Self> {
-        let (paged, rest) = match (description.name()?, operation.name()) {
+        let (operation_kind, rest_query) = match (description.name()?, operation.name()) {
             ("queue", "Take") => (PagedOperation::Take, "Read"),
             ("kv", "Range") => (PagedOperation::Range, "Value"),
             ("kv", "RangeAs") => (PagedOperation::RangeAs, "ValueAs"),
@@ -46,10 +46,10 @@ impl Paging {
             ("kv", "ChangesAs") => (PagedOperation::ChangesAs, "ValueAs"),
             _ => return None,
         };
-        let rest = description.operation(Kind::Query, rest).ok()?.id();
+        let rest_query = description.operation(Kind::Query, rest_query).ok()?.id();
         Some(Self {
-            paged,
-            rest,
+            operation_kind,
+            rest_query,
             input: input.to_vec(),
         })
     }
@@ -58,7 +58,7 @@ impl Paging {
     /// memory.
     pub(super) fn lacks_items(&self, output: &[u8]) -> bool {
         let lacks = |taken: Taken| taken.items.iter().any(|it| it.is_left_out);
-        self.paged == PagedOperation::Take
+        self.operation_kind == PagedOperation::Take
             && TakeOutput::decode(output).is_ok_and(|it| it.is_ok_and(lacks))
     }
 
@@ -66,42 +66,43 @@ impl Paging {
     ///
     /// * `ask` must send a linearizable query to the Raft group that produced the output.
     /// * `reserve` is called with the size of each item or value that is added. It may fail to enforce a memory limit.
-    /// * `gone` turns a message into an error. It is called if the missing bytes cannot be obtained, for example
+    /// * `make_error` turns a message into an error. It is called if the missing bytes cannot be obtained, for example
     ///   because an item's lease has ended.
     ///
     /// # Errors
-    /// Returns the errors of `ask`, `reserve` and `gone`.
+    /// Returns the errors of `ask`, `reserve` and `make_error`.
     pub async fn complete<E, F: Future<Output = Result<Reply, E>>>(
         &self,
         output: Vec<u8>,
         ask: impl Fn(OperationId, Vec<u8>) -> F,
         mut reserve: impl FnMut(usize) -> Result<(), E>,
-        gone: fn(&str) -> E,
+        make_error: fn(&str) -> E,
     ) -> Result<Vec<u8>, E> {
-        let ask = |query| ask(self.rest, query);
-        if self.paged == PagedOperation::Take {
+        let ask = |query| ask(self.rest_query, query);
+        if self.operation_kind == PagedOperation::Take {
             let Ok(Ok(mut taken)) = TakeOutput::decode(&output) else {
                 return Ok(output);
             };
             for item in taken.items.iter_mut().filter(|it| it.is_left_out) {
                 let reply = ask(encoded(&Read::new(Receipt::new(taken.fence, item.id)))).await?;
                 let content = Option::<Content<'_>>::decode(&reply.bytes).ok().flatten();
-                let content = content
-                    .ok_or_else(|| gone("the lease has ended before a large item was fetched"))?;
+                let content = content.ok_or_else(|| {
+                    make_error("the lease has ended before a large item was fetched")
+                })?;
                 reserve(content.bytes.len())?;
                 (item.bytes, item.is_left_out) = (content.bytes.to_vec(), false);
             }
             return Ok(encoded(&TakeOutput::Ok(taken)));
         }
         let mut values = Vec::new();
-        let Some((mut page, caller, bytes_max)) = self.page_of(&output) else {
+        let Some((mut page, caller, bytes_max)) = self.decode_page(&output) else {
             return Ok(output);
         };
         let mut pairs = page.pairs_mut();
         pairs.retain(|it| (it.value.len() as u64 + 1..=bytes_max).contains(&it.value_bytes));
         for pair in &pairs {
             reserve(usize::try_from(pair.value_bytes).unwrap_or(usize::MAX))?;
-            values.push(whole_value(pair, caller, &ask, gone).await?);
+            values.push(fetch_full_value(pair, caller, &ask, make_error).await?);
         }
         pairs
             .into_iter()
@@ -115,8 +116,11 @@ impl Paging {
 
     /// Decodes the output of a `kv` query. Returns the page, the caller that the query named, and the maximum length of
     /// a value to complete. A `Changes` query can set that limit in order to get only the beginning of longer values.
-    fn page_of<'a>(&'a self, output: &'a [u8]) -> Option<(AnyPage<'a>, Option<Caller<'a>>, u64)> {
-        let (caller, changes) = match self.paged {
+    fn decode_page<'a>(
+        &'a self,
+        output: &'a [u8],
+    ) -> Option<(AnyPage<'a>, Option<Caller<'a>>, u64)> {
+        let (caller, changes) = match self.operation_kind {
             PagedOperation::Take | PagedOperation::Range => (None, None),
             PagedOperation::RangeAs => (Some(As::<Range<'_>>::decode(&self.input).ok()?.0), None),
             PagedOperation::Changes => (None, Some(Changes::decode(&self.input).ok()?)),
@@ -125,10 +129,10 @@ impl Paging {
                 .map(|As(caller, it)| (Some(caller), Some(it)))?,
         };
         Some(match changes {
-            Some(asked) => (
+            Some(changes_query) => (
                 AnyPage::Changes(KvOutput::decode(output).ok()?.ok()?),
                 caller,
-                asked.value_bytes_max.into(),
+                changes_query.value_bytes_max.into(),
             ),
             None => (
                 AnyPage::Keys(KvOutput::decode(output).ok()?.ok()?),
@@ -158,22 +162,26 @@ impl<'a> AnyPage<'a> {
 }
 
 /// Fetches the rest of a truncated value piece by piece, and returns the complete value.
-async fn whole_value<E, F: Future<Output = Result<Reply, E>>>(
+async fn fetch_full_value<E, F: Future<Output = Result<Reply, E>>>(
     pair: &Pair<'_>,
     caller: Option<Caller<'_>>,
     ask: impl Fn(Vec<u8>) -> F,
-    gone: fn(&str) -> E,
+    make_error: fn(&str) -> E,
 ) -> Result<Vec<u8>, E> {
     let mut value = pair.value.to_vec();
     while (value.len() as u64) < pair.value_bytes {
-        let rest = Value::of(pair, value.len() as u64);
-        let reply = ask(caller.map_or_else(|| encoded(&rest), |it| encoded(&As(it, rest)))).await?;
+        let rest_query = Value::of(pair, value.len() as u64);
+        let reply =
+            ask(caller.map_or_else(|| encoded(&rest_query), |it| encoded(&As(it, rest_query))))
+                .await?;
         match KvOutput::<&[u8]>::decode(&reply.bytes) {
             Ok(Ok(piece @ [_, ..])) => value.extend_from_slice(piece),
             Ok(Err(why)) => {
-                return Err(gone(&format!("the rest of a long value is refused: {why}")));
+                return Err(make_error(&format!(
+                    "the rest of a long value is refused: {why}"
+                )));
             }
-            Ok(Ok([])) | Err(_) => return Err(gone("the rest of a long value is missing")),
+            Ok(Ok([])) | Err(_) => return Err(make_error("the rest of a long value is missing")),
         }
     }
     Ok(value)

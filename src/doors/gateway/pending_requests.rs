@@ -29,14 +29,14 @@ pub(super) struct PendingRequests {
 impl AnswerPosition {
     /// Returns the position of an answer. A failed request gets the lowest position.
     fn of((_, _, outcome): &Answer) -> Self {
-        outcome.as_ref().map_or(Self::default(), |done| Self {
-            index: done.index(),
-            is_query: done.kind() == Kind::Query,
+        outcome.as_ref().map_or(Self::default(), |output| Self {
+            index: output.index(),
+            is_query: output.kind() == Kind::Query,
         })
     }
 
     /// Returns whether the events of the log entry at `index` must be sent before this answer.
-    pub(super) fn comes_after(self, index: u64) -> bool {
+    pub(super) fn follows_events_at(self, index: u64) -> bool {
         index < self.index + u64::from(self.is_query)
     }
 }
@@ -68,7 +68,7 @@ impl PendingRequests {
     ///
     /// The futures are polled directly. A stream such as `FuturesUnordered` may return `Pending` for fairness although
     /// an answer is ready, and a later event could then overtake that answer.
-    pub(super) async fn ready(&mut self) -> Vec<(AnswerPosition, Answer)> {
+    pub(super) async fn next_answers(&mut self) -> Vec<(AnswerPosition, Answer)> {
         poll_fn(|context| {
             let (mut answers, mut position) = (Vec::new(), AnswerPosition::default());
             while let Some(Poll::Ready(answer)) =

@@ -1,7 +1,7 @@
 //! The parameters of a gateway request, such as its consistency level. They come from the URL, or from the fields of a
 //! WebSocket message. The input of the command or query is not a parameter.
 
-use super::idempotency::Key;
+use super::idempotency::KeyHashes;
 use super::outcome::Failure;
 use margay_client::encoded::{AnyMachine, Until};
 use margay_client::{Client, QueryLevel, Reply, Session, Token};
@@ -36,12 +36,12 @@ pub(super) struct Parameters {
     pub(super) token: Option<String>,
     /// The hashes of the header `Idempotency-Key` and of the request. Only a command that is sent by POST can have
     /// them.
-    pub(super) idempotency: Option<Key>,
+    pub(super) idempotency: Option<KeyHashes>,
 }
 
 impl Parameters {
     /// Parses the query string of a URL. Fails if a parameter is repeated, or is not among the `known` ones.
-    pub(super) fn of_url(query: Option<&str>, known: &[&str]) -> Result<Self, Mistake> {
+    pub(super) fn from_query_string(query: Option<&str>, known: &[&str]) -> Result<Self, Mistake> {
         let mut parameters = Self::default();
         let pairs = query.unwrap_or_default().split('&');
         for pair in pairs.filter(|pair| !pair.is_empty()) {
@@ -99,14 +99,14 @@ mod tests {
 
     #[test]
     fn a_key_may_be_any_bytes_and_bad_parameters_are_rejected() {
-        let read = |query| Parameters::of_url(Some(query), &["key", "level"]);
+        let read = |query| Parameters::from_query_string(Some(query), &["key", "level"]);
         assert_eq!(read("key=a+%FF%2B").unwrap().key.unwrap(), b"a \xff+");
-        for (query, told) in [
+        for (query, message) in [
             ("levle=x", "levle: no such parameter; did you mean `level`?"),
             ("token=x", "token: no such parameter; there are: key, level"),
             ("key=a&key=b", "key: it is given twice"),
         ] {
-            assert_eq!(read(query).unwrap_err().to_string(), told);
+            assert_eq!(read(query).unwrap_err().to_string(), message);
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::caller::Caller;
 use super::capacity::Capacity;
-use super::idempotency::{Key, KeyedPosts};
+use super::idempotency::{KeyHashes, KeyedPosts};
 use super::keyspaces::{Keyspaces, ServedKeyspace};
 use super::limits::{
     BODY_BYTES_MAX, DOCUMENT_AGE_MAX_NS, DRAINED_BYTES_MAX, SMALL_BYTES_MAX, STALL_TIMEOUT,
@@ -40,7 +40,7 @@ type Response = hyper::Response<Full<Bytes>>;
 
 /// The place where a request handler leaves an accepted WebSocket. The task that owns the connection takes it from
 /// there when HTTP has ended.
-pub(super) type Upgrade = Mutex<Option<(OnUpgrade, Socket)>>;
+pub(super) type UpgradeSlot = Mutex<Option<(OnUpgrade, Socket)>>;
 
 /// A state machine's default limit for waiting until clients have received a command's events. It is added to the
 /// timeout of a command that waits for that.
@@ -48,7 +48,7 @@ const RECEIPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 const JSON: &str = "application/json";
 /// The error message for an unknown path.
-const PATHS: &str = "no such path; there are POST /v1/KEYSPACE/commands/NAME, POST /v1/KEYSPACE/queries/NAME, \
+const NO_SUCH_PATH: &str = "no such path; there are POST /v1/KEYSPACE/commands/NAME, POST /v1/KEYSPACE/queries/NAME, \
                      GET /v1/KEYSPACE/session, GET /openapi.json, GET /health and GET /metrics";
 
 pub(super) struct Routes {
@@ -59,7 +59,7 @@ pub(super) struct Routes {
     /// The rule for accepted `Host` headers. It is set once the gateway knows its listening address.
     pub(super) hosts: OnceLock<HostRule>,
     /// Sends the commands that have an `Idempotency-Key`.
-    keyed: KeyedPosts,
+    keyed_posts: KeyedPosts,
     /// The cached `/openapi.json`: the version of the cluster map from which it was built, the time of the build in
     /// nanoseconds, and the text.
     document: tokio::sync::Mutex<Option<(Index, u64, Bytes)>>,
@@ -83,7 +83,7 @@ enum Route<'a> {
     /// A request for a WebSocket, with its keyspace.
     Session(&'a str),
     /// A request for `/openapi.json`.
-    Description,
+    OpenApi,
     Health,
     Metrics,
 }
@@ -92,7 +92,7 @@ impl Routes {
     pub(super) fn new(client: Client, settings: Settings, capacity: Capacity) -> Self {
         Self {
             keyspaces: Keyspaces::new(client, &settings),
-            keyed: KeyedPosts::new(settings.idempotency_time),
+            keyed_posts: KeyedPosts::new(settings.idempotency_time),
             settings,
             capacity: Arc::new(capacity),
             metrics: Arc::default(),
@@ -114,7 +114,7 @@ impl Routes {
         &self,
         request: Request,
         caller: &Caller,
-        upgrade: &Upgrade,
+        upgrade: &UpgradeSlot,
     ) -> Response {
         let host = request.headers().get(header::HOST);
         let verdict = self
@@ -160,13 +160,13 @@ impl Routes {
         &self,
         mut request: Request,
         caller: &Caller,
-        upgrade: &Upgrade,
+        upgrade: &UpgradeSlot,
     ) -> Result<Response, Failure> {
         // Read the body first, because a client that is still sending would miss an error response.
         let (body, _reservation) = self
             .read_body(&mut request)
             .await
-            .inspect_err(|it| self.metrics.note(&Err(it.clone())))?;
+            .inspect_err(|it| self.metrics.count_request(&Err(it.clone())))?;
         let uri = request.uri().clone();
         let path = percent_decode_str(uri.path()).decode_utf8_lossy();
         let (method, route) = match Vec::from_iter(path.splitn(5, '/'))[..] {
@@ -177,13 +177,13 @@ impl Routes {
                 ("POST", Route::Call(keyspace, Kind::Query, name))
             }
             ["", "v1", keyspace, "session"] => ("GET", Route::Session(keyspace)),
-            ["", "openapi.json"] => ("GET", Route::Description),
+            ["", "openapi.json"] => ("GET", Route::OpenApi),
             ["", "health"] => ("GET", Route::Health),
             ["", "metrics"] => ("GET", Route::Metrics),
-            _ => return Err(Cause::NotFound.because(PATHS)),
+            _ => return Err(Cause::NotFound.because(NO_SUCH_PATH)),
         };
-        let is_probe = request.method() == Method::HEAD && matches!(route, Route::Health);
-        if request.method() != method && !is_probe {
+        let is_head_probe = request.method() == Method::HEAD && matches!(route, Route::Health);
+        if request.method() != method && !is_head_probe {
             let mut response = refusal(Cause::BadMethod.because(format!("use {method}")));
             let headers = response.headers_mut();
             headers.insert(header::ALLOW, HeaderValue::from_static(method));
@@ -201,17 +201,17 @@ impl Routes {
                 };
                 caller
                     .require_role(role, keyspace)
-                    .inspect_err(|it| self.metrics.note(&Err(it.clone())))?;
+                    .inspect_err(|it| self.metrics.count_request(&Err(it.clone())))?;
                 let parameters = parameters_of(&request, kind, name, &body)?;
                 let call = |served| self.call(served, kind, name, &parameters, &body);
-                let outcome = keyspaces.with(keyspace, call).await;
-                self.metrics.note(&outcome);
+                let outcome = keyspaces.with_keyspace(keyspace, call).await;
+                self.metrics.count_request(&outcome);
                 Ok(response_of(outcome))
             }
             Route::Session(keyspace) => {
-                Box::pin(self.open(keyspace, request, caller, upgrade)).await
+                Box::pin(self.open_socket(keyspace, request, caller, upgrade)).await
             }
-            Route::Description => Ok(with_content_type(
+            Route::OpenApi => Ok(with_content_type(
                 StatusCode::OK,
                 JSON,
                 Box::pin(self.document()).await?,
@@ -227,8 +227,8 @@ impl Routes {
     fn metrics_page(&self) -> Response {
         let is_connected = self.keyspaces.client.state() == ClientState::Connected;
         let counts = [
-            self.capacity.counts(),
-            crate::tls::counts(self.settings.tls.as_deref()),
+            self.capacity.gauges(),
+            crate::tls::metrics(self.settings.tls.as_deref()),
         ]
         .concat();
         with_content_type(
@@ -241,10 +241,10 @@ impl Routes {
     /// Returns `/openapi.json`. The document is cached briefly, and concurrent callers wait for a single build.
     async fn document(&self) -> Result<Bytes, Failure> {
         let map = self.keyspaces.client.driver().refresh_map().await?;
-        let mut last = self.document.lock().await;
-        if let Some((version, made_ns, text)) = &*last
+        let mut cached = self.document.lock().await;
+        if let Some((version, built_ns, text)) = &*cached
             && *version >= map.version
-            && now_ns() - made_ns < DOCUMENT_AGE_MAX_NS
+            && now_ns() - built_ns < DOCUMENT_AGE_MAX_NS
         {
             return Ok(text.clone());
         }
@@ -256,7 +256,7 @@ impl Routes {
             .run(true, move || Bytes::from(format!("{document}\n")))
             .await
             .ok_or_else(internal_failure)?;
-        *last = Some((map.version, now_ns(), text.clone()));
+        *cached = Some((map.version, now_ns(), text.clone()));
         Ok(text)
     }
 
@@ -273,7 +273,7 @@ impl Routes {
         let operation = description.operation(kind, name);
         let operation = operation.map_err(|it| Cause::NotFound.of(it))?;
         if operation.holds_for_session() && self.settings.refuses_holding_posts {
-            return Err(Cause::Refused.because(format!("`{name}` {}", openapi::HOLDS)));
+            return Err(Cause::Refused.because(format!("`{name}` {}", openapi::HOLDS_NOTE)));
         }
         let worker = &self.capacity.worker;
         let encode = {
@@ -315,14 +315,21 @@ impl Routes {
             pending.on_reply(reply, self.capacity.reserve())?
         } else {
             let until = parameters.level(&COMMAND_LEVELS)?;
-            let fate = match parameters.idempotency {
+            let call_result = match parameters.idempotency {
                 Some(key) => {
-                    Box::pin(self.keyed.call(&session, key, (operation, bytes), until)).await?
+                    Box::pin(
+                        self.keyed_posts
+                            .call(&session, key, (operation, bytes), until),
+                    )
+                    .await?
                 }
                 None => self.run_command(&session, operation, &bytes, until).await?,
             };
-            let mut outcome =
-                pending.on_fate(fate, until == Until::Received, self.capacity.reserve());
+            let mut outcome = pending.on_command_result(
+                call_result,
+                until == Until::Received,
+                self.capacity.reserve(),
+            );
             outcome::name_full_nodes(&mut outcome, &self.capacity.full_nodes, client).await;
             outcome?
         };
@@ -353,23 +360,23 @@ impl Routes {
         }
         // Use a separate session. In the shared session, all later commands would also wait until this command's events
         // are received.
-        let own = Box::pin(shared.open())
+        let own_session = Box::pin(shared.open())
             .await?
             .within(limit + RECEIPT_TIMEOUT);
-        Ok(Box::pin(own.call_encoded(operation.id(), bytes, until)).await)
+        Ok(Box::pin(own_session.call_encoded(operation.id(), bytes, until)).await)
     }
 
     /// Accepts a WebSocket request. Opens the session before the upgrade, so that a failure can be reported with an
     /// HTTP status.
-    async fn open(
+    async fn open_socket(
         &self,
         keyspace: &str,
         mut request: Request,
         caller: &Caller,
-        upgrade: &Upgrade,
+        upgrade: &UpgradeSlot,
     ) -> Result<Response, Failure> {
         caller.require_role(Role::Read, keyspace)?;
-        let parameters = Parameters::of_url(request.uri().query(), &["key", "group"])?;
+        let parameters = Parameters::from_query_string(request.uri().query(), &["key", "group"])?;
         let response = match handshake(&mut request) {
             Ok(response) => response,
             Err(refusal) => return Ok(*refusal),
@@ -383,7 +390,7 @@ impl Routes {
                 Arc::clone(&slot),
             )
         };
-        let socket = self.keyspaces.with(keyspace, open).await?;
+        let socket = self.keyspaces.with_keyspace(keyspace, open).await?;
         *upgrade.lock().unwrap_or_else(PoisonError::into_inner) =
             Some((hyper::upgrade::on(&mut request), socket));
         Ok(response)
@@ -397,10 +404,11 @@ impl Routes {
     async fn read_body(&self, request: &mut Request) -> Result<(Bytes, Reservation), Failure> {
         let too_large =
             || Cause::TooLarge.because(format!("a body has at most {BODY_BYTES_MAX} bytes"));
-        let size = usize::try_from(request.body().size_hint().exact().unwrap_or_default())
-            .unwrap_or(usize::MAX);
-        if size > DRAINED_BYTES_MAX
-            || (size > BODY_BYTES_MAX && request.headers().contains_key(header::EXPECT))
+        let announced_bytes =
+            usize::try_from(request.body().size_hint().exact().unwrap_or_default())
+                .unwrap_or(usize::MAX);
+        if announced_bytes > DRAINED_BYTES_MAX
+            || (announced_bytes > BODY_BYTES_MAX && request.headers().contains_key(header::EXPECT))
         {
             return Err(too_large());
         }
@@ -413,7 +421,7 @@ impl Routes {
                 let piece = frame.data_ref().map_or(&[][..], |it| &it[..]);
                 read_bytes += piece.len();
                 body = body.and_then(|(mut bytes, mut reservation)| {
-                    if read_bytes.max(size) > BODY_BYTES_MAX {
+                    if read_bytes.max(announced_bytes) > BODY_BYTES_MAX {
                         return Err(too_large());
                     }
                     reservation.grow(piece.len())?;
@@ -423,8 +431,9 @@ impl Routes {
             }
             body.map(|(bytes, reservation)| (bytes.into(), reservation))
         };
-        let late = |_| Cause::TooSlow.because(format!("the body took more than {STALL_TIMEOUT:?}"));
-        timeout(STALL_TIMEOUT, read).await.map_err(late)?
+        let too_slow =
+            |_| Cause::TooSlow.because(format!("the body took more than {STALL_TIMEOUT:?}"));
+        timeout(STALL_TIMEOUT, read).await.map_err(too_slow)?
     }
 }
 
@@ -437,9 +446,9 @@ fn parameters_of(
     body: &[u8],
 ) -> Result<Parameters, Failure> {
     let known = &["key", "group", "level", "token"][..3 + usize::from(kind == Kind::Query)];
-    let mut parameters = Parameters::of_url(request.uri().query(), known)?;
+    let mut parameters = Parameters::from_query_string(request.uri().query(), known)?;
     if kind == Kind::Command {
-        parameters.idempotency = Key::of(request.headers(), name, body)?;
+        parameters.idempotency = KeyHashes::of(request.headers(), name, body)?;
     }
     Ok(parameters)
 }
@@ -517,13 +526,13 @@ fn preflight(request: &Request) -> Response {
         let value = HeaderValue::from_static(value);
         response.headers_mut().insert(name, value);
     }
-    if let Some(asked) = request
+    if let Some(requested) = request
         .headers()
         .get(header::ACCESS_CONTROL_REQUEST_HEADERS)
     {
         response
             .headers_mut()
-            .insert(header::ACCESS_CONTROL_ALLOW_HEADERS, asked.clone());
+            .insert(header::ACCESS_CONTROL_ALLOW_HEADERS, requested.clone());
     }
     response
 }

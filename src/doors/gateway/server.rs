@@ -3,10 +3,10 @@
 use super::caller::{Caller, distrusted};
 use super::capacity::Capacity;
 use super::limits::{IDLE_TIMEOUT, LINGER, SESSION_TIMEOUT_MS, SMALL_BYTES_MAX, STALL_TIMEOUT};
-use super::routes::{Routes, Upgrade};
+use super::routes::{Routes, UpgradeSlot};
 use super::settings::Settings;
 use crate::listening::Activity;
-use crate::listening::{PAUSE, accept, new_runtime};
+use crate::listening::{SHORT_WAIT, accept, new_runtime};
 use crate::probes::answer_if_plain;
 use crate::tls::{HANDSHAKE_TIMEOUT, Handshakes, VerifiedClient};
 use hyper::server::conn::http1;
@@ -45,14 +45,14 @@ impl Gateway {
     /// # Errors
     /// Fails if the connection cannot be made, for example with `ClientError::NotReached` if no node responds in time.
     pub fn connect(settings: Settings) -> Result<Self, ClientError> {
-        let (addresses, limit) = (&settings.addresses, settings.timeout);
-        let failed = |error: io::Error| ClientError::NotReached {
+        let (addresses, connect_timeout) = (&settings.addresses, settings.timeout);
+        let not_reached = |error: io::Error| ClientError::NotReached {
             addresses: addresses.clone(),
             reason: error.to_string(),
         };
         let (runtime, capacity) = (
-            new_runtime().map_err(failed)?,
-            Capacity::new(settings.budget, &settings.addresses).map_err(failed)?,
+            new_runtime().map_err(not_reached)?,
+            Capacity::new(settings.budget, &settings.addresses).map_err(not_reached)?,
         );
 
         let options = Options {
@@ -60,8 +60,13 @@ impl Gateway {
             ..Options::default()
         };
         let client = match &settings.cluster {
-            Some(name) => runtime.block_on(Client::connect_to(name, addresses, options, limit)),
-            None => runtime.block_on(Client::connect_with(addresses, options, limit)),
+            Some(name) => runtime.block_on(Client::connect_to(
+                name,
+                addresses,
+                options,
+                connect_timeout,
+            )),
+            None => runtime.block_on(Client::connect_with(addresses, options, connect_timeout)),
         };
         let routes = Arc::new(Routes::new(client?, settings, capacity));
         Ok(Self { routes, runtime })
@@ -93,17 +98,17 @@ impl Gateway {
         let handshakes = Handshakes::start(routes.settings.tls.clone(), &["http/1.1"], false)?;
         let (stop, stopping) = watch::channel(false);
         let (slots, first_byte_timeout) = (
-            &routes.capacity.slots,
+            &routes.capacity.connection_slots,
             handshakes
                 .as_ref()
                 .map_or(IDLE_TIMEOUT, |_| HANDSHAKE_TIMEOUT),
         );
-        let served = Arc::clone(&routes);
+        let shared_routes = Arc::clone(&routes);
         let serve = move |socket| {
             serve_connection(
                 socket,
                 handshakes.clone(),
-                Arc::clone(&served),
+                Arc::clone(&shared_routes),
                 stopping.clone(),
             )
         };
@@ -115,13 +120,13 @@ impl Gateway {
                 first_byte_timeout,
                 serve,
             ));
-            let mut known = ClientState::Connected;
+            let mut last_state = ClientState::Connected;
             while !should_stop() {
-                sleep(PAUSE).await;
-                routes.capacity.divide_events();
+                sleep(SHORT_WAIT).await;
+                routes.capacity.divide_event_memory();
                 let state = routes.keyspaces.client.state();
                 match (
-                    std::mem::replace(&mut known, state) != state,
+                    std::mem::replace(&mut last_state, state) != state,
                     state == ClientState::Connected,
                 ) {
                     (true, true) => tracing::info!("a node is reached again"),
@@ -133,8 +138,8 @@ impl Gateway {
             stop.send_replace(true);
             // Closing a session releases its locks, on which a WebSocket client may rely for up to one session timeout.
             // So give the connections at least that long to end.
-            let promised = Duration::from_millis(SESSION_TIMEOUT_MS.into());
-            let drain_timeout = routes.settings.timeout.max(promised) + 2 * LINGER;
+            let session_timeout = Duration::from_millis(SESSION_TIMEOUT_MS.into());
+            let drain_timeout = routes.settings.timeout.max(session_timeout) + 2 * LINGER;
             let _ = timeout(drain_timeout, slots.drain()).await;
             // Ignore a failure, because a session that is not closed expires through its timeout.
             let _ = routes.keyspaces.client.within(LINGER).close().await;
@@ -180,13 +185,13 @@ async fn serve_http(
     routes: &Routes,
     stopping: watch::Receiver<bool>,
 ) -> Option<()> {
-    let (upgrade, activity) = (Upgrade::default(), Activity::default());
+    let (upgrade, activity) = (UpgradeSlot::default(), Activity::default());
     let caller = Caller(
         routes
             .settings
             .roles
             .as_ref()
-            .map(|it| it.of(tls.as_ref().and_then(|(_, client)| client.chain.name()))),
+            .map(|it| it.principal(tls.as_ref().and_then(|(_, client)| client.chain.name()))),
     );
     let mut distrusted = pin!(distrusted(tls));
     {
@@ -203,7 +208,7 @@ async fn serve_http(
         tokio::select! {
             biased;
             ended = &mut connection => ended.ok()?,
-            () = routes.capacity.slots.await_eviction(&activity) => return None,
+            () = routes.capacity.connection_slots.await_eviction(&activity) => return None,
             () = &mut distrusted => return None,
             _ = stopping.changed() => {
                 connection.as_mut().graceful_shutdown();

@@ -78,10 +78,10 @@ struct SocketLoop {
     silence_max: Duration,
     unanswered: PendingRequests,
     /// The memory reservation for the messages of the requests in `unanswered`.
-    requests: Reservation,
+    request_memory: Reservation,
     /// The memory reservation for the write buffer of `stream`, which stays as large as the largest message sent so
     /// far.
-    sent: Reservation,
+    write_memory: Reservation,
     is_flushed: bool,
     /// The number of messages sent so far, without the extra pings.
     sent_count: u64,
@@ -130,7 +130,7 @@ impl Socket {
         silence_max: Duration,
         (stopping, distrusted): (watch::Receiver<bool>, Pin<&mut impl Future<Output = ()>>),
     ) {
-        let sizes = WebSocketConfig::default()
+        let config = WebSocketConfig::default()
             .read_buffer_size(SMALL_BYTES_MAX / 4)
             .write_buffer_size(SMALL_BYTES_MAX)
             .max_frame_size(Some(BODY_BYTES_MAX))
@@ -151,13 +151,13 @@ impl Socket {
             stream: WebSocketStream::from_raw_socket(
                 connection,
                 protocol::Role::Server,
-                Some(sizes),
+                Some(config),
             )
             .await,
             silence_max,
             unanswered: PendingRequests::default(),
-            requests: capacity.reserve(),
-            sent: capacity.pool.reserve(),
+            request_memory: capacity.reserve(),
+            write_memory: capacity.pool.reserve(),
             capacity,
             metrics,
             is_flushed: true,
@@ -185,13 +185,13 @@ impl SocketLoop {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let has_capacity = self.unanswered.len() < UNANSWERED_MAX
-                && self.requests.bytes() < UNANSWERED_BYTES_MAX;
+                && self.request_memory.bytes() < UNANSWERED_BYTES_MAX;
             tokio::select! {
                 biased;
                 reason = &mut access_revoked => return Err((CloseCode::Policy, reason.to_owned())),
-                answers = self.unanswered.ready() => self.answer_in_order(answers).await?,
+                answers = self.unanswered.next_answers() => self.answer_in_order(answers).await?,
                 _ = stopping.changed() => {
-                    self.answer_all().await?;
+                    self.finish_commands().await?;
                     return Err((CloseCode::Away, "the gateway stops".to_owned()));
                 }
                 _ = ticks.tick() => {
@@ -199,7 +199,7 @@ impl SocketLoop {
                     if silent_ticks > PINGS_PER_SILENCE {
                         return Err(self.silence_reason());
                     }
-                    self.feed(Message::Ping(bytes::Bytes::new())).await?;
+                    self.enqueue(Message::Ping(bytes::Bytes::new())).await?;
                 }
                 message = self.stream.next(), if has_capacity => {
                     silent_ticks = 0;
@@ -235,10 +235,10 @@ impl SocketLoop {
             Some(message @ (Message::Text(_) | Message::Binary(_))) => message.into_data(),
         };
         let (size, description) = (bytes.len(), Arc::clone(&self.socket.served.description));
-        let read = self.capacity.worker.run(size > SMALL_BYTES_MAX, move || {
+        let encoded = self.capacity.worker.run(size > SMALL_BYTES_MAX, move || {
             input::encode_message(&description, &bytes)
         });
-        let (id, request) = read
+        let (id, request) = encoded
             .await
             .ok_or((CloseCode::Error, "the message cannot be read".to_owned()))?;
         match request.and_then(|request| Ok((self.admit(&request, size)?, request))) {
@@ -268,7 +268,7 @@ impl SocketLoop {
             warning,
         );
         let pending = pending.admit(&self.capacity.pool)?;
-        self.requests.grow(size)?;
+        self.request_memory.grow(size)?;
         Ok(pending)
     }
 
@@ -282,11 +282,11 @@ impl SocketLoop {
     ) -> Result<(), CloseReason> {
         let mut permit = None;
         while self.unanswered.has_queries() && permit.is_none() {
-            permit = Arc::clone(&self.capacity.socket_queries)
+            permit = Arc::clone(&self.capacity.socket_query_permits)
                 .try_acquire_owned()
                 .ok();
             if permit.is_none() {
-                let answers = self.unanswered.ready().await;
+                let answers = self.unanswered.next_answers().await;
                 self.answer_in_order(answers).await?;
             }
         }
@@ -329,7 +329,7 @@ impl SocketLoop {
             self.held_until_ns = Some(now_ns() + timeout_ns);
         }
         let session = self.socket.session.within(NO_DEADLINE);
-        let fate = session
+        let submitted = session
             .submit_encoded(operation.id(), request.bytes, until)
             .await;
         let reservation = self.capacity.reserve();
@@ -337,7 +337,7 @@ impl SocketLoop {
             (
                 id,
                 size,
-                pending.on_fate(fate.await, until == Until::Received, reservation),
+                pending.on_command_result(submitted.await, until == Until::Received, reservation),
             )
         }));
         Ok(())
@@ -354,7 +354,7 @@ impl SocketLoop {
             Some(event) => return self.send_event(event).await,
             None => "the session has ended".to_owned(),
         };
-        self.answer_all().await?;
+        self.finish_commands().await?;
         Err((CloseCode::Error, reason))
     }
 
@@ -368,13 +368,13 @@ impl SocketLoop {
                     Arc::clone(&self.socket.served.description),
                     event.0.len() > SMALL_BYTES_MAX,
                 );
-                let write = move || {
+                let to_json = move || {
                     description
                         .event_json(&event.0)
                         .map(|json| format!(r#"{{"type":"event","event":{json}}}"#))
                 };
-                match self.capacity.worker.run(is_large, write).await {
-                    Some(Ok(text)) => return self.feed(Message::text(text)).await,
+                match self.capacity.worker.run(is_large, to_json).await {
+                    Some(Ok(text)) => return self.enqueue(Message::text(text)).await,
                     Some(Err(mistake)) => lost(mistake.to_string()),
                     None => lost("the event cannot be written".to_owned()),
                 }
@@ -388,9 +388,9 @@ impl SocketLoop {
 
     /// Before the socket is closed, waits for the commands in flight and sends their answers. Gives up when no answer
     /// arrives for `LINGER`. The client then never learns the outcome of the remaining commands.
-    async fn answer_all(&mut self) -> Result<(), CloseReason> {
+    async fn finish_commands(&mut self) -> Result<(), CloseReason> {
         while self.unanswered.has_commands()
-            && let Ok(answers) = timeout(LINGER, self.unanswered.ready()).await
+            && let Ok(answers) = timeout(LINGER, self.unanswered.next_answers()).await
         {
             self.answer_in_order(answers).await?;
         }
@@ -407,7 +407,7 @@ impl SocketLoop {
             // This may wait, but cannot reorder messages, because only this task sends answers and events.
             outcome::name_full_nodes(&mut outcome, &self.capacity.full_nodes, &self.client).await;
             while (self.socket.events.unread_index())
-                .is_some_and(|it| position.comes_after(it.number()))
+                .is_some_and(|it| position.follows_events_at(it.number()))
                 && let Some(event) = self.socket.events.next().await
             {
                 self.send_event(event).await?;
@@ -427,39 +427,42 @@ impl SocketLoop {
         let outcome = match outcome {
             Ok(output) => {
                 let _permit = match output.lacks_items() {
-                    true => self.capacity.posted_queries.acquire().await.ok(),
+                    true => self.capacity.post_permits.acquire().await.ok(),
                     false => None,
                 };
                 Box::pin(output.into_json(&self.socket.shared, &self.capacity.worker, token)).await
             }
             Err(failure) => Err(failure),
         };
-        self.requests.force(self.requests.bytes() - size);
-        self.metrics.note(&outcome);
-        let before = format!(r#""type":"answer","id":{id},"#);
-        let text = outcome::text(&before, &outcome);
-        // Release the outcome's reservation. From here on, `sent` covers the text.
+        self.request_memory
+            .force_resize(self.request_memory.bytes() - size);
+        self.metrics.count_request(&outcome);
+        let extra_fields = format!(r#""type":"answer","id":{id},"#);
+        let text = outcome::text(&extra_fields, &outcome);
+        // Release the outcome's reservation. From here on, `write_memory` covers the text.
         drop(outcome);
-        self.feed(Message::text(text)).await
+        self.enqueue(Message::text(text)).await
     }
 
     async fn send_json(&mut self, json_message: Value) -> Result<(), CloseReason> {
-        self.feed(Message::text(json_message.to_string())).await
+        self.enqueue(Message::text(json_message.to_string())).await
     }
 
     /// Queues a message in the write buffer of `stream`, without flushing it.
-    async fn feed(&mut self, message: Message) -> Result<(), CloseReason> {
+    async fn enqueue(&mut self, message: Message) -> Result<(), CloseReason> {
         self.is_flushed = false;
         self.sent_count += 1;
-        self.sent.force(self.sent.bytes().max(message.len()));
-        let fed = timeout(self.silence_max, async {
+        self.write_memory
+            .force_resize(self.write_memory.bytes().max(message.len()));
+        let enqueued = timeout(self.silence_max, async {
             if self.sent_count.is_multiple_of(MESSAGES_PER_PING) {
                 self.stream.feed(Message::Ping(bytes::Bytes::new())).await?;
             }
             self.stream.feed(message).await
         });
-        let fed = fed.await;
-        fed.map_err(|_| self.silence_reason())?
+        let enqueued = enqueued.await;
+        enqueued
+            .map_err(|_| self.silence_reason())?
             .map_err(close_reason_of)
     }
 
@@ -492,15 +495,15 @@ impl SocketLoop {
             .held_until_ns
             .map(|it| (it, self.socket.session.clone()));
         drop((self.socket, self.unanswered));
-        let rest = async {
+        let drain_input = async {
             tokio::io::AsyncWriteExt::shutdown(stream.get_mut()).await?;
             tokio::io::copy(stream.get_mut(), &mut tokio::io::sink()).await
         };
-        let _ = timeout(LINGER, rest).await;
-        drop((stream, self.requests, self.sent));
+        let _ = timeout(LINGER, drain_input).await;
+        drop((stream, self.request_memory, self.write_memory));
         if let Some((until_ns, session)) = held {
-            let left = Duration::from_nanos(until_ns.saturating_sub(now_ns()));
-            let _ = timeout(left, session.ended()).await;
+            let time_left = Duration::from_nanos(until_ns.saturating_sub(now_ns()));
+            let _ = timeout(time_left, session.ended()).await;
         }
     }
 }

@@ -27,7 +27,7 @@ pub(super) struct User {
 }
 
 impl User {
-    pub(super) fn has(&self, role: &str) -> bool {
+    pub(super) fn has_role(&self, role: &str) -> bool {
         self.roles.iter().any(|it| it == role)
     }
 }
@@ -48,7 +48,7 @@ pub(super) struct Accounts {
 impl Accounts {
     /// Returns a counter that increases with each change to users or roles, and when authentication is enabled. If two
     /// calls return the same value, no user has lost a right in between.
-    pub(super) fn epoch(&self) -> u64 {
+    pub(super) fn rights_epoch(&self) -> u64 {
         self.changes
             .saturating_mul(2)
             .saturating_add(self.is_enabled.into())
@@ -85,10 +85,10 @@ impl Accounts {
                 user.hash = user.hash.as_ref().map(|_| hash.to_vec());
                 self.tokens.revoke_all_of(name);
             }
-            Manage::GrantRole(user, role) if self.user(user)?.has(role) => return Ok(()),
+            Manage::GrantRole(user, role) if self.user(user)?.has_role(role) => return Ok(()),
             Manage::GrantRole(user, role) => self.grant_role(user, role)?,
             Manage::RevokeRole(user, role) => {
-                require(self.user(user)?.has(role), Denial::RoleNotGranted)?;
+                require(self.user(user)?.has_role(role), Denial::RoleNotGranted)?;
                 self.revoke_role(user, role);
             }
             Manage::AddRole(name) => {
@@ -99,7 +99,7 @@ impl Accounts {
             }
             Manage::DeleteRole(role) => {
                 self.roles.take(role).ok_or(Denial::NoRole)?;
-                let holders = self.users.iter().filter(|(_, user)| user.has(role));
+                let holders = self.users.iter().filter(|(_, user)| user.has_role(role));
                 for user in holders.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
                     self.revoke_role(&user, role);
                 }
@@ -108,8 +108,9 @@ impl Accounts {
                 self.grant_permission(role, permission)?
             }
             Manage::RevokePermission(role, key, range_end) => {
-                let all = self.roles.get_mut(role).ok_or(Denial::NoRole)?;
-                let revoked = all.extract_if(.., |it| it.key == key && it.range_end == range_end);
+                let permissions = self.roles.get_mut(role).ok_or(Denial::NoRole)?;
+                let revoked =
+                    permissions.extract_if(.., |it| it.key == key && it.range_end == range_end);
                 require(revoked.count() > 0, Denial::PermissionNotGranted)?;
             }
         }
@@ -119,7 +120,7 @@ impl Accounts {
 
     fn enable(&mut self) -> Result<(), Denial> {
         let root = self.users.get(ROOT).ok_or(Denial::NoRootUser)?;
-        root.has(ROOT)
+        root.has_role(ROOT)
             .then(|| self.is_enabled = true)
             .ok_or(Denial::NoRootRole)
     }
@@ -157,19 +158,22 @@ impl Accounts {
             !new.key.is_empty() && new.keys().contains(&new.key),
             Denial::Unfit,
         )?;
-        let all = self.roles.get_mut(role).ok_or(Denial::NoRole)?;
+        let permissions = self.roles.get_mut(role).ok_or(Denial::NoRole)?;
         // If the role has a permission for the same range, overwrite its access. This differs from etcd when several
         // permissions begin at the same key: etcd may then add a duplicate, and the wider access stays in effect.
-        if let Some(known) = all.iter_mut().find(|it| it.keys() == new.keys()) {
-            known.access = new.access;
+        if let Some(existing) = permissions.iter_mut().find(|it| it.keys() == new.keys()) {
+            existing.access = new.access;
             return Ok(());
         }
-        let bytes = all
+        let bytes = permissions
             .iter()
             .chain([new])
             .map(|it| it.key.len() + it.range_end.len() + ITEM_OVERHEAD_BYTES);
         require(bytes.sum::<usize>() <= ACCOUNT_BYTES_MAX, Refused::TooLarge)?;
-        all.insert(all.partition_point(|it| it.key <= new.key), new.clone());
+        permissions.insert(
+            permissions.partition_point(|it| it.key <= new.key),
+            new.clone(),
+        );
         Ok(())
     }
 }

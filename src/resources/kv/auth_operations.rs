@@ -11,8 +11,8 @@ use super::auth::{
 use super::bounds::{HASH_BYTES_MAX, TOKENS_AT_ONCE_MAX};
 use super::commands::Refused;
 use super::leases::SECOND_NS;
-use super::machine::{Kv, OUTPUT_BYTES, TOKEN_END, set_timer};
-use super::tokens::IDLE_NS;
+use super::machine::{Kv, SMALL_OUTPUT_BYTES, TOKEN_EXPIRY, set_timer};
+use super::tokens::IDLE_TIMEOUT_NS;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound::{Excluded, Unbounded};
@@ -37,14 +37,14 @@ impl Kv {
         if let Some(deadline_ns) = tokens.first_deadline_ns() {
             set_timer(
                 context,
-                TOKEN_END,
+                TOKEN_EXPIRY,
                 Duration::from_nanos(deadline_ns.saturating_sub(now_ns)),
             );
         }
     }
 
     /// Returns the password hash against which a login of `user` is checked.
-    fn hash_of(&self, user: &str) -> Result<&[u8], Refused> {
+    fn password_hash_of(&self, user: &str) -> Result<&[u8], Refused> {
         let accounts = &self.state.added.accounts;
         require(accounts.is_enabled, Denial::NotEnabled)?;
         let user = accounts.users.get(user).ok_or(Denial::WrongPassword)?;
@@ -55,7 +55,7 @@ impl Kv {
 
 impl Apply<As<'_, Manage<'_>>> for Kv {
     type Output = Result<u64, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const SINCE: u32 = 3;
 
     /// Returns whether the change adds data, and so must be refused while disk space or memory is short.
@@ -88,7 +88,7 @@ impl Apply<As<'_, Manage<'_>>> for Kv {
 
 impl Apply<Login<'_>> for Kv {
     type Output = Result<u64, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const SINCE: u32 = 3;
     /// A login does add a token, but it must not be refused when disk space or memory is short: a user has to log in to
     /// free space. The number of tokens is bounded, so the growth is too.
@@ -97,11 +97,11 @@ impl Apply<Login<'_>> for Kv {
     fn apply(&mut self, commit: Commit<Login<'_>>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {
             let Login(user, hash, token) = commit.command;
-            require(kv.hash_of(user)? == hash, Denial::WrongPassword)?;
+            require(kv.password_hash_of(user)? == hash, Denial::WrongPassword)?;
             kv.state.added.accounts.tokens.add(
                 token,
                 user.into(),
-                commit.time.number().saturating_add(IDLE_NS),
+                commit.time.number().saturating_add(IDLE_TIMEOUT_NS),
             );
             kv.expire_tokens(context);
             Ok(kv.state.history.revision())
@@ -117,12 +117,12 @@ impl Apply<KeepTokens> for Kv {
 
     fn apply(&mut self, commit: Commit<KeepTokens>, context: &mut Context<Self>) {
         self.run_callback(context, |kv, context| {
-            let deadline_ns = commit.time.number().saturating_add(IDLE_NS);
+            let deadline_ns = commit.time.number().saturating_add(IDLE_TIMEOUT_NS);
             kv.state
                 .added
                 .accounts
                 .tokens
-                .keep(&commit.command.0, deadline_ns);
+                .renew(&commit.command.0, deadline_ns);
             // Since version 4, this command can shorten a lifetime that `KeepTokensFor` has set. The timer may then
             // have to fire earlier, so set it again.
             if context.version() >= 4 {
@@ -143,7 +143,7 @@ impl Apply<KeepTokensFor> for Kv {
             let KeepTokensFor(seconds, tokens) = &commit.command;
             let idle_ns = (u64::from(*seconds) * SECOND_NS).min(TIMER_NS_MAX);
             let deadline_ns = commit.time.number().saturating_add(idle_ns);
-            kv.state.added.accounts.tokens.keep(tokens, deadline_ns);
+            kv.state.added.accounts.tokens.renew(tokens, deadline_ns);
             kv.expire_tokens(context);
         });
     }
@@ -151,7 +151,7 @@ impl Apply<KeepTokensFor> for Kv {
 
 impl Apply<As<'_, PasswordOf<'_>>> for Kv {
     type Output = Result<Option<Vec<u8>>, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES + HASH_BYTES_MAX;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES + HASH_BYTES_MAX;
     const SINCE: u32 = 3;
     const GROWS_STATE: bool = false;
 
@@ -172,16 +172,20 @@ impl Answer<Salt<'_>> for Kv {
     type Output<'a> = Result<&'a [u8], Refused>;
 
     fn answer<'a>(&'a self, Salt(user): Salt<'_>, _: &View) -> Self::Output<'a> {
-        Ok(&self.hash_of(user)?[..SALT_PREFIX_BYTES])
+        Ok(&self.password_hash_of(user)?[..SALT_PREFIX_BYTES])
     }
 }
 
 impl Answer<As<'_, Authorize<'_>>> for Kv {
     type Output<'a> = Result<Option<String>, Refused>;
 
-    fn answer<'a>(&'a self, As(caller, what): As<'_, Authorize<'_>>, _: &View) -> Self::Output<'a> {
+    fn answer<'a>(
+        &'a self,
+        As(caller, right): As<'_, Authorize<'_>>,
+        _: &View,
+    ) -> Self::Output<'a> {
         let rights = self.rights(caller)?;
-        match what {
+        match right {
             Authorize::Any => {}
             Authorize::Root => rights.require_root()?,
             Authorize::Read(keys) => rights.require(Access::Read, keys)?,
@@ -194,8 +198,8 @@ impl Answer<As<'_, Names<'_>>> for Kv {
     type Output<'a> = Result<Vec<&'a str>, Refused>;
 
     fn answer<'a>(&'a self, As(caller, names): As<'_, Names<'_>>, _: &View) -> Self::Output<'a> {
-        fn page<'a, T: Clone>(all: &'a shared::Map<String, T>, after: &str) -> Vec<&'a str> {
-            let later = all.range::<str>((Excluded(after), Unbounded));
+        fn page<'a, T: Clone>(by_name: &'a shared::Map<String, T>, after: &str) -> Vec<&'a str> {
+            let later = by_name.range::<str>((Excluded(after), Unbounded));
             later
                 .take(PAGE_NAMES_MAX)
                 .map(|(name, _)| name.as_str())

@@ -2,7 +2,7 @@
 
 use super::bounds::{ACCOUNT_BYTES_MAX, HASH_BYTES_MAX, TOKENS_MAX};
 use super::kv_tests::{ALL, Store, put};
-use super::tokens::IDLE_NS;
+use super::tokens::IDLE_TIMEOUT_NS;
 use super::*;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -297,7 +297,7 @@ fn tokens_end_when_idle_or_too_many() {
         [0, 1, 2, TOKENS_MAX].map(|it| store.user_of(token(it)).is_ok()),
         [false, true, false, false]
     );
-    store.host.pass(Duration::from_nanos(IDLE_NS));
+    store.host.pass(Duration::from_nanos(IDLE_TIMEOUT_NS));
     assert!(store.user_of(token(1)).is_err() && store.host.timers().is_empty());
 }
 
@@ -318,7 +318,7 @@ fn a_token_lives_for_the_time_that_its_last_use_has_named() {
         );
     }
     store.call(&KeepTokens(vec![[3; 16]]));
-    store.host.pass(Duration::from_nanos(IDLE_NS));
+    store.host.pass(Duration::from_nanos(IDLE_TIMEOUT_NS));
     assert!(store.user_of([3; 16]).is_err());
 }
 

@@ -2,8 +2,8 @@
 //! rights. The commands in this file need at least version 3 of the machine. `state.added` is the part of the state
 //! that version 3 added.
 //!
-//! "Users are enabled" means that authentication is on. A *door* is a proxy that serves etcd's API. `note_door` records
-//! that a door is running, which affects when leases expire.
+//! "Users are enabled" means that authentication is on. A *door* is a proxy that serves etcd's API.
+//! `record_door_activity` records that a door is running, which affects when leases expire.
 
 use super::accounts::require;
 use super::auth::{Access, As, Caller};
@@ -12,7 +12,7 @@ use super::commands::{
     Committed, Compact, Grant, Lease, Put, Refused, Revoke, Step, Transaction, Txn,
 };
 use super::keys::{Keys, Position};
-use super::machine::{COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, session_of};
+use super::machine::{COMMITTED_BYTES_MAX, Kv, SMALL_OUTPUT_BYTES, session_of};
 use super::queries::{Attached, ChangePage, Changes, Leases, Page, Range, Standing, Value};
 use super::query_answers::{PAGE_VISITS_MAX, PreviousVersion};
 use super::rights::Rights;
@@ -111,18 +111,22 @@ impl Kv {
     }
 
     /// Checks that an operation may run without naming a caller. Fails while users are enabled.
-    pub(super) fn admit_anonymous(&self) -> Result<(), Refused> {
+    pub(super) fn check_anonymous_allowed(&self) -> Result<(), Refused> {
         self.rights(Caller::Anonymous).map(|_| ())
     }
 
     /// Checks that the caller has the rights for a transaction. As in etcd, an anonymous caller may run a transaction
     /// that names no key.
-    fn admit(&self, caller: Caller<'_>, transaction: &Transaction<'_>) -> Result<(), Refused> {
-        let is_empty =
+    fn check_transaction_rights(
+        &self,
+        caller: Caller<'_>,
+        transaction: &Transaction<'_>,
+    ) -> Result<(), Refused> {
+        let names_no_key =
             |it: &Step<'_>| matches!(it, Step::If { compares, .. } if compares.is_empty());
         if caller == Caller::Anonymous
             && transaction.reads.is_empty()
-            && transaction.txn.steps.iter().all(is_empty)
+            && transaction.txn.steps.iter().all(names_no_key)
         {
             return Ok(());
         }
@@ -142,9 +146,9 @@ impl Kv {
         context: &mut Context<Self>,
     ) -> Result<Committed, Refused> {
         if !self.paused.has_work() {
-            self.admit(caller, transaction)?;
+            self.check_transaction_rights(caller, transaction)?;
         }
-        self.commit(&transaction.txn, Bounds::WIDE, context)
+        self.commit(&transaction.txn, Bounds::EXTENDED, context)
     }
 }
 
@@ -207,7 +211,7 @@ impl Apply<PutAs<'_>> for Kv {
 
 impl Apply<As<'_, Grant>> for Kv {
     type Output = Result<Lease, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const SINCE: u32 = 3;
 
     fn apply(
@@ -217,7 +221,7 @@ impl Apply<As<'_, Grant>> for Kv {
     ) -> Self::Output {
         let As(caller, grant) = commit.command;
         self.run_callback(context, |kv, context| {
-            kv.note_door(caller, context);
+            kv.record_door_activity(caller, context);
             kv.grant(caller, grant, context)
         })
     }
@@ -225,7 +229,7 @@ impl Apply<As<'_, Grant>> for Kv {
 
 impl Apply<As<'_, Revoke>> for Kv {
     type Output = Result<u64, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const SINCE: u32 = 3;
     const GROWS_STATE: bool = false;
 
@@ -256,7 +260,7 @@ impl Apply<RenewAs<'_>> for Kv {
         self.run_callback(context, |kv, context| {
             let RenewAs(leases) = &commit.command;
             require(leases.len() <= RENEWALS_MAX, Refused::TooLarge)?;
-            kv.note_door(leases.first().map_or(Caller::Owner, |it| it.0), context);
+            kv.record_door_activity(leases.first().map_or(Caller::Owner, |it| it.0), context);
             let revision = kv.state.history.revision();
             let renew = |&(caller, id): &(Caller<'_>, i64)| {
                 kv.rights(caller)?
@@ -270,7 +274,7 @@ impl Apply<RenewAs<'_>> for Kv {
 
 impl Apply<As<'_, Compact>> for Kv {
     type Output = Result<u64, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const SINCE: u32 = 3;
     const GROWS_STATE: bool = false;
 
@@ -286,7 +290,7 @@ impl Apply<As<'_, Compact>> for Kv {
 
 impl Apply<As<'_, Pin>> for Kv {
     type Output = Result<Pinned, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const SINCE: u32 = 3;
     const GROWS_STATE: bool = false;
 
@@ -331,7 +335,7 @@ impl Answer<Follow<'_>> for Kv {
 
     fn answer<'a>(&'a self, Follow(query): Follow<'_>, _: &View) -> Self::Output<'a> {
         (
-            self.state.added.accounts.epoch(),
+            self.state.added.accounts.rights_epoch(),
             self.changes(&query, PreviousVersion::OfRevision),
         )
     }
@@ -355,8 +359,8 @@ impl Answer<As<'_, Transaction<'_>>> for Kv {
         As(caller, transaction): As<'_, Transaction<'_>>,
         _: &View,
     ) -> Self::Output<'a> {
-        self.admit(caller, &transaction)?;
-        self.check(&transaction.txn)
+        self.check_transaction_rights(caller, &transaction)?;
+        self.dry_run(&transaction.txn)
     }
 }
 
@@ -394,11 +398,11 @@ impl Answer<Overview> for Kv {
     fn answer(&self, _: Overview, _: &View) -> Situation {
         let added = &self.state.added;
         Situation {
-            standing: self.standing(),
+            standing: self.status(),
             takes_callers: added.is_in_force,
             has_users: added.accounts.is_enabled,
             account_changes: added.accounts.changes,
-            rights_epoch: added.accounts.epoch(),
+            rights_epoch: added.accounts.rights_epoch(),
             is_full: self.check_capacity(added.refused_bytes).is_err(),
         }
     }

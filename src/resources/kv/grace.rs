@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 /// If no door has attended within this time before a lease's deadline, the store assumes that no door was serving. A
 /// client that renews on time never gets this close to its deadline, even with the shortest TTL.
-const SILENCE_NS: u64 = 750_000_000;
+const OUTAGE_THRESHOLD_NS: u64 = 750_000_000;
 
 /// The maximum time that a client gets to reconnect, even if its TTL is longer. It equals gRPC's default for the
 /// longest backoff between two attempts to connect.
@@ -65,12 +65,12 @@ impl LeaseGrace {
 
     pub(super) fn forget(&mut self, id: i64) {
         self.entitled.remove(&id);
-        self.reset(id);
+        self.reset_grace(id);
     }
 
     /// Postpones the deadline of an overdue lease if an outage of the doors may have kept its client from renewing it.
     /// Returns whether the deadline was postponed.
-    pub(super) fn extend_if_unserved(
+    pub(super) fn extend_after_outage(
         &mut self,
         leases: &mut LeaseTable,
         id: i64,
@@ -85,7 +85,7 @@ impl LeaseGrace {
         self.spent.insert(id, ());
         let seconds = ttl_seconds.min(GRACE_SECONDS_MAX);
         let since_ns = self.served_since_ns.max(self.resumed_ns);
-        if self.attended_ns + SILENCE_NS < deadline_ns {
+        if self.attended_ns + OUTAGE_THRESHOLD_NS < deadline_ns {
             self.waiting.insert(id, seconds);
             leases.set_remaining(id, WAIT_SECONDS_MAX, now_ns);
         } else if since_ns + seconds * SECOND_NS > now_ns {
@@ -100,15 +100,15 @@ impl LeaseGrace {
     pub(super) fn renew(&mut self, leases: &mut LeaseTable, id: i64, now_ns: u64) -> u64 {
         let mut renewed = leases.renew(id, now_ns);
         // The expiry timer processes leases in batches, and may not have given this lease its grace period yet.
-        if renewed.is_none() && self.extend_if_unserved(leases, id, now_ns) {
+        if renewed.is_none() && self.extend_after_outage(leases, id, now_ns) {
             renewed = leases.renew(id, now_ns);
         }
-        renewed.inspect(|_| self.reset(id)).unwrap_or(0)
+        renewed.inspect(|_| self.reset_grace(id)).unwrap_or(0)
     }
 
     /// Returns the seconds that a lease is certain to have left. `seconds` is the time until its stored deadline. That
     /// overstates the time of a waiting lease, whose deadline moves closer as soon as a door attends.
-    pub(super) fn certain_seconds(&self, id: i64, seconds: u64) -> u64 {
+    pub(super) fn guaranteed_seconds(&self, id: i64, seconds: u64) -> u64 {
         self.waiting.get(&id).map_or(seconds, |it| seconds.min(*it))
     }
 
@@ -117,7 +117,7 @@ impl LeaseGrace {
     }
 
     /// Lets a lease have another grace period, and ends its wait for a door.
-    fn reset(&mut self, id: i64) {
+    fn reset_grace(&mut self, id: i64) {
         if self.spent.remove(&id) {
             self.waiting.remove(&id);
         }
@@ -130,7 +130,9 @@ impl LeaseGrace {
     /// Returns the log time by which a door should next attend. That is the earliest deadline of any lease, or 0 (at
     /// once) if leases are waiting. Returns `None` if no lease is entitled to a grace period.
     pub(super) fn due_ns(&self, leases: &LeaseTable) -> Option<u64> {
-        let (deadline_ns, _) = leases.first().filter(|_| !self.entitled.is_empty())?;
+        let (deadline_ns, _) = leases
+            .earliest_deadline()
+            .filter(|_| !self.entitled.is_empty())?;
         Some(if self.has_waiting() { 0 } else { deadline_ns })
     }
 
@@ -143,9 +145,9 @@ impl LeaseGrace {
         }
         self.served_since_ns = since_ns.map_or(now_ns, |it| it.min(self.served_since_ns));
         self.attended_ns = now_ns;
-        let first = self.waiting.iter().take(RESUMED_AT_ONCE);
-        let first: Vec<(i64, u64)> = first.map(|(id, seconds)| (*id, *seconds)).collect();
-        for (id, seconds) in first {
+        let batch = self.waiting.iter().take(RESUMED_AT_ONCE);
+        let batch: Vec<(i64, u64)> = batch.map(|(id, seconds)| (*id, *seconds)).collect();
+        for (id, seconds) in batch {
             self.waiting.remove(&id);
             // An overdue lease is not revived, because its client may have been told that the lease has ended.
             if leases.overdue(id, now_ns).is_none() {

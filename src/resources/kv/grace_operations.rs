@@ -7,7 +7,7 @@
 
 use super::auth::As;
 use super::commands::{Grant, Lease, Refused};
-use super::machine::{Kv, OUTPUT_BYTES};
+use super::machine::{Kv, SMALL_OUTPUT_BYTES};
 use margay_machine::{Answer, Apply, Commit, Context, View};
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +44,7 @@ pub struct Attended {
 
 impl Apply<As<'_, GrantWithGrace>> for Kv {
     type Output = Result<Lease, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const SINCE: u32 = 4;
 
     fn apply(
@@ -62,14 +62,14 @@ impl Apply<As<'_, GrantWithGrace>> for Kv {
 
 impl Apply<Attend> for Kv {
     type Output = u64;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const SINCE: u32 = 4;
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Attend>, context: &mut Context<Self>) -> u64 {
         let now_ns = context.time().number();
         self.run_callback(context, |kv, context| {
-            kv.move_deadlines(context, |kv| {
+            kv.with_timer_update(context, |kv| {
                 let state = &mut kv.state;
                 state
                     .grace

@@ -55,7 +55,7 @@ impl History {
         self.floor
     }
 
-    pub(super) const fn advance(&mut self) {
+    pub(super) const fn advance_revision(&mut self) {
         self.revision += 1;
     }
 
@@ -92,7 +92,7 @@ impl History {
 
     /// Compacts the whole history, and starts a new grace period in place of any that is running.
     ///
-    /// A grace period starts even if the floor is already at the current revision. [`Self::pass_floor`] can move the
+    /// A grace period starts even if the floor is already at the current revision. [`Self::advance_floor`] can move the
     /// floor to a revision before that revision exists, and its changes then still have to be freed.
     pub(super) const fn compact_all(&mut self) {
         self.compacted = self.revision;
@@ -119,11 +119,12 @@ impl History {
     /// `is_floor_large` means that the changes made at the revision `floor` take much space. A period then starts even
     /// if `floor` is not below `compacted`, so that those changes can be freed.
     pub(super) const fn begin_grace(&mut self, is_floor_large: bool) -> bool {
-        let is_due = self.next_floor.is_none() && (self.floor < self.compacted || is_floor_large);
-        if is_due {
+        let should_start =
+            self.next_floor.is_none() && (self.floor < self.compacted || is_floor_large);
+        if should_start {
             self.next_floor = Some(self.compacted);
         }
-        is_due
+        should_start
     }
 
     pub(super) fn end_grace(&mut self) {
@@ -132,7 +133,7 @@ impl History {
 
     /// Advances the floor by one, so that the changes made at the old floor's revision can be freed too. The state that
     /// resulted from them can still be read. The floor may end up one above the current revision.
-    pub(super) fn pass_floor(&mut self) {
+    pub(super) fn advance_floor(&mut self) {
         self.floor = (self.floor + 1).min(self.revision + 1);
     }
 

@@ -20,7 +20,7 @@ pub struct Import {
     /// The revision before which the source system has no history.
     compacted: u64,
     /// The position for the next change, if that change has the same revision as the previous one.
-    next: Position,
+    next_position: Position,
 }
 
 impl Import {
@@ -42,7 +42,7 @@ impl Import {
         Self {
             state,
             compacted,
-            next: Position::default(),
+            next_position: Position::default(),
         }
     }
 
@@ -83,25 +83,25 @@ impl Import {
         let revision = pair.position.revision;
         require(pair.key.len() <= LONG_KEY_BYTES_MAX, Refused::TooLarge)?;
         require(
-            revision >= self.next.revision.max(1),
-            Refused::Compacted(self.next.revision),
+            revision >= self.next_position.revision.max(1),
+            Refused::Compacted(self.next_position.revision),
         )?;
-        let position = self.next.max(Position::new(revision, 0));
-        self.next = Position::new(
+        let position = self.next_position.max(Position::new(revision, 0));
+        self.next_position = Position::new(
             revision,
             position.change.checked_add(1).ok_or(Refused::TooLarge)?,
         );
         self.state
             .versions
             .import(&SharedBytes::from(pair.key), pair, position);
-        self.state.versions.reclaim(self.floor(), 2);
+        self.state.versions.reclaim(self.history_start(), 2);
         Ok(())
     }
 
     /// Returns the revision of the store.
     #[must_use]
     pub fn revision(&self) -> u64 {
-        self.next.revision.max(self.compacted).max(1)
+        self.next_position.revision.max(self.compacted).max(1)
     }
 
     /// Returns the size of the store, as it counts towards [`Limits::bytes_max`].
@@ -123,7 +123,7 @@ impl Import {
     ///   ([`Situation`](super::Situation)).
     #[must_use]
     pub fn finish(mut self, limits: Limits, id: u64, account_changes: u64) -> Kv {
-        let (revision, floor) = (self.revision(), self.floor());
+        let (revision, floor) = (self.revision(), self.history_start());
         let State {
             history,
             versions,
@@ -135,14 +135,14 @@ impl Import {
         versions.on_floor_moved(floor);
         history.import(revision, floor);
         for (key, version) in versions.live_in(Keys::From(&[]), &[]) {
-            leases.attach(key, 0, version.lease);
+            leases.move_key(key, 0, version.lease);
         }
         (added.accounts.changes, self.state.id) = (account_changes, id.max(1));
         Kv::restore(limits, self.state)
     }
 
     /// Returns the revision before which the imported history is discarded.
-    fn floor(&self) -> u64 {
+    fn history_start(&self) -> u64 {
         match self.state.added.arrival.keeps_revision {
             true => self.compacted,
             false => self.revision(),

@@ -13,7 +13,7 @@ use super::bounds::{KEYS_AT_ONCE_MAX, RENEWALS_MAX, TTL_SECONDS_MAX, TTL_SECONDS
 use super::commands::{Grant, Lease, Refused, Remaining, Renew, Renewed, Revoke};
 use super::keys::Position;
 use super::leases::LEASE_BYTES;
-use super::machine::{EXPIRY, Kv, LeaseEndProgress, OUTPUT_BYTES, PAUSED, set_timer};
+use super::machine::{Kv, LEASE_EXPIRY, LeaseEndProgress, PAUSED, SMALL_OUTPUT_BYTES, set_timer};
 use super::space_policy::{DELETION_BYTES, TIGHT_VERSIONS_MAX, must_compact_first};
 use super::state::State;
 use super::transaction::SLICE_KEYS;
@@ -31,7 +31,7 @@ const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
 const EXPIRY_DELAY: Duration = Duration::from_secs(3);
 
 impl Kv {
-    pub(super) fn expire(&mut self, context: &mut Context<Self>, may_pause: bool) {
+    pub(super) fn expire_leases(&mut self, context: &mut Context<Self>, may_pause: bool) {
         self.expire_up_to(EXPIRED_AT_ONCE, context, may_pause);
     }
 
@@ -55,27 +55,28 @@ impl Kv {
             self.expire_up_to(KEYS_AT_ONCE_MAX / 2, context, true);
         }
         if !self.paused.has_work() {
-            set_timer(context, EXPIRY, EXPIRY_DELAY);
+            set_timer(context, LEASE_EXPIRY, EXPIRY_DELAY);
         }
     }
 
     /// Processes overdue leases until about `count` leases and keys are handled. Each lease either ends or has its
     /// deadline postponed. Then sets the timer for the next deadline, unless the callback has paused.
     fn expire_up_to(&mut self, count: usize, context: &mut Context<Self>, may_pause: bool) {
-        let mut ended = self.paused.ending.map_or(0, |it| it.ended_before);
-        while ended < count
-            && let Some((deadline_ns, id)) = self.state.leases.first()
+        let mut handled = self.paused.lease_end.map_or(0, |it| it.handled_before);
+        while handled < count
+            && let Some((deadline_ns, id)) = self.state.leases.earliest_deadline()
             && deadline_ns <= context.time().number()
         {
             let State { grace, leases, .. } = &mut self.state;
-            if grace.extend_if_unserved(leases, id, context.time().number()) {
-                ended += 1;
+            if grace.extend_after_outage(leases, id, context.time().number()) {
+                handled += 1;
                 continue;
             }
-            let Some(key_count) = self.end_lease(id, ended, || may_pause && context.pause()) else {
+            let Some(key_count) = self.end_lease(id, handled, || may_pause && context.pause())
+            else {
                 return;
             };
-            ended += 1 + key_count;
+            handled += 1 + key_count;
         }
         self.arm_expiry_timer(context);
     }
@@ -83,16 +84,16 @@ impl Kv {
     /// Deletes all keys of a lease in one revision, and then the lease. Returns the number of deleted keys, or `None`
     /// if the callback has paused.
     ///
-    /// `ended_before` is the number of leases and keys that the current expiry batch has handled so far. This function
-    /// only saves it on a pause, for `expire_up_to` to resume from.
+    /// `handled_before` is the number of leases and keys that the current expiry batch has handled so far. This
+    /// function only saves it on a pause, for `expire_up_to` to resume from.
     fn end_lease(
         &mut self,
         id: i64,
-        ended_before: usize,
-        mut pause: impl FnMut() -> bool,
+        handled_before: usize,
+        mut try_pause: impl FnMut() -> bool,
     ) -> Option<usize> {
-        let mut next = Position::after(self.state.history.revision());
-        next.change = self.paused.ending.take().unwrap_or_default().deleted;
+        let mut position = Position::after(self.state.history.revision());
+        position.change = self.paused.lease_end.take().unwrap_or_default().deleted;
         loop {
             let keys: Vec<SharedBytes> = self
                 .state
@@ -102,27 +103,27 @@ impl Kv {
                 .cloned()
                 .collect();
             for key in &keys {
-                let lease = self.state.versions.delete(key, next);
-                self.state.leases.attach(key, lease, 0);
-                next.change += 1;
+                let lease = self.state.versions.delete(key, position);
+                self.state.leases.move_key(key, lease, 0);
+                position.change += 1;
             }
             if keys.len() < SLICE_KEYS {
                 break;
             }
-            if pause() {
-                self.paused.ending = Some(LeaseEndProgress {
-                    deleted: next.change,
-                    ended_before,
+            if try_pause() {
+                self.paused.lease_end = Some(LeaseEndProgress {
+                    deleted: position.change,
+                    handled_before,
                 });
                 return None;
             }
         }
         self.state.leases.remove(id);
         self.state.grace.forget(id);
-        if next.change > 0 {
-            self.state.history.advance();
+        if position.change > 0 {
+            self.state.history.advance_revision();
         }
-        Some(next.change as usize)
+        Some(position.change as usize)
     }
 
     pub(super) fn revoke(
@@ -141,15 +142,15 @@ impl Kv {
     /// Sets the expiry timer to the earliest deadline. There is no need to call this when a deadline moves to a later
     /// time: a timer that fires too early is set again.
     pub(super) fn arm_expiry_timer(&self, context: &mut Context<Self>) {
-        if let Some((deadline_ns, _)) = self.state.leases.first() {
+        if let Some((deadline_ns, _)) = self.state.leases.earliest_deadline() {
             let left_ns = deadline_ns.saturating_sub(context.time().number());
-            set_timer(context, EXPIRY, Duration::from_nanos(left_ns));
+            set_timer(context, LEASE_EXPIRY, Duration::from_nanos(left_ns));
         }
     }
 
     /// Runs `change`, and then sets the expiry timer again if any lease was waiting for a door. A waiting lease has a
     /// distant deadline, which `change` may have moved to an earlier time.
-    pub(super) fn move_deadlines<T>(
+    pub(super) fn with_timer_update<T>(
         &mut self,
         context: &mut Context<Self>,
         change: impl FnOnce(&mut Self) -> T,
@@ -165,7 +166,7 @@ impl Kv {
     /// Treats a command from `caller` as if a door had sent `Attend`. Doors of older versions never send that command.
     /// Any caller other than `Caller::Owner` is assumed to have come through a door. Does nothing unless leases are
     /// waiting for a door.
-    pub(super) fn note_door(&mut self, caller: Caller<'_>, context: &mut Context<Self>) {
+    pub(super) fn record_door_activity(&mut self, caller: Caller<'_>, context: &mut Context<Self>) {
         let State { grace, leases, .. } = &mut self.state;
         if grace.has_waiting() && caller != Caller::Owner {
             grace.attend(leases, None, context.time().number());
@@ -176,7 +177,7 @@ impl Kv {
     /// Renews a lease. Returns its time to live, or 0 if the lease has ended.
     pub(super) fn renew(&mut self, id: i64, context: &mut Context<Self>) -> u64 {
         let now_ns = context.time().number();
-        self.move_deadlines(context, |kv| {
+        self.with_timer_update(context, |kv| {
             kv.state.grace.renew(&mut kv.state.leases, id, now_ns)
         })
     }
@@ -213,20 +214,20 @@ impl Kv {
             history,
             ..
         } = &mut self.state;
-        grace.extend_if_unserved(leases, id, context.time().number());
+        grace.extend_after_outage(leases, id, context.time().number());
         let remaining = leases.remaining(id, context.time().number());
         Lease {
             revision: history.revision(),
             id,
             ttl_seconds: remaining.map_or(0, |(ttl_seconds, _)| ttl_seconds),
-            remaining_seconds: remaining.map(|(_, seconds)| grace.certain_seconds(id, seconds)),
+            remaining_seconds: remaining.map(|(_, seconds)| grace.guaranteed_seconds(id, seconds)),
         }
     }
 }
 
 impl Apply<Grant> for Kv {
     type Output = Result<Lease, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
 
     fn apply(&mut self, commit: Commit<Grant>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {
@@ -237,7 +238,7 @@ impl Apply<Grant> for Kv {
 
 impl Apply<Revoke> for Kv {
     type Output = Result<u64, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const GROWS_STATE: bool = false;
 
     fn needs_room(&self, revoke: &Revoke, shortage: Shortage) -> bool {
@@ -263,7 +264,7 @@ impl Apply<Renew> for Kv {
     fn apply(&mut self, commit: Commit<Renew>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {
             let Renew(ids) = &commit.command;
-            kv.admit_anonymous()?;
+            kv.check_anonymous_allowed()?;
             if ids.len() > RENEWALS_MAX {
                 return Err(Refused::TooLarge);
             }
@@ -278,7 +279,7 @@ impl Apply<Renew> for Kv {
 
 impl Apply<Remaining> for Kv {
     type Output = Lease;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Remaining>, context: &mut Context<Self>) -> Lease {

@@ -52,7 +52,7 @@ impl LeaseTable {
     }
 
     /// Rebuilds the list of large leases, which a checkpoint does not contain.
-    pub(super) fn find_large(&mut self) {
+    pub(super) fn rebuild_large_list(&mut self) {
         let large = self
             .leases
             .iter()
@@ -78,12 +78,12 @@ impl LeaseTable {
         id: i64,
         from: &[u8],
     ) -> impl Iterator<Item = &SharedBytes> + use<'_> {
-        let all = self.attached.range((id, SharedBytes::from(from))..);
-        all.map_while(move |((of, key), ())| (*of == id).then_some(key))
+        let entries = self.attached.range((id, SharedBytes::from(from))..);
+        entries.map_while(move |((lease_id, key), ())| (*lease_id == id).then_some(key))
     }
 
     /// Returns the deadline and the id of the lease that expires first.
-    pub(super) fn first(&self) -> Option<(u64, i64)> {
+    pub(super) fn earliest_deadline(&self) -> Option<(u64, i64)> {
         self.deadlines.first().map(|(first, ())| *first)
     }
 
@@ -147,7 +147,7 @@ impl LeaseTable {
     }
 
     /// Moves a key from the lease `from` to the lease `to`. The id 0 stands for no lease.
-    pub(super) fn attach(&mut self, key: &SharedBytes, from: i64, to: i64) {
+    pub(super) fn move_key(&mut self, key: &SharedBytes, from: i64, to: i64) {
         if from == to {
             return;
         }

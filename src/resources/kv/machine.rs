@@ -32,13 +32,13 @@ use serde::{Deserialize, Serialize};
 
 /// The timer that expires leases. All leases share it, for two reasons: a machine may have only a limited number of
 /// timers, and a shared timer can bound how many leases one log entry expires.
-pub(super) const EXPIRY: TimerKey = (0, 0);
+pub(super) const LEASE_EXPIRY: TimerKey = (0, 0);
 /// The timer that ends the grace period after a compaction.
 const GRACE_END: TimerKey = (1, 0);
 /// The timer that reclaims the next batch of changes below the floor.
 const RECLAIM: TimerKey = (2, 0);
 /// The timer that removes expired login tokens.
-pub(super) const TOKEN_END: TimerKey = (3, 0);
+pub(super) const TOKEN_EXPIRY: TimerKey = (3, 0);
 
 /// The interval at which a store checks whether its history is still pinned. A session pins the history to keep it
 /// readable, and the grace period is extended meanwhile.
@@ -51,7 +51,7 @@ pub(super) const RECLAIMED_AT_ONCE: usize = 1_000;
 pub(super) const COMMITTED_BYTES_MAX: usize = 2_048;
 
 /// The maximum output size of the commands that return only a few numbers.
-pub(super) const OUTPUT_BYTES: usize = 48;
+pub(super) const SMALL_OUTPUT_BYTES: usize = 48;
 
 /// The options of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +69,7 @@ pub struct Limits {
 
 impl Limits {
     /// Returns `history_bytes_max`, with 0 replaced by its default.
-    pub(super) const fn history_bytes(&self) -> u64 {
+    pub(super) const fn history_limit_bytes(&self) -> u64 {
         match self.history_bytes_max {
             0 => self.bytes_max / 4,
             bytes => bytes,
@@ -93,7 +93,7 @@ pub(super) struct LeaseEndProgress {
     /// The number of the lease's keys that have been deleted so far.
     pub(super) deleted: u32,
     /// The number of leases and keys that the current expiry batch had handled before this lease.
-    pub(super) ended_before: usize,
+    pub(super) handled_before: usize,
 }
 
 /// The progress that a paused callback has saved. It is empty between log entries, so checkpoints do not contain it.
@@ -103,12 +103,12 @@ pub(super) struct PausedWork {
     /// The encoded transaction, if it was sent in several pieces.
     pub(super) upload_bytes: Option<Vec<u8>>,
     /// The progress of a lease whose keys are being deleted.
-    pub(super) ending: Option<LeaseEndProgress>,
+    pub(super) lease_end: Option<LeaseEndProgress>,
 }
 
 impl PausedWork {
     pub(super) const fn has_work(&self) -> bool {
-        self.transaction.is_some() || self.ending.is_some()
+        self.transaction.is_some() || self.lease_end.is_some()
     }
 }
 
@@ -139,20 +139,20 @@ impl Kv {
     /// Checks that a write of `bytes` fits into the store. Since version 3, also records the outcome in
     /// `refused_bytes`, from which the store reports whether it is full.
     pub(super) fn admit_write(&mut self, bytes: u64) -> Result<(), Refused> {
-        let checked = self.check_capacity(bytes);
+        let result = self.check_capacity(bytes);
         if bytes > 0 && self.state.added.is_in_force {
-            self.state.added.refused_bytes = if checked.is_ok() { 0 } else { bytes };
+            self.state.added.refused_bytes = if result.is_ok() { 0 } else { bytes };
         }
-        checked
+        result
     }
 
     pub(super) fn has_history_to_free(&self) -> bool {
-        space_policy::is_worth_cleaning(&self.state.versions, self.state.history.floor())
+        space_policy::is_worth_freeing(&self.state.versions, self.state.history.floor())
     }
 
     /// Runs `change`, which is the body of a callback, together with the work that all callbacks share.
     ///
-    /// Before `change`, it records the machine's version, and calls `follow_era`. If the group has had no timers so
+    /// Before `change`, it records the machine's version, and calls `handle_new_era`. If the group has had no timers so
     /// far, it also expires leases. After `change`, it compacts the history if needed, and notifies the listeners of a
     /// new revision. Those two steps are skipped if `change` has paused.
     pub(super) fn run_callback<T>(
@@ -160,14 +160,14 @@ impl Kv {
         context: &mut Context<Self>,
         change: impl FnOnce(&mut Self, &mut Context<Self>) -> T,
     ) -> T {
-        let before = self.state.history.revision();
+        let revision_before = self.state.history.revision();
         self.state.added.is_in_force = context.version() >= 3;
         self.state.grace.is_in_force = context.version() >= 4;
-        self.follow_era(context);
+        self.handle_new_era(context);
         if !self.state.has_timers {
             self.state.has_timers = context.has_events();
             // Without timers, leases expire here. This must not pause, because only `change` can resume after a pause.
-            self.expire(context, false);
+            self.expire_leases(context, false);
         }
         let output = change(self, context);
         if self.paused.has_work() {
@@ -175,7 +175,7 @@ impl Kv {
         }
         self.maintain_history(context);
         let revision = self.state.history.revision();
-        if revision > before && !self.state.listeners.is_empty() {
+        if revision > revision_before && !self.state.listeners.is_empty() {
             let listeners = self
                 .state
                 .listeners
@@ -190,15 +190,15 @@ impl Kv {
     /// Jumps to a higher revision and revokes all tokens if the group has begun a new *era*. A new era begins when log
     /// entries may have been lost, as after a restore from a backup. An imported store that was told to keep its
     /// revision does not jump. At the first entry, this function also chooses the store's id.
-    fn follow_era(&mut self, context: &mut Context<Self>) {
+    fn handle_new_era(&mut self, context: &mut Context<Self>) {
         let era = era_of(context.serial());
-        let known = self.state.era.replace(era);
-        if known.is_none() {
+        let previous_era = self.state.era.replace(era);
+        if previous_era.is_none() {
             self.state.id = context.random().max(1);
         }
         // Even a new store jumps if its era is not 0. Clients may have seen the revisions of a deleted store of the
         // same name. Or the store was restored from a backup that was taken while it was empty.
-        if known.unwrap_or(0) != era && !self.state.added.arrival.keeps_revision {
+        if previous_era.unwrap_or(0) != era && !self.state.added.arrival.keeps_revision {
             self.state.added.accounts.tokens = Tokens::default();
             let State {
                 history, versions, ..
@@ -213,10 +213,10 @@ impl Kv {
 
     /// Compacts the history if it is too large, and starts a grace period if compacted history waits to be freed.
     fn maintain_history(&mut self, context: &mut Context<Self>) {
-        let usual = self.limits.history_bytes();
+        let configured = self.limits.history_limit_bytes();
         let history_bytes_max = match context.version() {
-            1 => usual,
-            _ => space_policy::history_bytes_max(usual, self.bytes(), self.limits.bytes_max),
+            1 => configured,
+            _ => space_policy::history_bytes_max(configured, self.bytes(), self.limits.bytes_max),
         };
         let free_bytes = self.limits.bytes_max.saturating_sub(self.bytes());
         let State {
@@ -242,9 +242,9 @@ impl Kv {
                 grace = SHORT_GRACE;
             }
         }
-        // `pass_floor` can move the floor to a revision that does not exist yet. When that revision is later made and
-        // compacted, the floor is already there, so no grace period would start. If the revision's changes are large,
-        // start one anyway, so that they get freed.
+        // `advance_floor` can move the floor to a revision that does not exist yet. When that revision is later made
+        // and compacted, the floor is already there, so no grace period would start. If the revision's changes are
+        // large, start one anyway, so that they get freed.
         let is_floor_large = context.version() >= 2
             && history.floor() == history.revision()
             && history.compacted() == history.revision()
@@ -324,10 +324,10 @@ impl Machine for Kv {
     }
 
     fn look_ahead(&self, upcoming: &Upcoming<'_, Self>) {
-        let guarded = upcoming.of::<As<'_, Transaction<'_>>>().map(|it| it.1.txn);
+        let with_caller = upcoming.of::<As<'_, Transaction<'_>>>().map(|it| it.1.txn);
         let steps = upcoming
             .of::<Txn<'_>>()
-            .chain(guarded)
+            .chain(with_caller)
             .flat_map(|txn| txn.steps);
         self.state
             .versions
@@ -353,7 +353,7 @@ impl Machine for Kv {
             } = &mut kv.state;
             listeners.remove(&session.number());
             staged.remove(&session.number());
-            added.uploads.forget(session.number());
+            added.uploads.discard(session.number());
             added.pins.remove(&session.number());
             // An imported store may skip the revision jump only at the entry that puts it into service. That entry is
             // also its first session change, so clear the flag here. A later restore must jump as usual.
@@ -368,8 +368,8 @@ impl Machine for Kv {
 
     fn on_timer(&mut self, key: TimerKey, context: &mut Context<Self>) {
         self.run_callback(context, |kv, context| match key {
-            EXPIRY => kv.expire(context, true),
-            TOKEN_END => kv.expire_tokens(context),
+            LEASE_EXPIRY => kv.expire_leases(context, true),
+            TOKEN_EXPIRY => kv.expire_tokens(context),
             GRACE_END if kv.is_pinned() => set_timer(context, GRACE_END, PIN_CHECK_INTERVAL),
             GRACE_END => {
                 let State {
@@ -382,7 +382,7 @@ impl Machine for Kv {
                     && floor_bytes > FLOOR_BYTES_MAX
                     && history.floor() == history.compacted()
                 {
-                    history.pass_floor();
+                    history.advance_floor();
                     versions.on_floor_moved(history.floor());
                 }
                 kv.reclaim(context);
@@ -418,7 +418,7 @@ impl Machine for Kv {
 
 impl Apply<Compact> for Kv {
     type Output = Result<u64, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Compact>, context: &mut Context<Self>) -> Self::Output {
@@ -430,7 +430,7 @@ impl Apply<Compact> for Kv {
 
 impl Apply<FreeRoom> for Kv {
     type Output = u64;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const SINCE: u32 = 2;
     const GROWS_STATE: bool = false;
 
@@ -455,7 +455,7 @@ impl Apply<FreeRoom> for Kv {
 
 impl Apply<Listen> for Kv {
     type Output = u64;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<Listen>, context: &mut Context<Self>) -> u64 {
@@ -477,7 +477,7 @@ impl Residual for Kv {
     }
 
     fn restore(limits: Limits, mut state: State) -> Self {
-        state.leases.find_large();
+        state.leases.rebuild_large_list();
         Self {
             state,
             limits,

@@ -92,28 +92,28 @@ impl PastVersions {
     ///
     /// The skew-binary rule looks at two consecutive jumps, starting at the previous version. If they are equally long,
     /// the new link leads to where the second one ends. Otherwise it leads to the previous version.
-    pub(super) fn linked(&self, version: Version, index: u32) -> PastVersion {
+    pub(super) fn with_jump_link(&self, version: Version, index: u32) -> PastVersion {
         let distance = index.wrapping_sub(self.index_of(version.previous));
         if distance > NEAR_DISTANCE.max(self.len() / LONG_STEPS_MAX) {
             return PastVersion::new(version);
         }
-        let near = self.get(version.previous);
-        let far = near.and_then(|near| {
-            self.get(near.jump)
-                .filter(|far| far.span == near.span && self.has(far.jump))
+        let predecessor = self.get(version.previous);
+        let target = predecessor.and_then(|predecessor| {
+            self.get(predecessor.jump)
+                .filter(|target| target.span == predecessor.span && self.has(target.jump))
         });
-        match far {
-            Some(far) => PastVersion {
+        match target {
+            Some(target) => PastVersion {
                 version,
-                jump: far.jump,
-                span: 2 * far.span + 1,
+                jump: target.jump,
+                span: 2 * target.span + 1,
             },
             None => PastVersion::new(version),
         }
     }
 
     pub(super) fn append(&mut self, version: Version) -> ItemNumber {
-        self.push(self.linked(version, self.len()))
+        self.push(self.with_jump_link(version, self.len()))
     }
 
     /// Returns the version `newest` and all older versions of the same key, newest first.
@@ -121,20 +121,20 @@ impl PastVersions {
         iter::successors(self.get(newest), |it| self.get(it.version.previous)).map(|it| &it.version)
     }
 
-    /// Searches backwards from `newest` for the first version whose position satisfies `is_early`. If `is_early` holds
-    /// for a version, it must hold for all older ones. Yields each version that the search visits. If there is a match,
-    /// it is the last version yielded.
+    /// Searches backwards from `newest` for the first version whose position satisfies `is_old_enough`. If
+    /// `is_old_enough` holds for a version, it must hold for all older ones. Yields each version that the search
+    /// visits. If there is a match, it is the last version yielded.
     pub(super) fn search(
         &self,
         newest: ItemNumber,
-        is_early: impl Fn(Position) -> bool + Copy,
+        is_old_enough: impl Fn(Position) -> bool + Copy,
     ) -> impl Iterator<Item = &Version> {
-        let is_late = move |it: &&PastVersion| !is_early(it.version.position());
+        let is_too_new = move |it: &&PastVersion| !is_old_enough(it.version.position());
         let next = move |it: &&PastVersion| {
-            let late = Some(*it).filter(is_late)?;
-            self.get(late.jump)
-                .filter(is_late)
-                .or_else(|| self.get(late.version.previous))
+            let current = Some(*it).filter(is_too_new)?;
+            self.get(current.jump)
+                .filter(is_too_new)
+                .or_else(|| self.get(current.version.previous))
         };
         iter::successors(self.get(newest), next).map(|it| &it.version)
     }

@@ -1,7 +1,7 @@
 //! Answers the basic queries of the `kv` machine. Long answers are split into pages, so that no answer takes long to
 //! compute or is too large for a network frame.
 //!
-//! `admit_anonymous` refuses a query while users are enabled, which means that authentication is on.
+//! `check_anonymous_allowed` refuses a query while users are enabled, which means that authentication is on.
 
 use super::commands::{Committed, Refused};
 use core::cell::LazyCell;
@@ -70,19 +70,19 @@ const fn pair_bytes(pair: &Pair<'_>) -> usize {
     pair.key.len() + pair.value.len() + PAIR_OVERHEAD_BYTES
 }
 
-/// Fills `page` from `found`, which yields each key with its version, or with `None` if the key did not exist in the
-/// queried state. Values are truncated to `head_bytes`.
+/// Fills `page` from `entries`, which yields each key with its version, or with `None` if the key did not exist in the
+/// queried state. Values are truncated to `value_limit`.
 ///
 /// Keys beyond the query's `pairs_max` are only counted. `count_from` is a shortcut for that: it returns the number of
 /// keys from a given key on, or `None` if it cannot count them cheaply.
-fn fill<'a>(
+fn fill_page<'a>(
     page: &mut Page<'a>,
-    (range, head_bytes): (&Range<'_>, usize),
-    found: impl Iterator<Item = (&'a SharedBytes, Option<&'a Version>)>,
+    (range, value_limit): (&Range<'_>, usize),
+    entries: impl Iterator<Item = (&'a SharedBytes, Option<&'a Version>)>,
     count_from: impl Fn(&[u8]) -> Option<u64>,
 ) {
     let (mut bytes, mut beyond_limit) = (0, 0);
-    for (visits, (key, version)) in found.enumerate() {
+    for (visits, (key, version)) in entries.enumerate() {
         let is_full = visits == PAGE_VISITS_MAX || bytes >= PAGE_BYTES_MAX;
         beyond_limit += usize::from(page.count >= range.pairs_max);
         if (beyond_limit == SHORTCUT_MIN || (is_full && beyond_limit > 0))
@@ -98,8 +98,8 @@ fn fill<'a>(
         let Some(version) = version else { continue };
         page.count += 1;
         if page.count <= range.pairs_max {
-            let space = head_bytes.min(PAGE_BYTES_MAX + VALUE_HEAD_BYTES_MAX - bytes);
-            let pair = pair(key, version, range.has_values.then_some(space));
+            let allowed_bytes = value_limit.min(PAGE_BYTES_MAX + VALUE_HEAD_BYTES_MAX - bytes);
+            let pair = pair(key, version, range.has_values.then_some(allowed_bytes));
             prefetch_ends(pair.value);
             bytes += pair_bytes(&pair);
             page.pairs.push(pair);
@@ -117,12 +117,12 @@ pub(super) enum PreviousVersion {
 }
 
 impl Kv {
-    /// Returns one page of a range. Each pair contains at most `head_bytes` of its value.
-    pub(super) fn range(&self, range: &Range<'_>, head_bytes: usize) -> Result<Page<'_>, Refused> {
+    /// Returns one page of a range. Each pair contains at most `value_limit` of its value.
+    pub(super) fn range(&self, range: &Range<'_>, value_limit: usize) -> Result<Page<'_>, Refused> {
         let (history, versions) = (&self.state.history, &self.state.versions);
-        let now = Position::after(history.revision());
+        let newest = Position::after(history.revision());
         let before = match range.at {
-            At::Now => now,
+            At::Now => newest,
             At::Revision(revision) => history
                 .check_revision(revision)
                 .map(|()| Position::after(revision))?,
@@ -137,13 +137,13 @@ impl Kv {
         };
         let count =
             |from: &[u8]| versions.count_before(range.keys, from, before, UNDONE_CHANGES_MAX);
-        if before != now {
-            let found = versions.before(range.keys, range.from, before);
-            fill(&mut page, (range, head_bytes), found, count);
+        if before != newest {
+            let entries = versions.before(range.keys, range.from, before);
+            fill_page(&mut page, (range, value_limit), entries, count);
         } else {
-            let living = versions.live_in(range.keys, range.from);
-            let found = living.map(|(key, version)| (key, Some(version)));
-            fill(&mut page, (range, head_bytes), found, count);
+            let live = versions.live_in(range.keys, range.from);
+            let entries = live.map(|(key, version)| (key, Some(version)));
+            fill_page(&mut page, (range, value_limit), entries, count);
         }
         Ok(page)
     }
@@ -158,10 +158,10 @@ impl Kv {
         history.check_position(query.from)?;
         let end = Position::after(history.revision().min(query.through)).max(query.from);
         let (mut changes, mut next, mut bytes) = (Vec::new(), end, 0);
-        let head_bytes = Some(VALUE_HEAD_BYTES_MAX.min(query.value_bytes_max as usize));
-        let key_count = LazyCell::new(|| versions.count_all(query.keys));
-        let (mut listed, mut visits, mut misses) = (versions.changes(query.from), 0, 0);
-        while let Some((position, key)) = listed.next().filter(|(it, _)| *it < end) {
+        let value_limit = Some(VALUE_HEAD_BYTES_MAX.min(query.value_bytes_max as usize));
+        let key_count = LazyCell::new(|| versions.count_with_deleted(query.keys));
+        let (mut all_changes, mut visits, mut misses) = (versions.changes(query.from), 0, 0);
+        while let Some((position, key)) = all_changes.next().filter(|(it, _)| *it < end) {
             if visits == PAGE_VISITS_MAX || bytes >= PAGE_BYTES_MAX {
                 next = match misses >= SHORTCUT_MIN && *key_count <= SKIP_KEYS_MAX {
                     true => versions.next_change(query.keys, position).min(end),
@@ -176,12 +176,12 @@ impl Kv {
                 // as the range has keys, it is cheaper to look up each key's next change, and to skip to the earliest
                 // of those.
                 if misses >= SHORTCUT_MIN && misses >= *key_count {
-                    listed = versions.changes(versions.next_change(query.keys, position));
+                    all_changes = versions.changes(versions.next_change(query.keys, position));
                 }
                 continue;
             }
             misses = 0;
-            let version = versions.made_at(key, position);
+            let version = versions.written_at(key, position);
             let version = version.expect("a change above the floor has its version");
             let previous = match previous {
                 _ if !query.has_previous => None,
@@ -189,8 +189,8 @@ impl Kv {
                 PreviousVersion::OfRevision => versions.before_revision_of(version),
             };
             let change = Change {
-                pair: pair(key, version, head_bytes),
-                previous: previous.map(|it| pair(key, it, head_bytes)),
+                pair: pair(key, version, value_limit),
+                previous: previous.map(|it| pair(key, it, value_limit)),
             };
             bytes += pair_bytes(&change.pair) + change.previous.as_ref().map_or(0, pair_bytes);
             changes.push(change);
@@ -210,7 +210,7 @@ impl Kv {
         let version = self
             .state
             .versions
-            .made_at(&query.key.into(), query.position);
+            .written_at(&query.key.into(), query.position);
         let value = version
             .ok_or(Refused::Compacted(history.compacted()))?
             .value();
@@ -229,7 +229,7 @@ impl Kv {
         page.collect()
     }
 
-    pub(super) fn standing(&self) -> Standing {
+    pub(super) fn status(&self) -> Standing {
         let state = &self.state;
         Standing {
             id: state.id,
@@ -248,7 +248,7 @@ impl Answer<Range<'_>> for Kv {
     type Output<'a> = Result<Page<'a>, Refused>;
 
     fn answer<'a>(&'a self, range: Range<'_>, _: &View) -> Self::Output<'a> {
-        self.admit_anonymous()?;
+        self.check_anonymous_allowed()?;
         self.range(&range, VALUE_HEAD_BYTES_MAX)
     }
 }
@@ -257,7 +257,7 @@ impl Answer<Changes<'_>> for Kv {
     type Output<'a> = Result<ChangePage<'a>, Refused>;
 
     fn answer<'a>(&'a self, query: Changes<'_>, _: &View) -> Self::Output<'a> {
-        self.admit_anonymous()?;
+        self.check_anonymous_allowed()?;
         self.changes(&query, PreviousVersion::OfChange)
     }
 }
@@ -266,7 +266,7 @@ impl Answer<Value<'_>> for Kv {
     type Output<'a> = Result<&'a [u8], Refused>;
 
     fn answer<'a>(&'a self, query: Value<'_>, _: &View) -> Self::Output<'a> {
-        self.admit_anonymous()?;
+        self.check_anonymous_allowed()?;
         self.value(&query)
     }
 }
@@ -275,8 +275,8 @@ impl Answer<Check<'_>> for Kv {
     type Output<'a> = Result<Committed, Refused>;
 
     fn answer<'a>(&'a self, Check(txn): Check<'_>, _: &View) -> Self::Output<'a> {
-        self.admit_anonymous()?;
-        self.check(&txn)
+        self.check_anonymous_allowed()?;
+        self.dry_run(&txn)
     }
 }
 
@@ -291,7 +291,7 @@ impl Answer<Leases> for Kv {
             .from(from)
             .take(PAGE_VISITS_MAX)
             .map(|(id, _)| id);
-        self.admit_anonymous()
+        self.check_anonymous_allowed()
             .map(|()| ids.collect())
             .unwrap_or_default()
     }
@@ -302,7 +302,7 @@ impl Answer<Attached<'_>> for Kv {
     type Output<'a> = Vec<&'a [u8]>;
 
     fn answer<'a>(&'a self, query: Attached<'_>, _: &View) -> Self::Output<'a> {
-        self.admit_anonymous()
+        self.check_anonymous_allowed()
             .map(|()| self.attached(query))
             .unwrap_or_default()
     }
@@ -312,6 +312,6 @@ impl Answer<Status> for Kv {
     type Output<'a> = Standing;
 
     fn answer<'a>(&'a self, _: Status, _: &View) -> Self::Output<'a> {
-        self.standing()
+        self.status()
     }
 }

@@ -40,7 +40,7 @@ impl<'a> Rights<'a> {
             Caller::User(name) => Some(name),
         };
         let user = name.and_then(|it| accounts.users.get(it));
-        let is_root = name.is_none() || user.is_some_and(|it| it.has(ROOT));
+        let is_root = name.is_none() || user.is_some_and(|it| it.has_role(ROOT));
         Ok(Self {
             accounts,
             name,
@@ -54,7 +54,7 @@ impl<'a> Rights<'a> {
     }
 
     pub(super) fn has_role(self, role: &str) -> bool {
-        self.user.is_some_and(|it| it.has(role))
+        self.user.is_some_and(|it| it.has_role(role))
     }
 
     pub(super) const fn require_root(self) -> Result<(), Denial> {
@@ -145,13 +145,13 @@ impl<'a> AllowedKeys<'a> {
     }
 
     fn require(&self, keys: Keys<'_>) -> Result<(), Denial> {
-        if self.rights.is_root || (self.spans.get().is_none() && self.is_in_nearest(keys)) {
+        if self.rights.is_root || (self.spans.get().is_none() && self.is_covered_by_nearest(keys)) {
             return Ok(());
         }
         let span_end = self.span_end(keys.start())?;
-        let has_all =
+        let covers_keys =
             span_end.is_none_or(|span_end| keys.end().is_some_and(|end| *end <= *span_end));
-        has_all.then_some(()).ok_or(Denial::Forbidden)
+        covers_keys.then_some(()).ok_or(Denial::Forbidden)
     }
 
     /// Checks that every key attached to the lease `id` is allowed. Once a key is found in a span, the lease's other
@@ -167,39 +167,41 @@ impl<'a> AllowedKeys<'a> {
     /// A fast path that avoids computing `spans`. It tries one permission of each role: the last one that begins at or
     /// before the start of `keys`. Returns whether one of these grants access to all of `keys`. If not, other
     /// permissions may still grant it.
-    fn is_in_nearest(&self, keys: Keys<'_>) -> bool {
-        let has_all = |it: &Permission| match (it.keys(), keys) {
-            (own, Keys::One(key)) => own.contains(key),
-            (Keys::Between(_, last), Keys::Between(start, end)) => start < last && end <= last,
+    fn is_covered_by_nearest(&self, keys: Keys<'_>) -> bool {
+        let covers_keys = |it: &Permission| match (it.keys(), keys) {
+            (permitted, Keys::One(key)) => permitted.contains(key),
+            (Keys::Between(_, permitted_end), Keys::Between(start, end)) => {
+                start < permitted_end && end <= permitted_end
+            }
             _ => false,
         };
-        let nearest = |all: &'a Vec<Permission>| {
-            all[..all.partition_point(|it| *it.key <= *keys.start())].last()
+        let nearest = |permissions: &'a Vec<Permission>| {
+            permissions[..permissions.partition_point(|it| *it.key <= *keys.start())].last()
         };
         self.rights
             .roles()
             .filter_map(nearest)
-            .any(|it| self.is_granted_by(it) && has_all(it))
+            .any(|it| self.is_granted_by(it) && covers_keys(it))
     }
 
     /// Returns the exclusive end of the span that contains `key`, or `None` if that span is unbounded. Fails if no span
     /// contains the key.
     fn span_end(&self, key: &[u8]) -> Result<Option<&[u8]>, Denial> {
-        let spans = self.spans.get_or_init(|| self.merge());
-        let before = spans[..spans.partition_point(|it| it.0 <= key)].last();
-        let end = before.map(|it| it.1.as_deref());
+        let spans = self.spans.get_or_init(|| self.merge_permissions());
+        let candidate = spans[..spans.partition_point(|it| it.0 <= key)].last();
+        let end = candidate.map(|it| it.1.as_deref());
         end.filter(|end| end.is_none_or(|end| key < end))
             .ok_or(Denial::Forbidden)
     }
 
     /// Computes `spans`: sorts the permissions that grant the access, and joins those that overlap or are adjacent.
-    fn merge(&self) -> Vec<Span<'a>> {
-        let given = self
+    fn merge_permissions(&self) -> Vec<Span<'a>> {
+        let granting = self
             .rights
             .roles()
             .flatten()
             .filter(|it| self.is_granted_by(it));
-        let mut spans: Vec<Span<'a>> = given.map(|it| (&*it.key, it.keys().end())).collect();
+        let mut spans: Vec<Span<'a>> = granting.map(|it| (&*it.key, it.keys().end())).collect();
         spans.sort_by_key(|it| it.0);
         spans.dedup_by(|next, (_, end)| {
             let touches = end.as_deref().is_none_or(|end| next.0 <= end);

@@ -32,7 +32,7 @@ pub(super) struct Sequence<T> {
     /// The newest items. Clones do not share them, so that `push` need not check for sharing.
     back: Vec<T>,
     /// The number of the oldest item.
-    first: u32,
+    first_number: u32,
     len: u32,
 }
 
@@ -42,7 +42,7 @@ impl<T> Default for Sequence<T> {
             front: VecDeque::new(),
             blocks: VecDeque::new(),
             back: Vec::new(),
-            first: 0,
+            first_number: 0,
             len: 0,
         }
     }
@@ -50,9 +50,9 @@ impl<T> Default for Sequence<T> {
 
 impl<T: Clone> Sequence<T> {
     #[cfg(test)]
-    pub(super) fn beginning_at(first: u32) -> Self {
+    pub(super) fn beginning_at(first_number: u32) -> Self {
         Self {
-            first,
+            first_number,
             ..Self::default()
         }
     }
@@ -63,22 +63,22 @@ impl<T: Clone> Sequence<T> {
 
     /// Returns the number of the item at `index`, where the oldest item has the index 0.
     pub(super) const fn number_at(&self, index: u32) -> ItemNumber {
-        ItemNumber(self.first.wrapping_add(index))
+        ItemNumber(self.first_number.wrapping_add(index))
     }
 
     /// Returns the number that the next pushed item will get.
-    pub(super) const fn end(&self) -> ItemNumber {
+    pub(super) const fn next_number(&self) -> ItemNumber {
         self.number_at(self.len)
     }
 
     /// Returns a number that currently refers to no item: the number just before that of the oldest item.
-    pub(super) const fn none(&self) -> ItemNumber {
+    pub(super) const fn absent_number(&self) -> ItemNumber {
         self.number_at(u32::MAX)
     }
 
     /// Returns the index of the item with this number. If there is no such item, the result is at least `len`.
     pub(super) const fn index_of(&self, number: ItemNumber) -> u32 {
-        number.0.wrapping_sub(self.first)
+        number.0.wrapping_sub(self.first_number)
     }
 
     pub(super) const fn has(&self, number: ItemNumber) -> bool {
@@ -117,7 +117,7 @@ impl<T: Clone> Sequence<T> {
         // Using at most half of the numbers keeps a recently removed item's number distinct from those of new items.
         // Reaching this limit would take over a hundred gigabytes.
         assert!(self.len < u32::MAX / 2, "a sequence has {} items", self.len);
-        let number = self.end();
+        let number = self.next_number();
         if self.back.len() == BLOCK_ITEMS {
             let full = mem::replace(&mut self.back, Vec::with_capacity(BLOCK_ITEMS));
             self.blocks.push_back(Arc::new(full));
@@ -133,7 +133,7 @@ impl<T: Clone> Sequence<T> {
             self.front = block.unwrap_or_else(|| mem::take(&mut self.back)).into();
         }
         let item = self.front.pop_front()?;
-        (self.first, self.len) = (self.first.wrapping_add(1), self.len - 1);
+        (self.first_number, self.len) = (self.first_number.wrapping_add(1), self.len - 1);
         Some(item)
     }
 

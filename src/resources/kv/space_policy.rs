@@ -44,21 +44,21 @@ pub(super) fn must_compact_first(versions: &Versions, shortage: Shortage) -> boo
 ///
 /// That is the case if the history is large, or if changes below `floor` are still waiting to be freed. Even small
 /// changes matter there, because their entries in the list of changes take memory.
-pub(super) fn is_worth_cleaning(versions: &Versions, floor: u64) -> bool {
+pub(super) fn is_worth_freeing(versions: &Versions, floor: u64) -> bool {
     versions.history_bytes() > KEPT_HISTORY_BYTES_MAX || versions.has_changes_before(floor)
 }
 
-/// Returns the history size above which the store compacts half of its history. That is `usual`, unless the store is
-/// nearly full.
+/// Returns the history size above which the store compacts half of its history. That is `configured_max`, unless the
+/// store is nearly full.
 ///
 /// A nearly full store limits the history to the free space, so that puts are not refused before the grace period is
 /// over. The limit has a lower bound: freeing a very small history is not worth cutting off the watchers that lag
 /// behind.
-pub(super) fn history_bytes_max(usual: u64, used_bytes: u64, bytes_max: u64) -> u64 {
+pub(super) fn history_bytes_max(configured_max: u64, used_bytes: u64, bytes_max: u64) -> u64 {
     let free_bytes = bytes_max.saturating_sub(used_bytes);
     match is_nearly_full(used_bytes, bytes_max) {
-        true => usual.min(free_bytes.max(bytes_max / KEPT_HISTORY_DIVISOR)),
-        false => usual,
+        true => configured_max.min(free_bytes.max(bytes_max / KEPT_HISTORY_DIVISOR)),
+        false => configured_max,
     }
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// The default time after which an unused token expires. It is etcd's five minutes, plus five seconds because the proxy
 /// that serves etcd clients reports the use of a token with a delay.
-pub(super) const IDLE_NS: u64 = 305_000_000_000;
+pub(super) const IDLE_TIMEOUT_NS: u64 = 305_000_000_000;
 
 /// The valid tokens, each with its user and its deadline.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ impl Tokens {
     }
 
     /// Gives these tokens a new deadline. Ignores unknown tokens, and any beyond the first `TOKENS_AT_ONCE_MAX`.
-    pub(super) fn keep(&mut self, tokens: &[TokenHash], deadline_ns: u64) {
+    pub(super) fn renew(&mut self, tokens: &[TokenHash], deadline_ns: u64) {
         for token in tokens.iter().take(TOKENS_AT_ONCE_MAX) {
             if let Some(user) = self.remove(token) {
                 self.add(*token, user, deadline_ns);
@@ -63,8 +63,8 @@ impl Tokens {
     }
 
     pub(super) fn revoke_all_of(&mut self, user: &str) {
-        let own = self.tokens.iter().filter(|(_, (of, _))| of == user);
-        for token in own.map(|(token, _)| *token).collect::<Vec<_>>() {
+        let user_tokens = self.tokens.iter().filter(|(_, (owner, _))| owner == user);
+        for token in user_tokens.map(|(token, _)| *token).collect::<Vec<_>>() {
             self.remove(&token);
         }
     }

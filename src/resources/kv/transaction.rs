@@ -47,7 +47,7 @@ impl Bounds {
         key_bytes: KEY_BYTES_MAX,
     };
     /// The higher limits of a [`Transaction`](super::Transaction), which may have any number of steps and keys.
-    pub(super) const WIDE: Self = Self {
+    pub(super) const EXTENDED: Self = Self {
         steps: usize::MAX,
         keys: usize::MAX,
         key_bytes: LONG_KEY_BYTES_MAX,
@@ -60,12 +60,12 @@ impl Bounds {
 pub(super) struct TransactionRun {
     bounds: Bounds,
     /// The index of the next step to validate.
-    next: usize,
+    next_step: usize,
     /// The start and end indexes of the `else` branches that lie ahead and must be skipped. The nearest branch is last.
-    skipped: Vec<(usize, usize)>,
+    branches_to_skip: Vec<(usize, usize)>,
     /// The progress within an `If`: the index of the comparison to evaluate next, and the key at which to resume it if
     /// the fuel ran out in the middle of its range.
-    compared: (usize, Option<SharedBytes>),
+    compare_progress: (usize, Option<SharedBytes>),
     /// The indexes of the steps that are taken.
     taken: Vec<usize>,
     /// The result so far of each step in `taken`: the number of keys that it changed, or for an `If`, 1 if its
@@ -77,15 +77,15 @@ pub(super) struct TransactionRun {
     /// The indexes of the taken steps that delete ranges. It is filled together with `last_writes`.
     range_deletions: Vec<usize>,
     /// The number of steps of `taken` that have been entered into `last_writes` and `range_deletions`.
-    noted: usize,
+    indexed_steps: usize,
     /// The number of keys that have counted towards `Bounds::keys` so far.
     key_count: usize,
     /// The number of puts so far that attach a key to a lease that the key did not have before.
     attachments: usize,
     /// The space that the puts validated so far need in the store.
-    bytes: u64,
+    needed_bytes: u64,
     /// The number of taken steps that have made all their changes.
-    done: usize,
+    executed_steps: usize,
     /// The position that the next change gets in the history: the new revision, and the number of the change within it.
     position: Position,
 }
@@ -95,30 +95,30 @@ impl TransactionRun {
         require(txn.steps.len() <= bounds.steps, Refused::TooLarge)?;
         Ok(Self {
             bounds,
-            next: 0,
-            skipped: Vec::new(),
-            compared: (0, None),
+            next_step: 0,
+            branches_to_skip: Vec::new(),
+            compare_progress: (0, None),
             taken: Vec::new(),
             results: Vec::new(),
             last_writes: BTreeMap::new(),
             range_deletions: Vec::new(),
-            noted: 0,
+            indexed_steps: 0,
             key_count: 0,
             attachments: 0,
-            bytes: 0,
-            done: 0,
+            needed_bytes: 0,
+            executed_steps: 0,
             position: Position::after(revision),
         })
     }
 
     /// Returns the space that the transaction's puts need in the store.
-    pub(super) const fn bytes(&self) -> u64 {
-        self.bytes
+    pub(super) const fn needed_bytes(&self) -> u64 {
+        self.needed_bytes
     }
 
     /// Returns whether the transaction has begun to make changes.
     pub(super) const fn has_begun(&self) -> bool {
-        self.done > 0 || self.position.change > 0
+        self.executed_steps > 0 || self.position.change > 0
     }
 
     /// Validates steps and evaluates comparisons until `fuel` runs out. Returns whether all steps are validated.
@@ -128,12 +128,15 @@ impl TransactionRun {
         txn: &Txn<'_>,
         fuel: &mut usize,
     ) -> Result<bool, Refused> {
-        while let Some(step) = txn.steps.get(self.next) {
-            if let Some((_, end)) = self.skipped.pop_if(|(start, _)| *start <= self.next) {
-                self.next = self.next.max(end);
+        while let Some(step) = txn.steps.get(self.next_step) {
+            if let Some((_, end)) = self
+                .branches_to_skip
+                .pop_if(|(start, _)| *start <= self.next_step)
+            {
+                self.next_step = self.next_step.max(end);
                 continue;
             }
-            let (mut next, mut has_held) = (self.next + 1, false);
+            let (mut next_step, mut has_held) = (self.next_step + 1, false);
             match step {
                 _ if *fuel == 0 => return Ok(false),
                 Step::Put(put) => self.check_put(state, txn, put)?,
@@ -153,27 +156,31 @@ impl TransactionRun {
                     let Some(holds) = self.all_hold(state, compares, fuel)? else {
                         return Ok(false);
                     };
-                    let second = next.saturating_add(*then_steps as usize);
+                    let else_start = next_step.saturating_add(*then_steps as usize);
                     match holds {
                         true => self
-                            .skipped
-                            .push((second, second.saturating_add(*else_steps as usize))),
-                        false => next = second,
+                            .branches_to_skip
+                            .push((else_start, else_start.saturating_add(*else_steps as usize))),
+                        false => next_step = else_start,
                     }
-                    (has_held, self.compared) = (holds, (0, None));
+                    (has_held, self.compare_progress) = (holds, (0, None));
                 }
             }
-            self.taken.push(self.next);
+            self.taken.push(self.next_step);
             self.results.push(has_held.into());
-            (self.next, *fuel) = (next, fuel.saturating_sub(1));
+            (self.next_step, *fuel) = (next_step, fuel.saturating_sub(1));
         }
         Ok(true)
     }
 
     /// Makes changes until `fuel` runs out. Returns whether all changes are made.
     pub(super) fn execute(&mut self, state: &mut State, txn: &Txn<'_>, fuel: &mut usize) -> bool {
-        while let Some(step) = self.taken.get(self.done).map(|it| &txn.steps[*it]) {
-            let first = self.position.change;
+        while let Some(step) = self
+            .taken
+            .get(self.executed_steps)
+            .map(|it| &txn.steps[*it])
+        {
+            let first_change = self.position.change;
             let is_done = match step {
                 _ if *fuel == 0 => return false,
                 Step::Put(put) => {
@@ -181,14 +188,14 @@ impl TransactionRun {
                     let (from, to) = state
                         .versions
                         .put(&key, put.value, put.lease, self.position);
-                    state.leases.attach(&key, from, to);
+                    state.leases.move_key(&key, from, to);
                     self.position.change += 1;
                     *fuel = fuel
                         .saturating_sub(1 + put.value.map_or(0, <[u8]>::len) / VALUE_BYTES_PER_KEY);
                     true
                 }
                 Step::Delete(keys) => {
-                    let detach = |key: &SharedBytes, lease| state.leases.attach(key, lease, 0);
+                    let detach = |key: &SharedBytes, lease| state.leases.move_key(key, lease, 0);
                     let count =
                         state
                             .versions
@@ -199,8 +206,8 @@ impl TransactionRun {
                 }
                 Step::Read(_) | Step::If { .. } => true,
             };
-            self.results[self.done] += self.position.change - first;
-            self.done += usize::from(is_done);
+            self.results[self.executed_steps] += self.position.change - first_change;
+            self.executed_steps += usize::from(is_done);
         }
         true
     }
@@ -230,21 +237,21 @@ impl TransactionRun {
         compares: &[Compare<'_>],
         fuel: &mut usize,
     ) -> Result<Option<bool>, Refused> {
-        while let Some(compare) = compares.get(self.compared.0) {
-            let from = self.compared.1.take();
-            let mut living = state
+        while let Some(compare) = compares.get(self.compare_progress.0) {
+            let from = self.compare_progress.1.take();
+            let mut live_keys = state
                 .versions
                 .live_in(compare.keys, from.as_ref().map_or(&[], Borrow::borrow))
                 .peekable();
-            if living.peek().is_none() {
+            if live_keys.peek().is_none() {
                 self.count_key()?;
                 if !holds(compare, None) {
                     return Ok(Some(false));
                 }
             }
-            for (key, version) in living {
+            for (key, version) in live_keys {
                 if *fuel == 0 {
-                    self.compared.1 = Some(key.clone());
+                    self.compare_progress.1 = Some(key.clone());
                     return Ok(None);
                 }
                 *fuel -= 1;
@@ -253,13 +260,13 @@ impl TransactionRun {
                     return Ok(Some(false));
                 }
             }
-            self.compared.0 += 1;
+            self.compare_progress.0 += 1;
         }
         Ok(Some(true))
     }
 
-    /// Validates a put, and adds the space that it needs to `bytes`. A put without a value or without a lease keeps the
-    /// key's current one, so the key must exist.
+    /// Validates a put, and adds the space that it needs to `needed_bytes`. A put without a value or without a lease
+    /// keeps the key's current one, so the key must exist.
     fn check_put(&mut self, state: &State, txn: &Txn<'_>, put: &Put<'_>) -> Result<(), Refused> {
         require(put.key.len() <= self.bounds.key_bytes, Refused::TooLarge)?;
         let old = || state.versions.get(put.key);
@@ -276,18 +283,19 @@ impl TransactionRun {
         let value = match (put.value, put.lease) {
             (Some(value), Some(_)) => value,
             (value, _) => {
-                let kept = old().and_then(|old| self.value_after(txn, put.key, old.value()));
-                value.unwrap_or(kept.ok_or(Refused::NoKey)?)
+                let prior_value = old().and_then(|old| self.value_after(txn, put.key, old.value()));
+                value.unwrap_or(prior_value.ok_or(Refused::NoKey)?)
             }
         };
-        self.bytes += version_bytes(put.key.len(), value.len());
+        self.needed_bytes += version_bytes(put.key.len(), value.len());
         Ok(())
     }
 
     /// Returns the value that `key` will have after the steps taken so far, given its current `value`. Returns `None`
     /// if those steps leave the key deleted.
     fn value_after<'a>(&mut self, txn: &Txn<'a>, key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
-        for &number in &self.taken[core::mem::replace(&mut self.noted, self.taken.len())..] {
+        for &number in &self.taken[core::mem::replace(&mut self.indexed_steps, self.taken.len())..]
+        {
             match txn.steps[number] {
                 Step::Put(Put {
                     key,
@@ -301,14 +309,14 @@ impl TransactionRun {
                 Step::Put(_) | Step::Read(_) | Step::If { .. } => {}
             }
         }
-        let deletes =
+        let deletes_key =
             |it: &&usize| matches!(txn.steps[**it], Step::Delete(keys) if keys.contains(key));
-        let last = self
+        let last_write = self
             .range_deletions
             .iter()
-            .rfind(deletes)
+            .rfind(deletes_key)
             .max(self.last_writes.get(key));
-        match last.map(|it| &txn.steps[*it]) {
+        match last_write.map(|it| &txn.steps[*it]) {
             Some(Step::Put(put)) => put.value,
             Some(_) => None,
             None => Some(value),

@@ -9,7 +9,7 @@ use super::bounds::{KEYS_AT_ONCE_MAX, STAGED_MAX};
 use super::commands::{Committed, Refused, Stage, Staged, Step, Txn};
 use super::keys::Keys;
 use super::machine::{
-    COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, PAUSED, RECLAIMED_AT_ONCE, session_of,
+    COMMITTED_BYTES_MAX, Kv, PAUSED, RECLAIMED_AT_ONCE, SMALL_OUTPUT_BYTES, session_of,
 };
 use super::space_policy::{DELETION_BYTES, must_compact_first};
 use super::state::State;
@@ -21,11 +21,11 @@ use margay_machine::{Apply, Commit, Context, Decode, Shortage};
 impl Kv {
     /// Returns which branches a transaction would take, without changing anything. This serves queries, which cannot
     /// pause, so the strict limits of `Bounds::PLAIN` apply.
-    pub(super) fn check(&self, txn: &Txn<'_>) -> Result<Committed, Refused> {
+    pub(super) fn dry_run(&self, txn: &Txn<'_>) -> Result<Committed, Refused> {
         let revision = self.state.history.revision();
         let mut run = TransactionRun::new(txn, Bounds::PLAIN, revision)?;
         run.plan(&self.state, txn, &mut { usize::MAX })?;
-        self.check_capacity(run.bytes())?;
+        self.check_capacity(run.needed_bytes())?;
         Ok(run.into_output(revision))
     }
 
@@ -51,7 +51,7 @@ impl Kv {
             history, versions, ..
         } = &mut self.state;
         if run.has_changes() {
-            history.advance();
+            history.advance_revision();
         }
         let committed = run.into_output(history.revision());
         // Free some compacted history, in proportion to the changes just made, so that freeing keeps pace with the
@@ -77,7 +77,7 @@ impl Kv {
             return Ok(false);
         }
         if !run.has_begun()
-            && let Err(full) = self.admit_write(run.bytes())
+            && let Err(refusal) = self.admit_write(run.needed_bytes())
         {
             let State {
                 history, versions, ..
@@ -87,17 +87,19 @@ impl Kv {
             //
             // Version 1 of the machine compacts only if the history is above its limit. Later versions compact any
             // history that is not empty.
-            if versions.history_bytes() > self.limits.history_bytes() * u64::from(version == 1) {
+            if versions.history_bytes()
+                > self.limits.history_limit_bytes() * u64::from(version == 1)
+            {
                 let _ = history.compact(history.revision());
             }
-            return Err(full);
+            return Err(refusal);
         }
         Ok(run.execute(&mut self.state, txn, fuel))
     }
 
     /// Returns, for each range deletion in any branch of a transaction, the number of keys that the range contains now.
     /// Deletions of single keys are left out.
-    fn deletion_sizes(&self, txn: &Txn<'_>) -> impl Iterator<Item = usize> {
+    fn range_key_counts(&self, txn: &Txn<'_>) -> impl Iterator<Item = usize> {
         txn.steps.iter().filter_map(|step| match step {
             Step::Delete(keys) if !matches!(keys, Keys::One(_)) => {
                 Some(self.state.versions.ranks(*keys, &[]).len())
@@ -108,7 +110,7 @@ impl Kv {
 
     /// Estimates the memory that the range deletions of a [`Transaction`](super::Transaction) need.
     pub(super) fn deletion_bytes(&self, txn: &Txn<'_>) -> usize {
-        let count: usize = self.deletion_sizes(txn).sum();
+        let count: usize = self.range_key_counts(txn).sum();
         count.min(self.state.versions.live.len()) * DELETION_BYTES
     }
 }
@@ -128,14 +130,14 @@ impl Apply<Txn<'_>> for Kv {
     fn growth_bytes(&self, txn: &Txn<'_>) -> usize {
         // A deletion of more than `KEYS_AT_ONCE_MAX` keys will be refused, and so needs no memory.
         let allowed = self
-            .deletion_sizes(txn)
+            .range_key_counts(txn)
             .filter(|it| *it <= KEYS_AT_ONCE_MAX);
         allowed.sum::<usize>().min(KEYS_AT_ONCE_MAX) * DELETION_BYTES
     }
 
     fn apply(&mut self, commit: Commit<Txn<'_>>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {
-            kv.admit_anonymous()?;
+            kv.check_anonymous_allowed()?;
             kv.commit(&commit.command, Bounds::PLAIN, context)
         })
     }
@@ -143,7 +145,7 @@ impl Apply<Txn<'_>> for Kv {
 
 impl Apply<Stage<'_>> for Kv {
     type Output = Result<u64, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
 
     fn apply(&mut self, commit: Commit<Stage<'_>>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {
@@ -165,15 +167,15 @@ impl Apply<Staged<'_>> for Kv {
         self.run_callback(context, |kv, context| {
             let Staged(ticket, rest) = commit.command;
             let bytes = kv.paused.upload_bytes.take().or_else(|| {
-                let (_, first) = kv
+                let (_, first_piece) = kv
                     .state
                     .staged
                     .take(&session_of(&commit))
                     .filter(|it| it.0 == ticket)?;
-                Some([first.borrow(), rest].concat())
+                Some([first_piece.borrow(), rest].concat())
             });
             let bytes = bytes.ok_or(Refused::NotStaged)?;
-            kv.admit_anonymous()?;
+            kv.check_anonymous_allowed()?;
             let txn = Txn::decode(&bytes).map_err(|_| Refused::NotStaged)?;
             let committed = kv.commit(&txn, Bounds::PLAIN, context);
             kv.paused.upload_bytes = kv.paused.has_work().then_some(bytes);

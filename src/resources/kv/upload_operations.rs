@@ -6,7 +6,7 @@
 
 use super::auth::As;
 use super::commands::{Committed, Refused, Transaction};
-use super::machine::{COMMITTED_BYTES_MAX, Kv, OUTPUT_BYTES, session_of};
+use super::machine::{COMMITTED_BYTES_MAX, Kv, SMALL_OUTPUT_BYTES, session_of};
 use super::space_policy::DELETION_BYTES;
 use super::uploads::{LaterSteps, Upload, Uploaded};
 use alloc::vec::Vec;
@@ -14,7 +14,7 @@ use margay_machine::{Answer, Apply, Commit, Context, Decode, SessionId, Shortage
 
 impl Apply<Upload<'_>> for Kv {
     type Output = Result<u64, Refused>;
-    const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES;
+    const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
     const SINCE: u32 = 3;
 
     fn needs_room(&self, Upload(_, piece): &Upload<'_>, _: Shortage) -> bool {
@@ -23,11 +23,12 @@ impl Apply<Upload<'_>> for Kv {
 
     fn apply(&mut self, commit: Commit<Upload<'_>>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {
-            let now = (context.serial(), commit.time.number());
-            kv.state
-                .added
-                .uploads
-                .add(session_of(&commit), commit.command, now)
+            let serial_and_time = (context.serial(), commit.time.number());
+            kv.state.added.uploads.append_piece(
+                session_of(&commit),
+                commit.command,
+                serial_and_time,
+            )
         })
     }
 }
@@ -40,8 +41,8 @@ impl Apply<As<'_, Uploaded>> for Kv {
     /// Estimates the memory from all stored uploads. If the transaction deletes ranges, assumes that it deletes every
     /// key.
     fn growth_bytes(&self, &As(_, Uploaded(_, deletes_ranges)): &As<'_, Uploaded>) -> usize {
-        let keys = self.state.versions.live.len() * usize::from(deletes_ranges);
-        self.state.added.uploads.bytes() + keys * DELETION_BYTES
+        let deleted_keys_max = self.state.versions.live.len() * usize::from(deletes_ranges);
+        self.state.added.uploads.bytes() + deleted_keys_max * DELETION_BYTES
     }
 
     fn apply(

@@ -90,7 +90,7 @@ fn bytes_of(shared: &SharedBytes) -> &[u8] {
 pub(super) struct Uploads(shared::Map<u64, Slot>);
 
 impl Uploads {
-    pub(super) fn forget(&mut self, session: u64) {
+    pub(super) fn discard(&mut self, session: u64) {
         self.0.remove(&session);
     }
 
@@ -100,13 +100,13 @@ impl Uploads {
 
     /// Appends a piece to the session's upload, and returns the ticket. `serial` uniquely numbers the current log
     /// entry, and becomes the ticket of a new upload. If the piece is refused, the session's upload is discarded.
-    pub(super) fn add(
+    pub(super) fn append_piece(
         &mut self,
         session: u64,
         Upload(ticket, piece): Upload<'_>,
         (serial, now_ns): (u64, u64),
     ) -> Result<u64, Refused> {
-        let known = self
+        let existing = self
             .0
             .take(&session)
             .filter(|it| it.ticket == ticket && it.steps.is_none());
@@ -116,14 +116,14 @@ impl Uploads {
                 ticket: serial,
                 ..Slot::default()
             },
-            _ => known.ok_or(Refused::NotStaged)?,
+            _ => existing.ok_or(Refused::NotStaged)?,
         };
-        let old = self
+        let abandoned = self
             .0
             .iter()
             .filter(|(_, it)| now_ns.saturating_sub(it.changed_ns) > ABANDONED_NS);
-        for session in old.map(|(session, _)| *session).collect::<Vec<_>>() {
-            self.forget(session);
+        for session in abandoned.map(|(session, _)| *session).collect::<Vec<_>>() {
+            self.discard(session);
         }
         slot.pieces.push(piece.into());
         slot.changed_ns = now_ns;
@@ -161,8 +161,8 @@ impl Uploads {
             .as_chunks()
             .0
             .iter();
-        let later = all.skip(usize::try_from(from).unwrap_or(usize::MAX));
-        Ok(later
+        let remaining = all.skip(usize::try_from(from).unwrap_or(usize::MAX));
+        Ok(remaining
             .take(PAGE_STEPS_MAX)
             .map(|it| u32::from_le_bytes(*it))
             .collect())

@@ -180,7 +180,7 @@ impl Versions {
     }
 
     /// Returns the number of keys in `keys` that are live, or are deleted but still have history.
-    pub(super) fn count_all(&self, keys: Keys<'_>) -> usize {
+    pub(super) fn count_with_deleted(&self, keys: Keys<'_>) -> usize {
         self.ranks(keys, &[]).len() + ranks(&self.deleted, keys, &[]).len()
     }
 
@@ -194,12 +194,13 @@ impl Versions {
         position: Position,
         changes_max: usize,
     ) -> Option<u64> {
-        let since = self.changes.partition_point(|it| it.position() < position)..self.changes.len();
-        if since.len() > changes_max {
+        let later_changes =
+            self.changes.partition_point(|it| it.position() < position)..self.changes.len();
+        if later_changes.len() > changes_max {
             return None;
         }
         let (mut count, mut end) = (self.ranks(keys, from).len() as u64, self.past.len());
-        for record in since.rev().filter_map(|it| self.changes.at(it)) {
+        for record in later_changes.rev().filter_map(|it| self.changes.at(it)) {
             // A creation owns no version, and a deletion of a live key owns two. So `owned - 1` undoes the effect of
             // either on the count.
             let start = self.past.index_of(record.owns_from);
@@ -211,8 +212,8 @@ impl Versions {
         Some(count)
     }
 
-    /// Returns the item number in `past` of the version that a live version replaced, or `past.none()` if there is
-    /// none.
+    /// Returns the item number in `past` of the version that a live version replaced, or `past.absent_number()` if
+    /// there is none.
     ///
     /// The stored link is ignored once the change that wrote `version` has been reclaimed. Item numbers wrap around, so
     /// such an old link may refer to a version of another key.
@@ -224,7 +225,7 @@ impl Versions {
         if is_listed && self.past.has(version.previous) {
             version.previous
         } else {
-            self.past.none()
+            self.past.absent_number()
         }
     }
 
@@ -257,9 +258,9 @@ impl Versions {
         past: ItemNumber,
         is_early: impl Fn(Position) -> bool + Copy,
     ) -> Option<&'a Version> {
-        let is_meant = |it: &&Version| is_early(it.position());
-        live.filter(is_meant)
-            .or_else(|| self.past.search(past, is_early).last().filter(is_meant))
+        let is_match = |it: &&Version| is_early(it.position());
+        live.filter(is_match)
+            .or_else(|| self.past.search(past, is_early).last().filter(is_match))
     }
 
     /// Returns the live and the deleted keys of the range `keys`, skipping keys less than `from`. Each key comes with
@@ -277,7 +278,7 @@ impl Versions {
     }
 
     /// Returns the version of `key` that the change at `position` created.
-    pub(super) fn made_at(&self, key: &SharedBytes, position: Position) -> Option<&Version> {
+    pub(super) fn written_at(&self, key: &SharedBytes, position: Position) -> Option<&Version> {
         let live = self.live.get(key);
         let past = live
             .map(|it| self.predecessor_of(it))
@@ -328,8 +329,11 @@ impl Versions {
             last < Some(position),
             "a change at {position:?} follows one at {last:?}"
         );
-        self.changes
-            .push(ChangeRecord::new(position, key.clone(), self.past.end()));
+        self.changes.push(ChangeRecord::new(
+            position,
+            key.clone(),
+            self.past.next_number(),
+        ));
     }
 
     /// Moves a version that was live to `past`, and returns its item number there.
@@ -350,15 +354,15 @@ impl Versions {
         position: Position,
     ) -> (i64, i64) {
         self.record_change(key, position);
-        let known = self.live.get_mut(key);
-        let old = known.as_deref();
+        let live_slot = self.live.get_mut(key);
+        let old = live_slot.as_deref();
         let old_lease = old.map_or(0, |it| it.lease);
         let version = Version {
             revision: position.revision,
             change: position.change,
             previous: match old {
-                Some(_) => self.past.end(),
-                None => self.deleted.take(key).unwrap_or(self.past.none()),
+                Some(_) => self.past.next_number(),
+                None => self.deleted.take(key).unwrap_or(self.past.absent_number()),
             },
             created: old.map_or(position.revision, |it| it.created),
             number: old.map_or(0, |it| it.number) + 1,
@@ -370,9 +374,9 @@ impl Versions {
         };
         let leases = (old_lease, version.lease);
         self.live_bytes += bytes_of(key, &version);
-        match known {
-            Some(known) => {
-                let old = mem::replace(known, version);
+        match live_slot {
+            Some(live_slot) => {
+                let old = mem::replace(live_slot, version);
                 self.retire(key, old);
             }
             None => self.live.insert(key.clone(), version),
@@ -391,26 +395,26 @@ impl Versions {
     }
 
     /// Deletes the first `count` keys in `keys`, or all if there are fewer, and returns how many were deleted. Each
-    /// deletion gets the position `next`, which is then advanced. Calls `on_deleted` with each key and the id of its
-    /// lease.
+    /// deletion gets the position `next_position`, which is then advanced. Calls `on_deleted` with each key and the id
+    /// of its lease.
     pub(super) fn delete_first(
         &mut self,
         keys: Keys<'_>,
         count: usize,
-        next: &mut Position,
+        next_position: &mut Position,
         mut on_deleted: impl FnMut(&SharedBytes, i64),
     ) -> usize {
         let ranks = self.ranks(keys, &[]);
         let count = count.min(ranks.len());
         for done in (0..count).step_by(BATCH_KEYS) {
-            let run = self
+            let batch = self
                 .live
                 .take_run(ranks.start, BATCH_KEYS.min(count - done));
-            run.iter().for_each(|(key, _)| key.prefetch_counts());
-            let deletions = Vec::from_iter(run.into_iter().map(|(key, old)| {
+            batch.iter().for_each(|(key, _)| key.prefetch_counts());
+            let deletions = Vec::from_iter(batch.into_iter().map(|(key, old)| {
                 on_deleted(&key, old.lease);
-                let deletion = self.record_deletion(&key, old, *next);
-                next.change += 1;
+                let deletion = self.record_deletion(&key, old, *next_position);
+                next_position.change += 1;
                 (key, deletion)
             }));
             self.deleted.insert_run(deletions);
@@ -463,7 +467,8 @@ impl Versions {
         } else {
             self.record_change(key, position);
             let previous = self.deleted.get(key).copied();
-            let deletion = self.add_deletion(key, position, previous.unwrap_or(self.past.none()));
+            let deletion =
+                self.add_deletion(key, position, previous.unwrap_or(self.past.absent_number()));
             self.deleted.insert(key.clone(), deletion);
         }
     }
@@ -489,12 +494,12 @@ impl Versions {
             self.past
                 .at(RECLAIM_AHEAD)
                 .inspect(|it| it.version.value.prefetch_counts());
-            let kept_from = self
+            let first_kept = self
                 .changes
                 .at(0)
-                .map_or(self.past.end(), |it| it.owns_from);
+                .map_or(self.past.next_number(), |it| it.owns_from);
             while let number = self.past.number_at(0)
-                && number != kept_from
+                && number != first_kept
                 && let Some(old) = self.past.pop()
             {
                 self.past_bytes -= bytes_of(&key, &old.version);

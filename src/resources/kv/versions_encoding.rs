@@ -69,7 +69,7 @@ impl Serialize for Versions {
             prefetch: |_: &Position, key: &&SharedBytes| key.prefetch(),
         };
         let mut fields = serializer.serialize_struct(NAME, FIELDS.len())?;
-        fields.serialize_field(FIELDS[0], &live_of(self))?;
+        fields.serialize_field(FIELDS[0], &live_map(self))?;
         fields.serialize_field(FIELDS[1], &past)?;
         fields.serialize_field(FIELDS[2], &changes)?;
         fields.serialize_field(FIELDS[3], &self.live_bytes)?;
@@ -115,48 +115,48 @@ impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> Visitor<'de> for ForEachEntr
 ///
 /// The index orders the two versions that a deletion owns. It is reversed because the deletion marker is read first,
 /// but must be stored second.
-type Owner = (u64, u32, Reverse<u32>);
+type SortKey = (u64, u32, Reverse<u32>);
 
 /// The past versions, in the order in which the older encoding has them.
 #[derive(Default)]
 struct UnsortedPast {
     past: PastVersions,
     /// The sort key of each version in `past`.
-    owners: Vec<Owner>,
+    sort_keys: Vec<SortKey>,
     /// The key and the position of the version that was read last.
-    last: Option<(SharedBytes, Position)>,
+    last_read: Option<(SharedBytes, Position)>,
 }
 
 impl UnsortedPast {
     /// Appends a version, and works out which change owns it. A deletion marker belongs to the change that wrote it.
     /// Any other version belongs to the change that wrote the next newer version of the key.
     fn push(&mut self, key: SharedBytes, version: Version, live: &BytesMap<SharedBytes, Version>) {
-        let newer = self
-            .last
+        let newer_position = self
+            .last_read
             .take()
-            .filter(|(last, _)| *last == key)
+            .filter(|(last_read, _)| *last_read == key)
             .map(|(_, it)| it);
         let owner = match version.is_deletion() {
             true => Some(version.position()),
-            false => newer.or_else(|| live.get(&key).map(Version::position)),
+            false => newer_position.or_else(|| live.get(&key).map(Version::position)),
         };
         // A version without an owner gets the default position. No change has that position, so `assign_owners` detects
         // the error.
         let owner = owner.unwrap_or_default();
-        self.owners
+        self.sort_keys
             .push((owner.revision, owner.change, Reverse(self.past.len())));
-        self.last = Some((key, version.position()));
+        self.last_read = Some((key, version.position()));
         self.past.push(PastVersion::new(version));
     }
 
     /// Sorts the versions in place into the order of their owners, by following each cycle of the permutation.
     fn sort(&mut self) -> Option<()> {
-        self.owners.sort_unstable();
+        self.sort_keys.sort_unstable();
         for start in 0..self.past.len() {
             let (mut index, first) = (start, self.past.at(start)?.clone());
             loop {
                 let Reverse(source) =
-                    core::mem::replace(&mut self.owners[index as usize].2, Reverse(index));
+                    core::mem::replace(&mut self.sort_keys[index as usize].2, Reverse(index));
                 if source == start || source == index {
                     break;
                 }
@@ -169,15 +169,15 @@ impl UnsortedPast {
     }
 }
 
-/// Sets `owns_from` of each change to the first past version that the change owns. `owners` must be sorted. Returns
+/// Sets `owns_from` of each change to the first past version that the change owns. `sort_keys` must be sorted. Returns
 /// `None` if a version belongs to no change.
-fn assign_owners(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
+fn assign_owners(versions: &mut Versions, sort_keys: &[SortKey]) -> Option<()> {
     let mut next = 0;
     for index in 0..versions.changes.len() {
-        let listed = versions.changes.at_mut(index)?;
-        listed.owns_from = versions.past.number_at(next);
-        let is_owner = |it: &Owner| Position::new(it.0, it.1) == listed.position();
-        while owners.get(next as usize).is_some_and(is_owner) {
+        let record = versions.changes.at_mut(index)?;
+        record.owns_from = versions.past.number_at(next);
+        let is_owner = |it: &SortKey| Position::new(it.0, it.1) == record.position();
+        while sort_keys.get(next as usize).is_some_and(is_owner) {
             next += 1;
         }
     }
@@ -185,7 +185,7 @@ fn assign_owners(versions: &mut Versions, owners: &[Owner]) -> Option<()> {
 }
 
 /// Rebuilds the links between the versions of each key, and the map of deleted keys.
-fn link(versions: &mut Versions) -> Option<()> {
+fn rebuild_links(versions: &mut Versions) -> Option<()> {
     for index in 0..versions.changes.len() {
         for owned in versions.indexes_owned_at(index) {
             let Versions {
@@ -198,14 +198,14 @@ fn link(versions: &mut Versions) -> Option<()> {
             let key = &changes.at(index)?.key;
             let (mut version, number) = (past.at(owned)?.version.clone(), past.number_at(owned));
             version.previous = match live.get_mut(key) {
-                Some(living) => core::mem::replace(&mut living.previous, number),
+                Some(live_version) => core::mem::replace(&mut live_version.previous, number),
                 None => {
                     let previous = deleted.get(key).copied();
                     deleted.insert(key.clone(), number);
                     previous.unwrap_or(ItemNumber::NONE)
                 }
             };
-            *past.at_mut(owned)? = past.linked(version, owned);
+            *past.at_mut(owned)? = past.with_jump_link(version, owned);
         }
     }
     Some(())
@@ -215,7 +215,7 @@ fn link(versions: &mut Versions) -> Option<()> {
 type Change<K, V> = (K, [Option<V>; 2]);
 
 /// Returns a value that serializes as the map of live keys.
-fn live_of(versions: &Versions) -> impl Serialize {
+fn live_map(versions: &Versions) -> impl Serialize {
     PrefetchedMap {
         count: versions.live.len(),
         pairs: || versions.live.iter(),
@@ -248,24 +248,25 @@ pub(super) fn serialize<S: Serializer>(
         versions.past_bytes,
         versions.floor_bytes,
     ];
-    (live_of(versions), history, sizes).serialize(serializer)
+    (live_map(versions), history, sizes).serialize(serializer)
 }
 
 /// A partly decoded `Versions`, in which only `changes` and `past` are filled in.
-struct History(Versions);
+struct DecodedHistory(Versions);
 
-impl<'de> Deserialize<'de> for History {
+impl<'de> Deserialize<'de> for DecodedHistory {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let mut read = Versions::default();
+        let mut decoded = Versions::default();
         let on_change = &mut |position, (key, owned): Change<SharedBytes, Version>| {
-            read.changes
-                .push(ChangeRecord::new(position, key, read.past.end()));
+            decoded
+                .changes
+                .push(ChangeRecord::new(position, key, decoded.past.next_number()));
             for version in owned.into_iter().flatten() {
-                read.past.push(PastVersion::new(version));
+                decoded.past.push(PastVersion::new(version));
             }
         };
         ForEachEntry(on_change).deserialize(deserializer)?;
-        Ok(Self(read))
+        Ok(Self(decoded))
     }
 }
 
@@ -273,7 +274,7 @@ impl<'de> Deserialize<'de> for History {
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Versions, D::Error> {
-    let (live, History(history), [live_bytes, past_bytes, floor_bytes]) =
+    let (live, DecodedHistory(history), [live_bytes, past_bytes, floor_bytes]) =
         <(_, _, [u64; 3])>::deserialize(deserializer)?;
     let mut versions = Versions {
         live,
@@ -282,7 +283,7 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
         floor_bytes,
         ..history
     };
-    link(&mut versions).expect("each version came with its change");
+    rebuild_links(&mut versions).expect("each version came with its change");
     Ok(versions)
 }
 
@@ -298,9 +299,9 @@ impl<'de> Visitor<'de> for VersionsVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Versions, A::Error> {
         let missing = || A::Error::custom("a field is missing");
         let live = fields.next_element()?.ok_or_else(missing)?;
-        let (mut read, mut changes) = (UnsortedPast::default(), Sequence::default());
+        let (mut decoded, mut changes) = (UnsortedPast::default(), Sequence::default());
         let on_past =
-            &mut |(key, _): (SharedBytes, Position), version| read.push(key, version, &live);
+            &mut |(key, _): (SharedBytes, Position), version| decoded.push(key, version, &live);
         fields
             .next_element_seed(ForEachEntry(on_past))?
             .ok_or_else(missing)?;
@@ -310,20 +311,20 @@ impl<'de> Visitor<'de> for VersionsVisitor {
         fields
             .next_element_seed(ForEachEntry(on_change))?
             .ok_or_else(missing)?;
-        let mut size = || fields.next_element()?.ok_or_else(missing);
-        let sorted = read.sort();
+        let mut next_size = || fields.next_element()?.ok_or_else(missing);
+        let sorted = decoded.sort();
         let mut versions = Versions {
             live,
             deleted: BytesMap::default(),
-            past: read.past,
+            past: decoded.past,
             changes,
-            live_bytes: size()?,
-            past_bytes: size()?,
-            floor_bytes: size()?,
+            live_bytes: next_size()?,
+            past_bytes: next_size()?,
+            floor_bytes: next_size()?,
         };
         let linked = sorted
-            .and_then(|()| assign_owners(&mut versions, &read.owners))
-            .and_then(|()| link(&mut versions));
+            .and_then(|()| assign_owners(&mut versions, &decoded.sort_keys))
+            .and_then(|()| rebuild_links(&mut versions));
         linked
             .map(|()| versions)
             .ok_or_else(|| A::Error::custom("a version belongs to no change"))

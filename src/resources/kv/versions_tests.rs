@@ -118,7 +118,7 @@ impl Model {
             .map(|(at, key)| (at, key.borrow()));
         assert!(listed.eq(self.changes.iter().map(|(at, key)| (*at, &key[..]))));
         for (at, key) in self.changes.iter().filter(|_| random.below(25) == 0) {
-            let made = versions.made_at(&key[..].into(), *at).unwrap();
+            let made = versions.written_at(&key[..].into(), *at).unwrap();
             assert_eq!(Some(&plain(made)), self.of(key).find(|it| it.0 == *at));
             assert_eq!(
                 versions.replaced_by(made).map(plain).as_ref(),
@@ -126,7 +126,7 @@ impl Model {
             );
             assert!(
                 versions
-                    .made_at(&key[..].into(), Position::new(at.revision, 99))
+                    .written_at(&key[..].into(), Position::new(at.revision, 99))
                     .is_none()
             );
             assert_eq!(versions.changes(*at).next().unwrap().0, *at);
@@ -255,9 +255,9 @@ fn an_old_key_takes_no_history_of_another() {
         versions.get(b"a").unwrap().previous,
         versions.get(b"b").unwrap().previous
     );
-    assert!(versions.made_at(&old, Position::new(1, 0)).is_none());
+    assert!(versions.written_at(&old, Position::new(1, 0)).is_none());
     versions.put(&old, None, None, Position::new(5, 0));
-    assert!(versions.made_at(&old, Position::new(1, 0)).is_none());
+    assert!(versions.written_at(&old, Position::new(1, 0)).is_none());
 }
 
 #[test]

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_has_changed_is_listed_and_each_page_looks_at_few_keys() {
+    fn pages_list_only_changed_keys_and_examine_a_bounded_number() {
         let mut host = Host::<Map>::new();
         let session = host.open();
         let mut put = |number: u8| {

@@ -54,12 +54,12 @@ impl Change {
 
     /// Builds the event for a key's new value, or for its deletion if the value is `None`. The event for a put reuses
     /// the buffers of `last_put`.
-    pub(super) fn of<'a>(
+    pub(super) fn build<'a>(
         (new_key, new_value): (&[u8], Option<&[u8]>),
         new_version: u64,
         last_put: &'a mut Option<Self>,
     ) -> Cow<'a, Self> {
-        let Some(space) = EVENT_PAYLOAD_BYTES_MAX.checked_sub(new_key.len()) else {
+        let Some(value_space) = EVENT_PAYLOAD_BYTES_MAX.checked_sub(new_key.len()) else {
             return Cow::Owned(Self::Untold {
                 version: new_version,
             });
@@ -83,7 +83,7 @@ impl Change {
         };
         new_key.clone_into(key);
         *version = new_version;
-        match new_value.len() <= space {
+        match new_value.len() <= value_space {
             true => new_value.clone_into(value.get_or_insert_default()),
             false => *value = None,
         }

@@ -81,8 +81,8 @@ impl Map {
             Some(after) if after >= prefix => Bound::Excluded(after),
             Some(_) | None => Bound::Included(prefix),
         };
-        let known = self.entries.range::<[u8]>((from, Bound::Unbounded));
-        known.map_while(move |(key, versioned)| {
+        let in_range = self.entries.range::<[u8]>((from, Bound::Unbounded));
+        in_range.map_while(move |(key, versioned)| {
             let key: &[u8] = key.borrow();
             key.starts_with(prefix).then_some((key, versioned))
         })
@@ -123,7 +123,7 @@ mod tests {
     use margay_machine::SessionId;
     use margay_machine::testing::Host;
 
-    fn filled(keys: &[&[u8]], value: &[u8]) -> (Host<Map>, SessionId) {
+    fn host_with_keys(keys: &[&[u8]], value: &[u8]) -> (Host<Map>, SessionId) {
         let mut host = Host::<Map>::new();
         let session = host.open();
         for key in keys {
@@ -161,9 +161,9 @@ mod tests {
     }
 
     #[test]
-    fn keys_with_a_prefix_come_in_order_whatever_the_size_of_a_page() {
+    fn keys_are_listed_in_order_for_any_page_size() {
         let keys: [&[u8]; 7] = [b"", b"a", b"a\0", b"a/1", b"a/2", b"a\xff", b"b"];
-        let (host, session) = filled(&keys, b"v");
+        let (host, session) = host_with_keys(&keys, b"v");
         for keys_max in [0, 1, 2, 100] {
             assert_eq!(all(&host, session, b"", keys_max).0, keys);
             assert_eq!(all(&host, session, b"a", keys_max).0, keys[1..6]);
@@ -175,16 +175,16 @@ mod tests {
     }
 
     #[test]
-    fn a_page_ends_before_it_is_too_large_and_has_one_key_in_any_case() {
-        let (host, session) = filled(&[b"a", b"b", b"c", b"d", b"e"], &[7; 100 << 10]);
+    fn a_page_respects_the_size_limit_but_has_at_least_one_key() {
+        let (host, session) = host_with_keys(&[b"a", b"b", b"c", b"d", b"e"], &[7; 100 << 10]);
         assert_eq!(all(&host, session, b"", 100).1, 3);
-        let (host, session) = filled(&[b"a", b"b"], &[7; 300 << 10]);
+        let (host, session) = host_with_keys(&[b"a", b"b"], &[7; 300 << 10]);
         assert_eq!(all(&host, session, b"", 100).1, 2);
     }
 
     #[test]
-    fn of_a_value_as_much_comes_as_is_wanted() {
-        let (host, session) = filled(&[b"k"], b"value");
+    fn values_are_truncated_to_the_requested_length() {
+        let (host, session) = host_with_keys(&[b"k"], b"value");
         let listed_bytes = |value_bytes_max| {
             let list = List {
                 prefix: b"",

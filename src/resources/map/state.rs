@@ -43,20 +43,20 @@ pub struct State {
 }
 
 /// The tag byte that precedes the watchers in the encoding.
-const WATCHERS: u8 = 1;
+const WATCHERS_TAG: u8 = 1;
 
 impl Serialize for State {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let entries = PrefetchedMap {
             count: self.entries.len(),
             pairs: || self.entries.iter(),
-            prefetch: |key: &&SharedBytes, known: &&Versioned| {
+            prefetch: |key: &&SharedBytes, versioned: &&Versioned| {
                 key.prefetch();
-                known.value.prefetch();
+                versioned.value.prefetch();
             },
         };
         match &self.watchers {
-            Some(watchers) => (entries, WATCHERS, watchers).serialize(serializer),
+            Some(watchers) => (entries, WATCHERS_TAG, watchers).serialize(serializer),
             None => entries.serialize(serializer),
         }
     }
@@ -76,14 +76,15 @@ impl<'de> Visitor<'de> for StateVisitor {
             parts.next_element()?.unwrap_or_default();
         // Reading the tag byte fails only at the end of the input, which means that there are no watchers.
         let watchers = match parts.next_element().ok().flatten() {
-            Some(WATCHERS) => parts.next_element()?,
+            Some(WATCHERS_TAG) => parts.next_element()?,
             Some(_) => return Err(A::Error::custom("an unknown part")),
             None => None,
         };
-        let counted = entries.iter();
-        let counted = counted.map(|(key, known)| entry_bytes(key.borrow(), known.value.borrow()));
+        let sizes = entries.iter();
+        let sizes =
+            sizes.map(|(key, versioned)| entry_bytes(key.borrow(), versioned.value.borrow()));
         Ok(State {
-            state_bytes: counted.sum(),
+            state_bytes: sizes.sum(),
             entries,
             watchers,
         })

@@ -110,7 +110,7 @@ impl Apply<Watch<'_>> for Map {
 
     fn apply(&mut self, commit: Commit<Watch<'_>>, context: &mut Context<Self>) -> Self::Output {
         let Watch { key, reach } = commit.command;
-        let is_limited = context.version() >= 4;
+        let has_key_limit = context.version() >= 4;
         let watchers = self.watchers(context).filter(|_| context.has_events());
         let (watchers, session) = watchers.zip(commit.session).ok_or(NotWatched::NotInForce)?;
         if key.len() > WATCHED_BYTES_MAX {
@@ -120,7 +120,7 @@ impl Apply<Watch<'_>> for Map {
         let is_new = !watchers.remove(session.number(), reach, key);
         if watchers.len() >= WATCHES_MAX
             || watchers.of_session(session.number()).count() >= SESSION_WATCHES_MAX
-            || is_limited && is_new && watchers.is_crowded(key, reach, KEY_WATCHES_MAX)
+            || has_key_limit && is_new && watchers.is_at_key_limit(key, reach, KEY_WATCHES_MAX)
         {
             return Err(NotWatched::TooMany);
         }
@@ -152,8 +152,8 @@ impl Answer<DeletedAfter<'_>> for Map {
     fn answer<'a>(&'a self, query: DeletedAfter<'_>, _: &View) -> Self::Output<'a> {
         let deleted = self.watchers.as_ref()?.deleted_after(query.version)?;
         let covered = deleted.filter(|(_, key)| query.keys.reach.covers(query.keys.key, key));
-        let whole = covered.map(|it| (it.1.len() != CUT_KEY_BYTES).then_some(it));
-        whole.collect()
+        let untruncated = covered.map(|it| (it.1.len() != CUT_KEY_BYTES).then_some(it));
+        untruncated.collect()
     }
 }
 
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_into_an_event_is_left_out() {
+    fn events_omit_oversized_keys_and_values() {
         let mut host = Host::<Map>::new();
         let (session, large) = (host.open(), alloc::vec![7; 70_000]);
         host.call(session, &ALL).unwrap();
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_that_was_away_too_long_is_told_so() {
+    fn a_query_for_forgotten_deletions_returns_none() {
         let mut host = Host::<Map>::of_version(3, &[]);
         let (session, key) = (host.open(), &alloc::vec![7; 300_000]);
         let versions = [(); 3].map(|()| {
@@ -230,14 +230,14 @@ mod tests {
     }
 
     #[test]
-    fn the_memory_covers_the_first_version_that_a_map_gave_out() {
+    fn deletions_are_remembered_from_the_first_version_on() {
         let mut host = Host::<Map>::new();
         let session = host.open();
         let version = put(&mut host, session, b"a", b"1");
         host.call(session, &Delete { key: b"a" });
-        let asked = DeletedAfter { keys: ALL, version };
+        let query = DeletedAfter { keys: ALL, version };
         assert_eq!(
-            host.query(session, &asked, |it| it.map(|it| it.len())),
+            host.query(session, &query, |it| it.map(|it| it.len())),
             Some(1)
         );
     }
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn the_watches_of_an_ended_session_go_in_slices() {
+    fn an_ended_sessions_watches_are_removed_in_batches() {
         let mut host = Host::<Map>::new().rebuilding();
         let [ended, writer] = [(); 2].map(|()| host.open());
         for key in 0..40 {

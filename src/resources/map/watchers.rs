@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum total size of the deleted keys that a map remembers, counting 64 extra bytes for each key. Beyond this
 /// size, the oldest deletions are forgotten. The limit lets all remembered deletions fit into the answer to one query.
-/// Test: `a_watcher_that_was_away_too_long_is_told_so`.
+/// Test: `a_query_for_forgotten_deletions_returns_none`.
 pub const DELETED_BYTES_MAX: u64 = 768 << 10;
 
 const DELETED_OVERHEAD_BYTES: u64 = 64;
@@ -27,7 +27,7 @@ pub(super) const CUT_KEY_BYTES: usize = EVENT_PAYLOAD_BYTES_MAX + 1;
 
 /// The maximum number of watches of an ended session that are removed in one batch. It is small so that many sessions
 /// can end in one log entry.
-const CLEARED_AT_ONCE: usize = 16;
+const CLEANUP_BATCH_MAX: usize = 16;
 
 /// Selects whether a watch covers a single key or a prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ pub(super) struct Watchers {
 
 impl Watchers {
     /// Creates an instance without watches, whose record of deletions begins after the version `complete_after`.
-    pub(super) fn after(complete_after: u64) -> Self {
+    pub(super) fn recording_after(complete_after: u64) -> Self {
         Self {
             complete_after,
             ..Self::default()
@@ -83,10 +83,10 @@ impl Watchers {
     }
 
     pub(super) fn of_session(&self, session: u64) -> impl Iterator<Item = (Reach, &SharedBytes)> {
-        let from = self
+        let watches = self
             .by_session
             .range((session, Reach::Key, SharedBytes::from(&[][..]))..);
-        from.map_while(move |((owner, reach, key), ())| {
+        watches.map_while(move |((owner, reach, key), ())| {
             (*owner == session).then_some((*reach, key))
         })
     }
@@ -120,10 +120,10 @@ impl Watchers {
     }
 
     /// Removes a batch of a session's watches. Returns whether the session has more.
-    pub(super) fn remove_some(&mut self, session: u64) -> bool {
+    pub(super) fn remove_batch(&mut self, session: u64) -> bool {
         let watches: Vec<_> = self
             .of_session(session)
-            .take(CLEARED_AT_ONCE)
+            .take(CLEANUP_BATCH_MAX)
             .map(|(reach, key)| (reach, key.clone()))
             .collect();
         for (reach, key) in watches {
@@ -133,7 +133,7 @@ impl Watchers {
     }
 
     /// Replaces the contents of `found` with the sessions whose watches cover `key`, without duplicates.
-    pub(super) fn of_key(&self, key: &[u8], found: &mut Vec<SessionId>) {
+    pub(super) fn collect_sessions(&self, key: &[u8], found: &mut Vec<SessionId>) {
         found.clear();
         if self.lengths.is_empty() {
             return;
@@ -156,40 +156,44 @@ impl Watchers {
 
     /// Returns whether a new watch on `key` with this `reach` would cover a key that has `limit` watches already. The
     /// count for a key includes all watches on the key itself and on its prefixes.
-    pub(super) fn is_crowded(&self, key: &[u8], reach: Reach, limit: usize) -> bool {
+    pub(super) fn is_at_key_limit(&self, key: &[u8], reach: Reach, limit: usize) -> bool {
         // Fast path. A key has one prefix of each length, so at most `lengths.len()` entries of `by_key` count for it.
         // Each other entry holds at least one watch. So no key's count exceeds
         // `len() - (by_key.len() - lengths.len())`.
         if self.len() + self.lengths.len() < limit + self.by_key.len() {
             return false;
         }
-        let beginnings = self.lengths.range(..=key.len());
+        let prefix_lengths = self.lengths.range(..=key.len());
         let watched =
-            beginnings.filter_map(|(&length, _)| self.by_key.get(Key::of(&key[..length])));
-        let own: usize = watched.map(shared::Map::len).sum();
-        own >= limit || reach == Reach::Prefix && own + self.most_watches_below(key) >= limit
+            prefix_lengths.filter_map(|(&length, _)| self.by_key.get(Key::of(&key[..length])));
+        let key_count: usize = watched.map(shared::Map::len).sum();
+        key_count >= limit
+            || reach == Reach::Prefix && key_count + self.most_watches_below(key) >= limit
     }
 
     /// Returns the highest watch count among the longer keys that begin with `prefix`. A key's count includes the
     /// watches on the key, and on those of its prefixes that are longer than `prefix`.
     fn most_watches_below(&self, prefix: &[u8]) -> usize {
-        let (mut path, mut most) = (Vec::<(&[u8], usize)>::new(), 0);
+        let (mut ancestors, mut most) = (Vec::<(&[u8], usize)>::new(), 0);
         let later = (Bound::Excluded(prefix), Bound::Unbounded);
         for (key, watches) in self.by_key.range::<[u8]>(later) {
             let key: &[u8] = key.borrow();
             if !key.starts_with(prefix) {
                 break;
             }
-            while path.pop_if(|(above, _)| !key.starts_with(above)).is_some() {}
-            let count = path.last().map_or(0, |(_, count)| *count) + watches.len();
-            path.push((key, count));
+            while ancestors
+                .pop_if(|(ancestor, _)| !key.starts_with(ancestor))
+                .is_some()
+            {}
+            let count = ancestors.last().map_or(0, |(_, count)| *count) + watches.len();
+            ancestors.push((key, count));
             most = most.max(count);
         }
         most
     }
 
     /// Remembers a deletion, and forgets the oldest deletions if their total size exceeds `DELETED_BYTES_MAX`.
-    pub(super) fn note_deleted(&mut self, key: &[u8], version: u64, machine_version: u32) {
+    pub(super) fn record_deletion(&mut self, key: &[u8], version: u64, machine_version: u32) {
         let cut = key.get(..CUT_KEY_BYTES).filter(|_| machine_version >= 4);
         let key = cut.unwrap_or(key);
         let bytes_of = |key: &[u8]| DELETED_OVERHEAD_BYTES + key.len() as u64;

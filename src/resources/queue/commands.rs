@@ -36,7 +36,7 @@ const FRAMING_BYTES: usize = 20;
 const RESIDUAL_BYTES_PER_ITEM: u64 = 40;
 /// While memory is tight, takes are refused once this many items are leased, because the record of each leased item
 /// takes memory.
-const TIGHT_LEASES_MAX: usize = 1_024;
+const TIGHT_MEMORY_LEASED_MAX: usize = 1_024;
 /// The space for items in the output of a take.
 const BATCH_BYTES_MAX: usize = OUTPUT_BYTES_CEILING - FRAMING_BYTES;
 
@@ -122,7 +122,7 @@ impl Batch {
 
 impl Queues {
     /// Checks that a push of `items` stays within the limits of the queue and of the group.
-    fn admit(&self, name: &Name, items: &[&[u8]]) -> Result<(), Refused> {
+    fn check_push_limits(&self, name: &Name, items: &[&[u8]]) -> Result<(), Refused> {
         check_batch(items)?;
         let sizes = items.iter().map(|it| it.len() as u64);
         let bytes_max = self.limits.item_bytes_max;
@@ -159,7 +159,7 @@ impl Queues {
     ///
     /// Called for all items when the push is applied. After a checkpoint is restored, it is called for the items that
     /// still exist.
-    fn store_parts(
+    fn store_items(
         &mut self,
         (index, time): (Index, LogTime),
         push: &Push<'_>,
@@ -191,10 +191,10 @@ impl Queues {
         let (pile, mut pile_keys) = (queue.pile_mut(lane.dead), Vec::new());
         for (pile_key @ (_, due_ns, key), tries) in self.state.pile(pile.id).take(count) {
             let bytes = self.store.bytes(key);
-            let is_alone = self.notes.suspects.contains_key(&key.id);
-            let must_wait = is_alone && !batch.items.is_empty();
+            let is_suspect = self.notes.suspects.contains_key(&key.id);
+            let needs_own_batch = is_suspect && !batch.items.is_empty();
             if due_ns > now_ns
-                || must_wait
+                || needs_own_batch
                 || bytes.is_some_and(|bytes| !batch.try_add(key, tries, bytes))
             {
                 // If this item is due but must stay out of this batch, set the free space to 0, so that no fresh item
@@ -203,28 +203,28 @@ impl Queues {
                 break;
             }
             pile_keys.push(pile_key);
-            if is_alone && bytes.is_some() {
+            if is_suspect && bytes.is_some() {
                 batch.free_bytes = 0;
                 break;
             }
         }
         pile.count -= pile_keys.len() as u64;
         for pile_key in pile_keys {
-            pile.delayed -= u64::from(self.state.unpile(&lane.name, pile_key));
+            pile.delayed -= u64::from(self.state.remove_from_pile(&lane.name, pile_key));
         }
-        let piled = batch.items.len();
-        let fresh_max = if lane.dead { 0 } else { count - piled };
-        let mut uncounted = 0;
+        let pile_count = batch.items.len();
+        let fresh_max = if lane.dead { 0 } else { count - pile_count };
+        let mut newly_due = 0;
         for (key, bytes) in self.store.after(queue.cursor).take(fresh_max) {
             if key.due_ns > now_ns || !batch.try_add(key, 0, bytes) {
                 break;
             }
             queue.cursor = key;
-            uncounted += u64::from(key > queue.last_due);
+            newly_due += u64::from(key > queue.last_due);
         }
         queue.last_due = queue.last_due.max(queue.cursor);
-        self.store.subtract_delayed(&lane.name, uncounted);
-        let fresh = batch.items.len() - piled;
+        self.store.subtract_delayed(&lane.name, newly_due);
+        let fresh = batch.items.len() - pile_count;
         self.store.subtract_fresh(&lane.name, fresh as u64);
         queue.leased += batch.items.len() as u64;
         self.state.queues.insert(lane.name.clone(), queue);
@@ -245,11 +245,11 @@ impl Queues {
         }
         let cursor = core::mem::replace(&mut queue.cursor, Key::start_of(index));
         queue.last_due = queue.cursor;
-        let (old, task) = (
+        let (old_run, task) = (
             Reverse(cursor.run),
             DeferredTask::DropRun(name.clone(), cursor),
         );
-        state.old_runs.insert((name.clone(), old), ());
+        state.old_runs.insert((name.clone(), old_run), ());
         state.tasks.insert((now_ns, task), ());
         self.store.subtract_delayed(&name, u64::MAX);
         self.mark_due(&name, now_ns);
@@ -273,13 +273,13 @@ impl ApplyKept<Push<'_>> for Queues {
     ) -> Self::Output {
         let (push, index) = (&commit.command, commit.index);
         let lane = lane_of(push.queue, false)?;
-        self.admit(&lane.name, &push.items)?;
+        self.check_push_limits(&lane.name, &push.items)?;
         self.note_era(context);
         if !self.state.queues.contains_key(&lane.name) {
             let queue = Queue::new(index.number());
             self.state.queues.insert(lane.name.clone(), queue);
         }
-        self.store_parts((index, commit.time), push, 0..Self::parts(push), &keep);
+        self.store_items((index, commit.time), push, 0..Self::parts(push), &keep);
         self.mark_due(&lane.name, commit.time.number());
         self.wake(&lane, push.items.len(), context);
         self.set_timer(context);
@@ -289,7 +289,7 @@ impl ApplyKept<Push<'_>> for Queues {
     /// Reloads the remaining items of a push from its log entry, after a checkpoint was restored.
     fn reinstate(&mut self, live: Live<'_, Push<'_>>, keep: Keep<'_>) {
         let parts = live.parts.iter().copied();
-        self.store_parts((live.index, live.time), &live.command, parts, &keep);
+        self.store_items((live.index, live.time), &live.command, parts, &keep);
     }
 }
 
@@ -305,7 +305,7 @@ impl Apply<Take<'_>> for Queues {
     fn needs_room(&self, take: &Take<'_>, shortage: Shortage) -> bool {
         let items = self.state.piled.len() + self.state.leased.len() + batch_size(take.count);
         (!take.dead && items as u64 * RESIDUAL_BYTES_PER_ITEM > shortage.residual_bytes_max)
-            || (shortage.is_memory_tight && self.state.leased.len() >= TIGHT_LEASES_MAX)
+            || (shortage.is_memory_tight && self.state.leased.len() >= TIGHT_MEMORY_LEASED_MAX)
     }
 
     fn apply(&mut self, commit: Commit<Take<'_>>, context: &mut Context<Self>) -> Self::Output {
@@ -364,11 +364,14 @@ impl Apply<GiveBack> for Queues {
     const GROWS_STATE: bool = false;
 
     fn apply(&mut self, commit: Commit<GiveBack>, context: &mut Context<Self>) -> Self::Output {
-        let back = commit.command;
-        check_batch(&back.receipts)?;
-        let (due_ns, was_tried) = (time_after(commit.time, back.delay), back.was_tried);
+        let give_back = commit.command;
+        check_batch(&give_back.receipts)?;
+        let (due_ns, was_tried) = (
+            time_after(commit.time, give_back.delay),
+            give_back.was_tried,
+        );
         let settled = self.settle(
-            &back.receipts,
+            &give_back.receipts,
             Settlement::Returned {
                 due_ns,
                 was_tried,

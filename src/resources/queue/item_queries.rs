@@ -142,14 +142,15 @@ impl Answer<ListDead<'_>> for Queues {
             Excluded((pile + 1, 0, Key::default())),
         );
         let count = (query.count as usize).clamp(1, BATCH_ITEMS_MAX);
-        let (mut page, mut page_bytes, mut last) = (DeadItems::default(), 0, None);
+        let (mut page, mut page_bytes, mut last_position) = (DeadItems::default(), 0, None);
         for (&(_, died_ns, key), &tries) in self.state.piled.range(bounds) {
             let Some(bytes) = self.store.bytes(key) else {
                 continue;
             };
             page_bytes += bytes.len();
-            if page.items.len() == count || (last.is_some() && page_bytes > PAGE_BYTES_MAX) {
-                page.next = last;
+            if page.items.len() == count || (last_position.is_some() && page_bytes > PAGE_BYTES_MAX)
+            {
+                page.next = last_position;
                 break;
             }
             page.items.push(Item {
@@ -158,7 +159,7 @@ impl Answer<ListDead<'_>> for Queues {
                 is_left_out: false,
                 bytes: bytes.into(),
             });
-            last = Some([died_ns, key.run, key.due_ns, key.id]);
+            last_position = Some([died_ns, key.run, key.due_ns, key.id]);
         }
         Some(page)
     }

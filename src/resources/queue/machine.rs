@@ -73,17 +73,18 @@ impl Queues {
         context: &mut Context<Self>,
     ) -> Vec<bool> {
         let mut settled = Vec::with_capacity(receipts.len());
-        for of_lease in receipts.chunk_by(|one, next| one.fence == next.fence) {
-            let lease = self.state.lease(of_lease[0].fence);
+        for lease_receipts in receipts.chunk_by(|one, next| one.fence == next.fence) {
+            let lease = self.state.lease(lease_receipts[0].fence);
             let name = lease.map(|it| it.lane.name.clone());
-            for receipt in of_lease {
-                let was_leased = self.unlease(*receipt, settlement, context.time().number());
+            for receipt in lease_receipts {
+                let was_leased =
+                    self.remove_from_lease(*receipt, settlement, context.time().number());
                 settled.push(was_leased && name.is_some());
             }
             if let (Some(name), Settlement::Returned { .. }) = (name, settlement) {
                 for dead in [false, true] {
                     let name = name.clone();
-                    self.wake(&Lane { name, dead }, of_lease.len(), context);
+                    self.wake(&Lane { name, dead }, lease_receipts.len(), context);
                 }
             }
         }
@@ -92,7 +93,7 @@ impl Queues {
 
     /// Removes an item from its lease. An acknowledged item is released from the store, and a returned item is put on a
     /// pile. An item of a deleted queue is released in either case. Returns whether the item was under this lease.
-    fn unlease(
+    fn remove_from_lease(
         &mut self,
         Receipt { fence, id }: Receipt,
         settlement: Settlement,
@@ -151,11 +152,11 @@ impl Queues {
     /// A *run* consists of the items that were pushed to a queue between two purges. Removes a purged run from
     /// `old_runs` if its last item is gone.
     fn forget_empty_run(&mut self, name: &Name, run: u64) {
-        let old = (name.clone(), Reverse(run));
-        if self.state.old_runs.contains_key(&old)
+        let old_run = (name.clone(), Reverse(run));
+        if self.state.old_runs.contains_key(&old_run)
             && self.store.after(Key::start_of(run)).next().is_none()
         {
-            self.state.old_runs.remove(&old);
+            self.state.old_runs.remove(&old_run);
         }
     }
 
@@ -175,8 +176,8 @@ impl Queues {
         }
         self.store.subtract_delayed(name, count as u64);
         let task = |at_ns| (at_ns, DeferredTask::CountDue(name.clone()));
-        if let Some(before_ns) = core::mem::replace(&mut queue.next_due_ns, next_due_ns) {
-            self.state.tasks.remove(&task(before_ns));
+        if let Some(old_due_ns) = core::mem::replace(&mut queue.next_due_ns, next_due_ns) {
+            self.state.tasks.remove(&task(old_due_ns));
         }
         if let Some(at_ns) = next_due_ns {
             self.state.tasks.insert(task(at_ns), ());
@@ -206,7 +207,7 @@ impl Queues {
         let now_ns = context.time().number();
         let due_ns = self.state.first_taker(lane).and_then(|_| self.due_ns(lane));
         if due_ns.is_none_or(|due_ns| due_ns > now_ns) {
-            return self.state.set_alarm(lane, due_ns);
+            return self.state.schedule_wake(lane, due_ns);
         }
         let queue = String::from_utf8_lossy(lane.name.borrow()).into_owned();
         let ready = Ready { queue };
@@ -222,21 +223,21 @@ impl Queues {
             }
         }
         let again_ns = self.state.first_taker(lane).map(|_| now_ns + WAKE_AGAIN_NS);
-        self.state.set_alarm(lane, again_ns);
+        self.state.schedule_wake(lane, again_ns);
     }
 
     /// Runs a slice of the deferred tasks that are due. An unfinished task is queued again, with the current time as
     /// its due time.
     pub(super) fn run_due_tasks(&mut self, context: &mut Context<Self>) {
-        let (now_ns, mut left) = (context.time().number(), SLICE_ITEMS);
-        while left > 0
+        let (now_ns, mut budget) = (context.time().number(), SLICE_ITEMS);
+        while budget > 0
             && let Some((first, ())) = self.state.tasks.first()
             && first.0 <= now_ns
         {
             let first = first.clone();
             self.state.tasks.remove(&first);
-            let (cost, is_finished) = self.run_task(&first.1, left, context);
-            left = left.saturating_sub(cost.max(1));
+            let (cost, is_finished) = self.run_task(&first.1, budget, context);
+            budget = budget.saturating_sub(cost.max(1));
             if !is_finished {
                 self.state.tasks.insert((now_ns, first.1), ());
             }
@@ -244,12 +245,12 @@ impl Queues {
         self.set_timer(context);
     }
 
-    /// Runs one step of a task. `left` is the remaining budget of the slice, in items. Returns the number of items that
-    /// the step is charged, and whether the task is finished.
+    /// Runs one step of a task. `budget` is the remaining budget of the slice, in items. Returns the number of items
+    /// that the step is charged, and whether the task is finished.
     fn run_task(
         &mut self,
         task: &DeferredTask,
-        left: usize,
+        budget: usize,
         context: &mut Context<Self>,
     ) -> (usize, bool) {
         match task {
@@ -259,7 +260,7 @@ impl Queues {
                     return (self.end_lease(fence, context), false);
                 }
                 if let Owner::Session(session) = *owner
-                    && let Some(lane) = self.state.first_wait(session)
+                    && let Some(lane) = self.state.first_waited_lane(session)
                 {
                     self.state.stop_waiting(session, &lane);
                     self.wake(&lane, 0, context);
@@ -272,19 +273,19 @@ impl Queues {
                 (WOKEN_MAX, true)
             }
             DeferredTask::DropRun(name, cursor) => {
-                let keys = self.store.after(*cursor).take(left);
+                let keys = self.store.after(*cursor).take(budget);
                 let keys: Vec<Key> = keys.map(|(key, _)| key).collect();
                 keys.iter().for_each(|key| self.store.release(name, *key));
                 self.forget_empty_run(name, cursor.run);
-                (keys.len(), keys.len() < left)
+                (keys.len(), keys.len() < budget)
             }
             DeferredTask::DropPile(name, pile) => {
-                let pile_keys: Vec<_> = self.state.pile(*pile).take(left).collect();
+                let pile_keys: Vec<_> = self.state.pile(*pile).take(budget).collect();
                 for (pile_key, _) in &pile_keys {
-                    self.state.unpile(name, *pile_key);
+                    self.state.remove_from_pile(name, *pile_key);
                     self.release(name, pile_key.2);
                 }
-                (pile_keys.len(), pile_keys.len() < left)
+                (pile_keys.len(), pile_keys.len() < budget)
             }
             DeferredTask::CountDue(name) => (self.mark_due(name, context.time().number()), true),
             DeferredTask::EndDelay(name, pile, _) => {
@@ -364,7 +365,8 @@ impl Machine for Queues {
     /// is due at once, but a large cleanup takes several slices.
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
         let (state, owner) = (&mut self.state, Owner::Session(session.number()));
-        if state.first_lease(owner).is_some() || state.first_wait(session.number()).is_some() {
+        if state.first_lease(owner).is_some() || state.first_waited_lane(session.number()).is_some()
+        {
             let task = (context.time().number(), DeferredTask::EndAllOf(owner));
             state.tasks.insert(task, ());
             self.set_timer(context);
@@ -383,11 +385,11 @@ impl Machine for Queues {
         let (mut counts, mut oldest_ns) = ([0; 4], u64::MAX);
         for (name, queue) in self.state.queues.iter() {
             let (waiting, delayed) = self.waiting_and_delayed(name, queue);
-            let own = [waiting, delayed, queue.leased, queue.pile(true).count];
+            let of_queue = [waiting, delayed, queue.leased, queue.pile(true).count];
             counts
                 .iter_mut()
-                .zip(own)
-                .for_each(|(all, own)| *all += own);
+                .zip(of_queue)
+                .for_each(|(total, of_queue)| *total += of_queue);
             if waiting > 0 {
                 let lane = Lane {
                     name: name.clone(),

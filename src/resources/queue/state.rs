@@ -163,14 +163,18 @@ pub struct State {
 impl State {
     /// Returns the items of a pile in order, each with its number of tries.
     pub(super) fn pile(&self, id: u64) -> impl Iterator<Item = (PileKey, u32)> {
-        let all = (id, 0, Key::default())..(id + 1, 0, Key::default());
+        let pile_keys = (id, 0, Key::default())..(id + 1, 0, Key::default());
         self.piled
-            .range(all)
+            .range(pile_keys)
             .map(|(pile_key, tries)| (*pile_key, *tries))
     }
 
     /// Removes an item from its pile. Returns whether the item was still counted as delayed.
-    pub(super) fn unpile(&mut self, name: &Name, pile_key @ (pile, due_ns, key): PileKey) -> bool {
+    pub(super) fn remove_from_pile(
+        &mut self,
+        name: &Name,
+        pile_key @ (pile, due_ns, key): PileKey,
+    ) -> bool {
         self.piled.remove(&pile_key);
         let task = DeferredTask::EndDelay(name.clone(), pile, key.id);
         self.tasks.take(&(due_ns, task)).is_some()
@@ -179,8 +183,8 @@ impl State {
     /// Returns the run to which the push at the log index `index` belongs. A run is numbered by the log index at which
     /// it began, so this is the queue's newest run whose number is at most `index`.
     pub(super) fn run_of(&self, name: &Name, index: u64) -> u64 {
-        let present = self.queues.get(name).map(|queue| queue.cursor.run);
-        present.filter(|run| *run <= index).unwrap_or_else(|| {
+        let current_run = self.queues.get(name).map(|queue| queue.cursor.run);
+        current_run.filter(|run| *run <= index).unwrap_or_else(|| {
             let mut old = self.old_runs.range((name.clone(), Reverse(index))..);
             old.next().map_or(0, |((_, Reverse(run)), ())| *run)
         })
@@ -193,7 +197,7 @@ impl State {
     }
 
     /// Returns one of the lanes in which a session waits.
-    pub(super) fn first_wait(&self, session: u64) -> Option<Lane> {
+    pub(super) fn first_waited_lane(&self, session: u64) -> Option<Lane> {
         let (name, dead) = (Name::from(&[][..]), false);
         let ((first, lane), _) = self.waits.range((session, Lane { name, dead })..).next()?;
         (*first == session).then(|| lane.clone())
@@ -237,10 +241,10 @@ impl State {
     }
 
     /// Replaces the `DeferredTask::Wake` of a lane with one at `at_ns`, or cancels it if `at_ns` is `None`.
-    pub(super) fn set_alarm(&mut self, lane: &Lane, at_ns: Option<u64>) {
-        if let Some(before_ns) = self.alarms.take(lane) {
+    pub(super) fn schedule_wake(&mut self, lane: &Lane, at_ns: Option<u64>) {
+        if let Some(old_ns) = self.alarms.take(lane) {
             self.tasks
-                .remove(&(before_ns, DeferredTask::Wake(lane.clone())));
+                .remove(&(old_ns, DeferredTask::Wake(lane.clone())));
         }
         if let Some(at_ns) = at_ns {
             self.alarms.insert(lane.clone(), at_ns);

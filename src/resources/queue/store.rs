@@ -72,9 +72,9 @@ impl Store {
 
     /// Returns the items that come after `key` in the same run.
     pub(super) fn after(&self, key: Key) -> impl Iterator<Item = (Key, &[u8])> {
-        let behind = self.items.range((Bound::Excluded(key), Bound::Unbounded));
-        let behind = behind.map(|(key, bytes)| (*key, &***bytes));
-        behind.take_while(move |(next, _)| next.run == key.run)
+        let later = self.items.range((Bound::Excluded(key), Bound::Unbounded));
+        let later = later.map(|(key, bytes)| (*key, &***bytes));
+        later.take_while(move |(next, _)| next.run == key.run)
     }
 
     /// Adds items to the queue `name`. `cursor` and `last_due` mark how far the queue's current run has been taken, and

@@ -4,7 +4,7 @@ use super::Client;
 use crate::error::{ClientError, SubmitError};
 use crate::fake_server::{
     Add, Behavior, Counter, GROUP, ServerState, TIMEOUT, dead_address, frozen_server, serve,
-    serve_from,
+    serve_with_state,
 };
 use crate::options::Options;
 use crate::typed::Session;
@@ -35,17 +35,17 @@ fn until(memory: &Mutex<ServerState>, is_so: impl Fn(&ServerState) -> bool) {
 /// There are no calls in the meantime.
 #[test]
 fn a_session_is_kept_alive_while_its_program_does_something_else() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let mut client = connect(&address);
     let session = Session::<Counter>::open(&mut client, "hits").expect("a session");
-    let before = memory.lock().expect("no server thread panics").kept_alive;
-    until(&memory, |memory| memory.kept_alive > before + 5);
+    let before = memory.lock().expect("no server thread panics").keep_alives;
+    until(&memory, |memory| memory.keep_alives > before + 5);
     assert_eq!(session.call(&mut client, &Add { by: 3 }), Ok(3));
 }
 
 #[test]
 fn clones_are_used_in_many_threads() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let mut client = connect(&address);
     let key = client.open(GROUP).expect("a session");
     thread::scope(|scope| {
@@ -63,7 +63,7 @@ fn clones_are_used_in_many_threads() {
 
 #[test]
 fn the_last_handle_closes_what_is_open_and_an_end_is_waited_for() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let mut client = connect(&address);
     client.open(GROUP).expect("a session");
     drop(client.clone());
@@ -74,7 +74,7 @@ fn the_last_handle_closes_what_is_open_and_an_end_is_waited_for() {
     );
     drop(client);
     until(&memory, |memory| memory.closed == 2);
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let mut client = connect(&address);
     client.open(GROUP).expect("a session");
     let mut other = client.clone();
@@ -149,7 +149,7 @@ fn a_node_is_reached_by_its_name() {
 /// Closing the client waits for a command that is never answered. A call from another thread does not wait for that.
 #[test]
 fn whoever_calls_while_the_client_ends_is_answered_in_time() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let mut client = connect(&address);
     let key = client.open(GROUP).expect("a session");
     let set = |manner| memory.lock().expect("no server thread panics").behavior = manner;
@@ -181,10 +181,10 @@ fn a_node_that_hangs_keeps_no_program_from_the_next_one() {
 #[test]
 fn a_call_with_little_time_gets_an_unconfirmed_map() {
     let cut_off = ServerState {
-        is_cut_off: true,
+        is_map_unconfirmed: true,
         ..ServerState::default()
     };
-    let endpoints = [serve_from(cut_off).0];
+    let endpoints = [serve_with_state(cut_off).0];
     // On a busy machine no map may come in a short time.
     let connect = |ms| Client::connect(&endpoints, Options::default(), Duration::from_millis(ms));
     let mut tries = [400, 600, 700, 700].into_iter().map(connect);
@@ -195,10 +195,10 @@ fn a_call_with_little_time_gets_an_unconfirmed_map() {
 #[test]
 fn a_loose_command_has_an_unknown_outcome_when_its_client_ends() {
     use super::{ExtraAnswer, Fate, Request};
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let client = connect(&address);
     memory.lock().expect("no server thread panics").behavior = Behavior::IgnoresCalls;
-    let loose = |command| Request::Loose {
+    let loose = |command| Request::SubmitSessionless {
         group: GROUP,
         command,
     };

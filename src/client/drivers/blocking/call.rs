@@ -14,7 +14,7 @@ use std::time::Duration;
 pub struct Call {
     receiver: AnswerReceiver<Fate>,
     /// The final outcome, once it is known.
-    decided: Option<Fate>,
+    final_outcome: Option<Fate>,
     end_reason: Arc<EndReason>,
 }
 
@@ -22,7 +22,7 @@ impl Call {
     pub(super) const fn new(receiver: AnswerReceiver<Fate>, end_reason: Arc<EndReason>) -> Self {
         Self {
             receiver,
-            decided: None,
+            final_outcome: None,
             end_reason,
         }
     }
@@ -33,8 +33,8 @@ impl Call {
     /// that passes while the command is in flight, the result is `UnderWay` too. In both cases you can wait again, for
     /// as long as the session is open.
     pub fn wait(&mut self, timeout: Duration) -> Fate {
-        if let Some(decided) = &self.decided {
-            return decided.clone();
+        if let Some(final_outcome) = &self.final_outcome {
+            return final_outcome.clone();
         }
         let fate = match self.receiver.wait_for(timeout) {
             Poll::Ready(Some(fate)) => fate,
@@ -47,7 +47,7 @@ impl Call {
             }
         };
         if !matches!(fate, Fate::UnderWay(_)) {
-            self.decided = Some(fate.clone());
+            self.final_outcome = Some(fate.clone());
         }
         fate
     }

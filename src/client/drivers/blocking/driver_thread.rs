@@ -18,7 +18,7 @@ use std::{io, process, thread};
 
 /// The longest time for which dropping a `DriverThread` waits for the thread to close the sessions. Without the wait,
 /// the process might exit before they are closed.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+const DROP_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The sending end of the thread's request queue. When this is dropped, the thread closes all sessions and ends.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(super) struct DriverThread {
     pub(super) end_reason: Arc<EndReason>,
     /// The id of the process that started the thread. After a fork, the child process has the queue, but not the
     /// thread.
-    process: u32,
+    process_id: u32,
     /// Receives a message when the thread ends.
     ended: AnswerReceiver<()>,
     pub(super) state: WatchCell<ClientState>,
@@ -65,15 +65,15 @@ impl EndReason {
 }
 
 impl DriverThread {
-    /// Starts the thread. `addresses` are the node addresses that the user gave, for error messages. `timeout_ns`
-    /// limits the shutdown that begins when the returned value is dropped.
+    /// Starts the thread. `addresses` are the node addresses that the user gave, for error messages.
+    /// `shutdown_timeout_ns` limits the shutdown that begins when the returned value is dropped.
     ///
     /// # Errors
     /// Fails if the kernel cannot create the thread, or the resources of its epoll driver.
     pub(super) fn spawn(
         protocol: Protocol,
         addresses: String,
-        timeout_ns: u64,
+        shutdown_timeout_ns: u64,
     ) -> Result<Self, ClientError> {
         let mut dispatcher = Dispatcher::new(addresses.clone());
         let failure = OnceLock::new();
@@ -82,22 +82,22 @@ impl DriverThread {
         let waker = driver.waker();
         let (requests, queue) = sync_channel(QUEUE_CAPACITY);
         let (state, thread_end_reason) = (dispatcher.state(), Arc::clone(&end_reason));
-        let (end, ended) = answer_channel();
+        let (end_sender, ended) = answer_channel();
         thread::Builder::new()
             .name("margay-client".to_owned())
             .spawn(move || {
-                if let Err(error) = drive(driver, &mut dispatcher, &queue, timeout_ns) {
+                if let Err(error) = drive(driver, &mut dispatcher, &queue, shutdown_timeout_ns) {
                     thread_end_reason.failure.get_or_init(|| error.to_string());
                 }
                 drop(dispatcher);
-                end.send(());
+                end_sender.send(());
             })
             .map_err(|error| end_reason.record_failure(&error))?;
         Ok(Self {
             requests: Some(requests),
             waker,
             end_reason,
-            process: process::id(),
+            process_id: process::id(),
             ended,
             state,
         })
@@ -110,7 +110,7 @@ impl DriverThread {
     /// client. The request was not sent.
     pub(super) fn post(&self, request: Request) -> Result<(), ClientError> {
         let ended = || self.end_reason.error();
-        if self.process != process::id() {
+        if self.process_id != process::id() {
             return Err(self
                 .end_reason
                 .not_reached("the process has forked: each process needs a client of its own"));
@@ -131,8 +131,8 @@ impl Drop for DriverThread {
     fn drop(&mut self) {
         self.requests = None;
         self.waker.wake_by_ref();
-        if self.process == process::id() {
-            let _ = self.ended.wait_for(CLOSE_TIMEOUT);
+        if self.process_id == process::id() {
+            let _ = self.ended.wait_for(DROP_WAIT_MAX);
         }
     }
 }
@@ -143,13 +143,13 @@ fn drive(
     mut driver: Driver,
     dispatcher: &mut Dispatcher,
     queue: &Receiver<Request>,
-    timeout_ns: u64,
+    shutdown_timeout_ns: u64,
 ) -> io::Result<()> {
-    while !dispatcher.is_over(driver.now_ns()) {
+    while !dispatcher.is_shutdown_over(driver.now_ns()) {
         let now_ns = driver.now_ns();
         dispatcher.on_time(&mut driver.protocol, now_ns);
-        let taken = take_requests(&mut driver, dispatcher, queue, timeout_ns);
-        let until_ns = match taken.and(dispatcher.deliver(&mut driver.protocol)) {
+        let request_progress = take_requests(&mut driver, dispatcher, queue, shutdown_timeout_ns);
+        let until_ns = match request_progress.or(dispatcher.deliver(&mut driver.protocol)) {
             Progress::Made => 0,
             Progress::Idle => dispatcher.due_ns(&driver.protocol),
         };
@@ -164,17 +164,17 @@ fn take_requests(
     driver: &mut Driver,
     dispatcher: &mut Dispatcher,
     queue: &Receiver<Request>,
-    timeout_ns: u64,
+    shutdown_timeout_ns: u64,
 ) -> Progress {
     let mut progress = Progress::Idle;
     for _ in 0..REQUESTS_PER_TURN {
         match queue.try_recv() {
             Ok(request) => dispatcher.on_request(&mut driver.protocol, request),
             Err(TryRecvError::Empty) => break,
-            Err(TryRecvError::Disconnected) if dispatcher.is_ending() => break,
+            Err(TryRecvError::Disconnected) if dispatcher.is_shutting_down() => break,
             Err(TryRecvError::Disconnected) => {
-                let deadline_ns = driver.now_ns().saturating_add(timeout_ns);
-                dispatcher.begin_end(&mut driver.protocol, deadline_ns);
+                let deadline_ns = driver.now_ns().saturating_add(shutdown_timeout_ns);
+                dispatcher.begin_shutdown(&mut driver.protocol, deadline_ns);
             }
         }
         progress = Progress::Made;

@@ -49,11 +49,11 @@ impl<E: DecodeOwned> Events<E> {
 
     /// Returns an iterator that yields events until `timeout` has passed, counted from this call.
     pub fn within(&mut self, timeout: Duration) -> impl Iterator<Item = Result<E, EventError>> {
-        let begun_ns = crate::clock::now_ns();
+        let start_ns = crate::clock::now_ns();
         core::iter::from_fn(move || {
-            let left =
-                timeout.checked_sub(Duration::from_nanos(crate::clock::now_ns() - begun_ns))?;
-            match block_on(left, |context| self.reader.poll_next(context)) {
+            let remaining =
+                timeout.checked_sub(Duration::from_nanos(crate::clock::now_ns() - start_ns))?;
+            match block_on(remaining, |context| self.reader.poll_next(context)) {
                 Poll::Ready(next) => next,
                 Poll::Pending => None,
             }

@@ -60,7 +60,7 @@ pub struct Client {
     map: Arc<SlotMap>,
     timeout_ns: u64,
     /// The options for the sessions and queries of this handle. `strategy.renewal` says how often a session is renewed,
-    /// and applies only to sessions opened with `open_own`.
+    /// and applies only to sessions opened with `open_with_status`.
     strategy: Strategy,
 }
 
@@ -75,7 +75,7 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Self::begin(None, None, endpoints, options, timeout)
+        Self::connect_with(None, None, endpoints, options, timeout)
     }
 
     /// Connects like [`Self::connect`], but only to a cluster whose name is `cluster`. Addresses that belong to other
@@ -90,11 +90,11 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Self::begin(Some(cluster), None, endpoints, options, timeout)
+        Self::connect_with(Some(cluster), None, endpoints, options, timeout)
     }
 
     /// Starts the client's thread, and waits for the first cluster map. `cluster` is the expected cluster name, if any.
-    pub(crate) fn begin(
+    pub(crate) fn connect_with(
         cluster: Option<&str>,
         tls: Option<&crate::tls::Tls>,
         endpoints: &[String],
@@ -104,7 +104,7 @@ impl Client {
         let protocol = new_protocol(cluster, tls, endpoints, options)?;
         let timeout_ns = nanoseconds(timeout);
         let thread = DriverThread::spawn(protocol, endpoints.join(","), timeout_ns)?;
-        let map = ask_map(&thread, timeout_ns, None)?;
+        let map = request_map(&thread, timeout_ns, None)?;
         Ok(Self {
             thread: Arc::new(thread),
             map: Arc::new(map),
@@ -125,11 +125,11 @@ impl Client {
     /// when a session cannot keep up with its events. Sessions that are already open keep their policy.
     #[must_use]
     pub fn on_overflow(&self, overflow: Overflow) -> Self {
-        self.with(|strategy| strategy.overflow = overflow)
+        self.with_strategy(|strategy| strategy.overflow = overflow)
     }
 
     /// Returns a handle to the same client whose strategy is modified by `change`.
-    pub(crate) fn with(&self, change: impl FnOnce(&mut Strategy)) -> Self {
+    pub(crate) fn with_strategy(&self, change: impl FnOnce(&mut Strategy)) -> Self {
         let mut client = self.clone();
         change(&mut client.strategy);
         client
@@ -146,7 +146,7 @@ impl Client {
     /// # Errors
     /// Returns `NotReached` if no node sent a map in time.
     pub fn refresh_map(&mut self) -> Result<(), ClientError> {
-        self.map = Arc::new(ask_map(&self.thread, self.timeout_ns, None)?);
+        self.map = Arc::new(request_map(&self.thread, self.timeout_ns, None)?);
         Ok(())
     }
 
@@ -158,7 +158,7 @@ impl Client {
     pub fn contact(&self) -> Result<Contact, ClientError> {
         let (answer, receiver) = answer_channel();
         self.thread.post(Request::Contact(answer))?;
-        receiver.wait().ok_or_else(|| self.ended())
+        receiver.wait().ok_or_else(|| self.ended_error())
     }
 
     /// Returns the groups of a keyspace, in the order that is used to map keys to groups. Fetches a new cluster map if
@@ -183,7 +183,7 @@ impl Client {
     /// Returns `NotReached` if no node sent a map in time.
     pub fn slot_map(&self, keyspace: &str) -> Result<SlotMap, ClientError> {
         let keyspace = Some(keyspace.to_owned());
-        ask_map(&self.thread, self.timeout_ns, keyspace)
+        request_map(&self.thread, self.timeout_ns, keyspace)
     }
 
     /// Opens a session in a group.
@@ -198,7 +198,7 @@ impl Client {
 
     /// Opens a session with a `SessionStatus`, through which the program can observe its state. The session stays open
     /// until [`Self::release`] is called.
-    pub(crate) fn open_own(&self, group: GroupId) -> Result<SessionGuard, ClientError> {
+    pub(crate) fn open_with_status(&self, group: GroupId) -> Result<SessionGuard, ClientError> {
         self.open_with(group, Some(self.strategy.renewal.unwrap_or_default()))
     }
 
@@ -208,7 +208,7 @@ impl Client {
         group: GroupId,
         renewal: Option<Renewal>,
     ) -> Result<SessionGuard, ClientError> {
-        self.ask(|answer| Request::Open {
+        self.round_trip(|answer| Request::Open {
             strategy: Strategy {
                 renewal,
                 ..self.strategy
@@ -276,7 +276,7 @@ impl Client {
     /// # Errors
     /// Returns `Submit` with `NotOpen` if the session has ended.
     pub fn events<E: DecodeOwned>(&self, session: SessionKey) -> Result<Events<E>, ClientError> {
-        self.ask(|answer| Request::Events { session, answer })
+        self.round_trip(|answer| Request::Events { session, answer })
             .map(Events::new)
     }
 
@@ -308,7 +308,7 @@ impl Client {
     /// Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
     pub fn give_up(&mut self, session: SessionKey, call: &Call) -> Result<(), ClientError> {
         let call = call.ticket();
-        self.thread.post(Request::GiveUp { session, call })
+        self.thread.post(Request::Cancel { session, call })
     }
 
     /// Runs a query and returns its output. `target` names the group and, optionally, a session in that group.
@@ -352,7 +352,7 @@ impl Client {
             deadline_ns,
         };
         let (answer, receiver) = answer_channel();
-        let posted = self.thread.post(Request::Ask {
+        let posted = self.thread.post(Request::Query {
             question,
             strategy: self.strategy,
             bytes,
@@ -361,7 +361,7 @@ impl Client {
         match posted {
             Ok(()) => receiver
                 .wait()
-                .unwrap_or_else(|| Fate::NotSent(self.ended())),
+                .unwrap_or_else(|| Fate::NotSent(self.ended_error())),
             Err(error) => Fate::NotSent(error),
         }
     }
@@ -373,7 +373,7 @@ impl Client {
     /// timeout.
     pub fn close(&mut self, session: SessionKey) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();
-        self.ask(|answer| Request::Close {
+        self.round_trip(|answer| Request::Close {
             session,
             deadline_ns,
             answer,
@@ -387,8 +387,8 @@ impl Client {
     /// Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
     pub fn why_lost(&mut self, session: SessionKey) -> Result<Option<Refusal>, ClientError> {
         let (answer, receiver) = answer_channel();
-        self.thread.post(Request::Ended { session, answer })?;
-        receiver.wait().ok_or_else(|| self.ended())
+        self.thread.post(Request::WhyLost { session, answer })?;
+        receiver.wait().ok_or_else(|| self.ended_error())
     }
 
     /// Returns the recovery number of the session's group, or `None` if the session is not open. The number is 0 at
@@ -399,8 +399,9 @@ impl Client {
     /// Fails like [`Self::why_lost`].
     pub fn recoveries(&mut self, session: SessionKey) -> Result<Option<u32>, ClientError> {
         let (answer, receiver) = answer_channel();
-        self.thread.post(Request::Recoveries { session, answer })?;
-        receiver.wait().ok_or_else(|| self.ended())
+        self.thread
+            .post(Request::RecoveryNumber { session, answer })?;
+        receiver.wait().ok_or_else(|| self.ended_error())
     }
 
     /// Closes all sessions, waits until they are closed, and shuts the client down. Other handles of this client cannot
@@ -415,7 +416,7 @@ impl Client {
     pub fn end(self) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();
         let (answer, receiver) = answer_channel();
-        let end = Request::End {
+        let end = Request::Shutdown {
             deadline_ns,
             answer,
         };
@@ -427,18 +428,18 @@ impl Client {
         receiver.wait().unwrap_or(Ok(()))
     }
 
-    /// Queues the request that `make` builds, and blocks until the client's thread has answered it.
-    fn ask<T>(
+    /// Queues the request that `build_request` builds, and blocks until the client's thread has answered it.
+    fn round_trip<T>(
         &self,
-        make: impl FnOnce(AnswerSender<Result<T, ClientError>>) -> Request,
+        build_request: impl FnOnce(AnswerSender<Result<T, ClientError>>) -> Request,
     ) -> Result<T, ClientError> {
         let (answer, receiver) = answer_channel();
-        self.thread.post(make(answer))?;
-        receiver.wait().unwrap_or_else(|| Err(self.ended()))
+        self.thread.post(build_request(answer))?;
+        receiver.wait().unwrap_or_else(|| Err(self.ended_error()))
     }
 
     /// Returns the error for a call that is made after the client's thread has ended.
-    fn ended(&self) -> ClientError {
+    fn ended_error(&self) -> ClientError {
         self.thread.end_reason.error()
     }
 
@@ -459,7 +460,7 @@ impl RequestQueue for Client {
     }
 
     fn closed_error(&self) -> ClientError {
-        self.ended()
+        self.ended_error()
     }
 
     fn read_at_and_deadline(&self) -> (ReadAt, u64) {
@@ -469,7 +470,7 @@ impl RequestQueue for Client {
 
 /// Asks the client's thread for the cluster map. The thread fetches a new map, unless `keyspace` is given and the
 /// current map contains it.
-fn ask_map(
+fn request_map(
     thread: &DriverThread,
     timeout_ns: u64,
     keyspace: Option<String>,

@@ -47,18 +47,18 @@ impl<M: Machine> Session<M> {
     /// # Errors
     /// Fails like [`Client::groups`] and [`Client::open`].
     pub fn open(client: &mut Client, keyspace: &str) -> Result<Self, ClientError> {
-        match Self::open_first(client, keyspace) {
+        match Self::open_first_group(client, keyspace) {
             // The keyspace was deleted after the cluster map was fetched. A newer map may have another keyspace with
             // the same name.
             Err(ClientError::Refused(Refusal::NotFound)) => {
                 client.refresh_map()?;
-                Self::open_first(client, keyspace)
+                Self::open_first_group(client, keyspace)
             }
             response => response,
         }
     }
 
-    fn open_first(client: &mut Client, keyspace: &str) -> Result<Self, ClientError> {
+    fn open_first_group(client: &mut Client, keyspace: &str) -> Result<Self, ClientError> {
         let groups = client.groups(keyspace)?;
         let group = groups
             .first()
@@ -72,11 +72,11 @@ impl<M: Machine> Session<M> {
     /// # Errors
     /// Fails like [`Client::open`].
     pub fn open_in(client: &mut Client, group: GroupId) -> Result<Self, ClientError> {
-        Ok(Self::of(group, client.open(group)?))
+        Ok(Self::from_key(group, client.open(group)?))
     }
 
     /// Wraps an untyped session that is already open. This does not check that `group` runs `M`.
-    pub(crate) const fn of(group: GroupId, key: SessionKey) -> Self {
+    pub(crate) const fn from_key(group: GroupId, key: SessionKey) -> Self {
         let machine = PhantomData;
         Self {
             group,

@@ -42,7 +42,7 @@ impl Call {
     }
 
     /// Creates a call that fails at once with `error`, for a request that did not reach the client's task.
-    pub(crate) fn refused(error: ClientError) -> Self {
+    pub(crate) fn failed(error: ClientError) -> Self {
         let (_, call) = Self::new(Arc::new(error));
         call
     }

@@ -43,10 +43,10 @@ impl CallSemaphore {
             return Some(Some(Arc::new(permit)));
         }
         let now_ns = now_ns();
-        let left_ns = send_deadline_ns(now_ns, deadline_ns).saturating_sub(now_ns);
-        let left = Duration::from_nanos(left_ns);
+        let remaining_ns = send_deadline_ns(now_ns, deadline_ns).saturating_sub(now_ns);
+        let remaining = Duration::from_nanos(remaining_ns);
         let permit = Box::pin(timeout(
-            left,
+            remaining,
             Arc::clone(&self.0).acquire_many_owned(permits),
         ))
         .await

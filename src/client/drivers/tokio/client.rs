@@ -42,13 +42,13 @@ use tokio::sync::mpsc::error::TrySendError;
 pub struct Client {
     requests: mpsc::Sender<Request>,
     /// The error that calls return once the client's task has ended.
-    ended: Arc<ClientError>,
+    ended_error: Arc<ClientError>,
     options: Options,
     timeout_ns: u64,
     /// The options for the sessions and queries of this handle. `strategy.renewal` says how often a session is renewed,
-    /// and applies only to sessions opened with `open_own`.
+    /// and applies only to sessions opened with `open_with_status`.
     strategy: Strategy,
-    /// Limits the concurrent calls of `query_in_turn` and `submit_loose`.
+    /// Limits the concurrent calls of `query_in_turn` and `call_sessionless`.
     query_permits: CallSemaphore,
     /// Limits the number of sessions. Each session reserves a slot in the request queue for the request that closes it.
     /// The limit is below the capacity of the queue, so that slots remain for other requests.
@@ -70,7 +70,7 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Self::begin(None, None, endpoints, options, timeout).await
+        Self::connect_with(None, None, endpoints, options, timeout).await
     }
 
     /// Connects like [`Self::connect`], but only to a cluster whose name is `cluster`. Addresses that belong to other
@@ -88,11 +88,11 @@ impl Client {
         options: Options,
         timeout: Duration,
     ) -> Result<Self, ClientError> {
-        Self::begin(Some(cluster), None, endpoints, options, timeout).await
+        Self::connect_with(Some(cluster), None, endpoints, options, timeout).await
     }
 
     /// Spawns the client's task, and waits for the first cluster map. `cluster` is the expected cluster name, if any.
-    pub(crate) async fn begin(
+    pub(crate) async fn connect_with(
         cluster: Option<&str>,
         tls: Option<&crate::tls::Tls>,
         endpoints: &[String],
@@ -107,7 +107,7 @@ impl Client {
         tokio::spawn(Driver::new(protocol, queue, dispatcher, timeout_ns).run());
         let client = Self {
             requests,
-            ended: Arc::new(not_reached(endpoints, "the client was closed")),
+            ended_error: Arc::new(not_reached(endpoints, "the client was closed")),
             options,
             timeout_ns,
             strategy: Strategy::default(),
@@ -132,18 +132,18 @@ impl Client {
     /// when a session cannot keep up with its events. Sessions that are already open keep their policy.
     #[must_use]
     pub fn on_overflow(&self, overflow: Overflow) -> Self {
-        self.with(|strategy| strategy.overflow = overflow)
+        self.with_strategy(|strategy| strategy.overflow = overflow)
     }
 
     /// Returns a handle to the same client whose strategy is modified by `change`.
-    pub(crate) fn with(&self, change: impl FnOnce(&mut Strategy)) -> Self {
+    pub(crate) fn with_strategy(&self, change: impl FnOnce(&mut Strategy)) -> Self {
         let mut client = self.clone();
         change(&mut client.strategy);
         client
     }
 
     /// Waits for free capacity, and then runs a command without a session (consistency level `None`).
-    pub(crate) async fn submit_loose(
+    pub(crate) async fn call_sessionless(
         &self,
         group: GroupId,
         operation: OperationId,
@@ -160,7 +160,8 @@ impl Client {
             answer: answer.with_permit(permit),
             extra: ExtraAnswer::Nothing,
         };
-        self.post_in_turn(Request::Loose { group, command }).await?;
+        self.post_in_turn(Request::SubmitSessionless { group, command })
+            .await?;
         Ok(call.fate().await)
     }
 
@@ -180,7 +181,7 @@ impl Client {
     pub async fn contact(&self) -> Result<Contact, ClientError> {
         let (answer, receiver) = answer_channel();
         self.post(Request::Contact(answer))?;
-        receiver.await.ok_or_else(|| self.ended())
+        receiver.await.ok_or_else(|| self.ended_error())
     }
 
     /// Returns the groups of a keyspace, in the order that is used to map keys to groups. Fetches a new cluster map if
@@ -210,11 +211,11 @@ impl Client {
         // Reserve a queue slot for the request that closes the session, so that its last handle can be dropped even
         // when the queue is full.
         let queue_slot = self.requests.clone().try_reserve_owned();
-        let queue_slot = queue_slot.map_err(|error| self.send_error(&error))?;
+        let queue_slot = queue_slot.map_err(|error| self.queue_error(&error))?;
         let (request, receiver) =
-            self.open_request(group, None, self.deadline_ns(), permit, queue_slot);
+            self.build_open_request(group, None, self.deadline_ns(), permit, queue_slot);
         self.post(request)?;
-        let guard = receiver.await.unwrap_or_else(|| Err(self.ended()))?;
+        let guard = receiver.await.unwrap_or_else(|| Err(self.ended_error()))?;
         Ok(Session::new(self.clone(), group, guard))
     }
 
@@ -224,7 +225,7 @@ impl Client {
     }
 
     /// Opens a session like `open_in_turn`, but with a `SessionStatus` through which the program can observe its state.
-    pub(crate) async fn open_own(&self, group: GroupId) -> Result<Session, ClientError> {
+    pub(crate) async fn open_with_status(&self, group: GroupId) -> Result<Session, ClientError> {
         let renewal = self.strategy.renewal.unwrap_or_default();
         self.open_with(group, Some(renewal)).await
     }
@@ -242,21 +243,21 @@ impl Client {
             .await
             .ok_or(ClientError::TimedOut)?;
         let queue_slot = self.requests.clone().reserve_owned().await;
-        let (request, receiver) = self.open_request(
+        let (request, receiver) = self.build_open_request(
             group,
             renewal,
             deadline_ns,
             permit,
-            queue_slot.map_err(|_| self.ended())?,
+            queue_slot.map_err(|_| self.ended_error())?,
         );
         self.post_in_turn(request).await?;
-        let guard = receiver.await.unwrap_or_else(|| Err(self.ended()))?;
+        let guard = receiver.await.unwrap_or_else(|| Err(self.ended_error()))?;
         Ok(Session::new(self.clone(), group, guard))
     }
 
     /// Builds the request that opens a session. The request that later closes the session will use `queue_slot`.
     /// `permit` counts the session against the client's limit on sessions.
-    fn open_request(
+    fn build_open_request(
         &self,
         group: GroupId,
         renewal: Option<Renewal>,
@@ -289,15 +290,15 @@ impl Client {
     /// # Errors
     /// Fails like [`Self::groups`] and [`Self::open`].
     pub async fn open_in(&self, keyspace: &str) -> Result<Session, ClientError> {
-        match self.open_first(keyspace).await {
+        match self.open_first_group(keyspace).await {
             // The keyspace was deleted after the cluster map was fetched. Try once more, because a newer map may have
             // another keyspace with the same name.
-            Err(ClientError::Refused(Refusal::NotFound)) => self.open_first(keyspace).await,
+            Err(ClientError::Refused(Refusal::NotFound)) => self.open_first_group(keyspace).await,
             response => response,
         }
     }
 
-    async fn open_first(&self, keyspace: &str) -> Result<Session, ClientError> {
+    async fn open_first_group(&self, keyspace: &str) -> Result<Session, ClientError> {
         let groups = self.groups(keyspace).await?;
         let group = groups
             .first()
@@ -322,7 +323,7 @@ impl Client {
             level,
             deadline_ns: self.deadline_ns(),
         };
-        self.ask(question, bytes.into())
+        self.post_query(question, bytes.into())
     }
 
     /// Closes each session after its last command, and waits until the client's task has ended. Other handles of this
@@ -334,7 +335,7 @@ impl Client {
     pub async fn close(self) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();
         let (answer, receiver) = answer_channel();
-        let end = Request::End {
+        let end = Request::Shutdown {
             deadline_ns,
             answer,
         };
@@ -355,7 +356,7 @@ impl Client {
             answer,
         };
         self.post_in_turn(request).await?;
-        receiver.await.unwrap_or_else(|| Err(self.ended()))
+        receiver.await.unwrap_or_else(|| Err(self.ended_error()))
     }
 
     /// Returns the cluster map. Fetches a new map unless `keyspace` is given and the current map contains it.
@@ -372,17 +373,17 @@ impl Client {
     /// Queues a request for the client's task, and waits for its result.
     pub(super) async fn request<T>(
         &self,
-        make: impl FnOnce(AnswerSender<Result<T, ClientError>>) -> Request,
+        build_request: impl FnOnce(AnswerSender<Result<T, ClientError>>) -> Request,
     ) -> Result<T, ClientError> {
         let (answer, receiver) = answer_channel();
-        self.post(make(answer))?;
-        receiver.await.unwrap_or_else(|| Err(self.ended()))
+        self.post(build_request(answer))?;
+        receiver.await.unwrap_or_else(|| Err(self.ended_error()))
     }
 
     /// Queues a query without waiting. If the queue is full or closed, the returned call fails at once.
-    pub(super) fn ask(&self, question: Question, bytes: Vec<u8>) -> Call {
+    pub(super) fn post_query(&self, question: Question, bytes: Vec<u8>) -> Call {
         let (answer, call) = self.new_call();
-        let request = Request::Ask {
+        let request = Request::Query {
             question,
             strategy: self.strategy,
             bytes,
@@ -390,7 +391,7 @@ impl Client {
         };
         match self.post(request) {
             Ok(()) => call,
-            Err(error) => Call::refused(error),
+            Err(error) => Call::failed(error),
         }
     }
 
@@ -415,7 +416,7 @@ impl Client {
             deadline_ns,
         };
         let (answer, call) = self.new_call();
-        let request = Request::Ask {
+        let request = Request::Query {
             question,
             strategy: self.strategy,
             bytes,
@@ -431,7 +432,7 @@ impl Client {
     pub(super) fn post(&self, request: Request) -> Result<(), ClientError> {
         self.requests
             .try_send(request)
-            .map_err(|error| self.send_error(&error))
+            .map_err(|error| self.queue_error(&error))
     }
 
     /// Queues a request for the client's task, and waits if the queue is full.
@@ -445,28 +446,28 @@ impl Client {
         let waiting = waiting.map(|it| Box::pin(self.requests.send(it.into_inner())));
         async move {
             match waiting {
-                Some(sending) => sending.await.map_err(|_| self.ended()),
+                Some(sending) => sending.await.map_err(|_| self.ended_error()),
                 None => Ok(()),
             }
         }
     }
 
     /// Converts a failure to queue a request into the error for the caller.
-    fn send_error<T>(&self, error: &TrySendError<T>) -> ClientError {
+    fn queue_error<T>(&self, error: &TrySendError<T>) -> ClientError {
         match error {
             TrySendError::Full(_) => SubmitError::QueueFull.into(),
-            TrySendError::Closed(_) => self.ended(),
+            TrySendError::Closed(_) => self.ended_error(),
         }
     }
 
     /// Returns the error for a call that is made after the client's task has ended.
-    pub(super) fn ended(&self) -> ClientError {
-        ClientError::clone(&self.ended)
+    pub(super) fn ended_error(&self) -> ClientError {
+        ClientError::clone(&self.ended_error)
     }
 
     /// Creates a call, and the sender with which the client's task will answer it.
     pub(super) fn new_call(&self) -> (AnswerSender<Fate>, Call) {
-        Call::new(Arc::clone(&self.ended))
+        Call::new(Arc::clone(&self.ended_error))
     }
 
     pub(crate) const fn command_bytes_max(&self) -> usize {
@@ -494,7 +495,7 @@ impl RequestQueue for Client {
     }
 
     fn closed_error(&self) -> ClientError {
-        self.ended()
+        self.ended_error()
     }
 
     fn read_at_and_deadline(&self) -> (ReadAt, u64) {

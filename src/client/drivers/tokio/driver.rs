@@ -36,16 +36,17 @@ pub(super) struct Driver {
     dispatcher: Dispatcher,
     alarm: Alarm,
     /// The time that the shutdown may take after the last handle is dropped.
-    timeout_ns: u64,
+    shutdown_timeout_ns: u64,
 }
 
 impl Driver {
-    /// Creates the driver of a new client. After the last handle is dropped, the client ends within `timeout_ns`.
+    /// Creates the driver of a new client. After the last handle is dropped, the client ends within
+    /// `shutdown_timeout_ns`.
     pub(super) fn new(
         mut protocol: Protocol,
         queue: mpsc::Receiver<Request>,
         dispatcher: Dispatcher,
-        timeout_ns: u64,
+        shutdown_timeout_ns: u64,
     ) -> Self {
         protocol.on_time(now_ns());
         Self {
@@ -58,19 +59,19 @@ impl Driver {
                 sleep: Box::pin(sleep(Duration::ZERO)),
                 due_ns: None,
             },
-            timeout_ns,
+            shutdown_timeout_ns,
         }
     }
 
     /// Runs the loop until the shutdown is over. The shutdown begins when the client is closed or its last handle is
     /// dropped. It is over when the sessions are closed, or when its deadline has passed.
     pub(super) async fn run(mut self) {
-        while !self.dispatcher.is_over(now_ns()) {
+        while !self.dispatcher.is_shutdown_over(now_ns()) {
             poll_fn(|context| self.poll_turn(context)).await;
         }
         let queue = &mut self.queue;
-        let late = core::iter::from_fn(|| queue.try_recv().ok());
-        self.dispatcher.finish(&mut self.protocol, late);
+        let late_requests = core::iter::from_fn(|| queue.try_recv().ok());
+        self.dispatcher.finish(&mut self.protocol, late_requests);
     }
 
     /// Runs one turn. Returns `Pending` if nothing changed and the alarm is not due.
@@ -78,8 +79,8 @@ impl Driver {
         self.dispatcher.on_time(&mut self.protocol, now_ns());
         let progress = self
             .poll_queue(context)
-            .and(self.sockets.poll(&mut self.protocol, context))
-            .and(self.dispatcher.deliver(&mut self.protocol));
+            .or(self.sockets.poll(&mut self.protocol, context))
+            .or(self.dispatcher.deliver(&mut self.protocol));
         match progress {
             Progress::Made => Poll::Ready(()),
             Progress::Idle => self.poll_alarm(context),
@@ -94,14 +95,15 @@ impl Driver {
             Poll::Pending => Progress::Idle,
             // The last handle was dropped.
             Poll::Ready(0) => {
-                let deadline_ns = now_ns().saturating_add(self.timeout_ns);
-                self.dispatcher.begin_end(&mut self.protocol, deadline_ns)
+                let deadline_ns = now_ns().saturating_add(self.shutdown_timeout_ns);
+                self.dispatcher
+                    .begin_shutdown(&mut self.protocol, deadline_ns)
             }
             Poll::Ready(_) => {
                 for request in self.request_batch.drain(..) {
                     self.dispatcher.on_request(&mut self.protocol, request);
                 }
-                if self.dispatcher.is_ending() {
+                if self.dispatcher.is_shutting_down() {
                     self.queue.close();
                 }
                 Progress::Made
@@ -131,7 +133,7 @@ impl Driver {
 /// bytes that the sockets accept immediately are sent.
 impl Drop for Driver {
     fn drop(&mut self) {
-        self.dispatcher.begin_end(&mut self.protocol, 0);
+        self.dispatcher.begin_shutdown(&mut self.protocol, 0);
         self.sockets.flush(&mut self.protocol);
     }
 }

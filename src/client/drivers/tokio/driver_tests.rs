@@ -9,7 +9,7 @@ use crate::calls::limits::{
 use crate::error::{ClientError, Conclusion, SubmitError};
 use crate::fake_server::{
     Add, Behavior, Counter, GROUP, Get, ServerState, TIMEOUT, WINDOW, dead_address, serve,
-    serve_from,
+    serve_with_state,
 };
 use crate::options::Options;
 use core::future::{Future, poll_fn};
@@ -46,7 +46,7 @@ async fn open(address: &str) -> (Client, Counting) {
 
 /// A server that never answers a command.
 fn serve_deaf() -> (String, std::sync::Arc<Mutex<ServerState>>) {
-    serve_from(ServerState {
+    serve_with_state(ServerState {
         behavior: Behavior::IgnoresCalls,
         ..ServerState::default()
     })
@@ -87,7 +87,7 @@ async fn a_typed_call_gives_the_output_of_its_command() {
 /// More commands than fit in the server's window, awaited from the last to the first.
 #[tokio::test]
 async fn a_hundred_commands_are_applied_in_the_order_in_which_they_were_submitted() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let (_client, session) = open(&address).await;
     let calls: Vec<_> = (1..=100)
         .map(|by| (by, session.call(&Add { by })))
@@ -102,7 +102,7 @@ async fn a_hundred_commands_are_applied_in_the_order_in_which_they_were_submitte
 /// Tasks share a session. Each receives its own outputs, and the sum includes all of them.
 #[tokio::test]
 async fn clones_of_a_session_are_used_in_many_tasks() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let (_client, session) = open(&address).await;
     let tasks: Vec<_> = (0..10)
         .map(|_| {
@@ -126,7 +126,7 @@ async fn clones_of_a_session_are_used_in_many_tasks() {
 /// The server applies fifty commands and cuts the connection before it answers the last of them.
 #[tokio::test]
 async fn a_connection_cut_under_many_commands_costs_no_second_execution() {
-    let (address, memory) = serve_from(ServerState {
+    let (address, memory) = serve_with_state(ServerState {
         disconnect_after: Some(50),
         ..ServerState::default()
     });
@@ -233,7 +233,7 @@ async fn a_session_with_too_much_waiting_refuses_the_newest() {
 /// More calls than a session lets wait, and more than the queue has places. None is refused.
 #[tokio::test]
 async fn calls_in_turn_are_all_carried_out_however_many_there_are() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let (_client, session) = open(&address).await;
     let calls = QUEUE_CAPACITY + WAITING_COMMANDS_MAX;
     let tasks: Vec<_> = (0..calls)
@@ -327,7 +327,7 @@ async fn a_client_with_many_sessions_opens_no_more_until_one_has_ended() {
 
 #[tokio::test]
 async fn a_call_for_a_map_beside_too_many_that_wait_is_refused() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let client = connect(&address).await;
     memory.lock().expect("no server thread panics").behavior = Behavior::IgnoresCallsAndMaps;
     let mut calls: Vec<_> = (0..=MAP_CALLS_MAX)
@@ -347,7 +347,7 @@ async fn a_call_for_a_map_beside_too_many_that_wait_is_refused() {
 
 #[tokio::test]
 async fn a_command_whose_call_is_dropped_is_applied_once_and_in_its_place() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let (_client, session) = open(&address).await;
     drop(session.call(&Add { by: 1 }));
     let mut polled = session.call(&Add { by: 2 });
@@ -372,7 +372,7 @@ async fn a_call_is_awaited_again_after_a_timeout_of_the_application() {
 
 #[tokio::test]
 async fn a_session_whose_last_handle_is_dropped_is_closed_behind_its_last_command() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let (_client, session) = open(&address).await;
     let other = session.clone();
     drop(session);
@@ -384,7 +384,7 @@ async fn a_session_whose_last_handle_is_dropped_is_closed_behind_its_last_comman
 
 #[tokio::test]
 async fn a_session_that_nobody_waited_for_is_closed() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let client = connect(&address).await;
     let mut opening = Box::pin(client.open(GROUP));
     assert!(poll_once(&mut opening).await.is_pending());
@@ -394,7 +394,7 @@ async fn a_session_that_nobody_waited_for_is_closed() {
 
 #[tokio::test]
 async fn a_client_whose_last_handle_is_dropped_finishes_and_closes() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let (client, session) = open(&address).await;
     let call = session.call(&Add { by: 3 });
     drop(session);
@@ -405,7 +405,7 @@ async fn a_client_whose_last_handle_is_dropped_finishes_and_closes() {
 
 #[tokio::test]
 async fn a_closed_client_answers_what_its_other_handles_ask() {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let (client, session) = open(&address).await;
     let other = client.clone();
     let before = session.call(&Add { by: 3 });

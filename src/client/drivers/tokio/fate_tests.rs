@@ -5,7 +5,7 @@ use super::Client;
 use crate::blocking;
 use crate::calls::fate::Fate;
 use crate::error::{ClientError, SubmitError};
-use crate::fake_server::{Behavior, GROUP, ServerState, TIMEOUT, serve_from};
+use crate::fake_server::{Behavior, GROUP, ServerState, TIMEOUT, serve_with_state};
 use crate::options::Options;
 use margay_types::{GroupId, OperationId};
 use margay_wire::Refusal;
@@ -56,7 +56,7 @@ fn change(memory: &Mutex<ServerState>, manner: Behavior) {
 
 /// The fate of the last command, and the reason why the session was lost, if it was.
 fn by_thread(way: Way) -> (Fate, Option<Refusal>) {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let client = blocking::Client::connect(&[address], OPTIONS, TIMEOUT);
     let mut client = client.expect("a client");
     let session = client.open(GROUP).expect("a session");
@@ -70,7 +70,7 @@ fn by_thread(way: Way) -> (Fate, Option<Refusal>) {
 
 fn by_task(way: Way) -> (Fate, Option<Refusal>) {
     run(async {
-        let (address, memory) = serve_from(ServerState::default());
+        let (address, memory) = serve_with_state(ServerState::default());
         let client = Client::connect(&[address], OPTIONS, TIMEOUT).await;
         let client = client.expect("a client");
         let session = client.open(GROUP).await.expect("a session");
@@ -149,7 +149,7 @@ fn what_full_disks_refuse_until_its_time_is_over_is_never_applied() {
         retry_after_ms: 500,
     }));
     let attempt = |timeout| {
-        let (address, memory) = serve_from(ServerState::default());
+        let (address, memory) = serve_with_state(ServerState::default());
         let client = blocking::Client::connect(&[address], OPTIONS, TIMEOUT);
         let mut client = client.expect("a client");
         let session = client.open(GROUP).expect("a session");
@@ -212,7 +212,7 @@ fn what_was_sent_and_is_late_is_under_way() {
 /// The final fate of a command that was late, with both drivers. `manner` is the behaviour of the server after the
 /// deadline. The client may cancel the command before that.
 fn after_all(manner: Behavior, is_given_up: bool) -> [Fate; 2] {
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let client = blocking::Client::connect(&[address], OPTIONS, TIMEOUT);
     let mut client = client.expect("a client");
     let session = client.open(GROUP).expect("a session");
@@ -227,7 +227,7 @@ fn after_all(manner: Behavior, is_given_up: bool) -> [Fate; 2] {
     let by_thread = call.wait(TIMEOUT);
     assert_eq!(call.wait(SHORT), by_thread, "it has one end");
     let by_task = run(async {
-        let (address, memory) = serve_from(ServerState::default());
+        let (address, memory) = serve_with_state(ServerState::default());
         let client = Client::connect(&[address], OPTIONS, TIMEOUT).await;
         let session = client.expect("a client").open(GROUP).await;
         let session = session.expect("a session");
@@ -295,7 +295,7 @@ fn what_was_refused_because_its_session_was_lost_is_not_sent_and_the_reason_is_t
 /// How a query in this group ends, with both drivers, for a given behaviour of the server and a timeout.
 fn query(manner: Behavior, group: GroupId, timeout: Duration) -> [Option<ClientError>; 2] {
     let level = QueryLevel::Linearizable;
-    let (address, memory) = serve_from(ServerState::default());
+    let (address, memory) = serve_with_state(ServerState::default());
     let endpoints = [address];
     let client = blocking::Client::connect(&endpoints, OPTIONS, TIMEOUT);
     let task = async {

@@ -49,8 +49,8 @@ impl Session {
 
     /// Returns whether the command with this session's idempotency key had already been applied when the session was
     /// opened. This is meaningful only for a session that was opened to run a single command with such a key.
-    pub(crate) fn was_used(&self) -> bool {
-        self.guard.was_used
+    pub(crate) fn was_already_applied(&self) -> bool {
+        self.guard.was_key_applied
     }
 
     /// Returns a handle to the same session whose calls wait for at most `timeout`.
@@ -99,7 +99,7 @@ impl Session {
             self.client.post(request)?;
             Ok(call)
         });
-        submitted.unwrap_or_else(Call::refused)
+        submitted.unwrap_or_else(Call::failed)
     }
 
     /// Runs a command and returns its output. If the session has too many concurrent calls, this waits for free
@@ -114,14 +114,14 @@ impl Session {
         bytes: impl Into<Vec<u8>>,
     ) -> Result<Reply, ClientError> {
         let fate = self
-            .fate_in_turn(operation, bytes.into(), ExtraAnswer::Nothing)
+            .run_in_turn(operation, bytes.into(), ExtraAnswer::Nothing)
             .await;
         fate.into_result()
     }
 
     /// Waits for free capacity, and then runs a command and returns its outcome. `extra` says what the client's task
     /// should report besides the command's output.
-    pub(crate) async fn fate_in_turn(
+    pub(crate) async fn run_in_turn(
         &self,
         operation: OperationId,
         bytes: Vec<u8>,
@@ -140,8 +140,8 @@ impl Session {
         }
     }
 
-    /// Runs a command like `fate_in_turn`, but cancels it if its deadline passes or this future is dropped.
-    pub(crate) async fn fate_or_give_up(
+    /// Runs a command like `run_in_turn`, but cancels it if its deadline passes or this future is dropped.
+    pub(crate) async fn run_or_cancel(
         &self,
         operation: OperationId,
         bytes: Vec<u8>,
@@ -151,7 +151,7 @@ impl Session {
         let Some(permit) = self.permits.acquire(bytes.len(), deadline_ns).await else {
             return Fate::NotSent(ClientError::TimedOut);
         };
-        let mut open = match self
+        let mut cancel_guard = match self
             .post_in_turn(deadline_ns, operation, bytes, extra, permit)
             .await
         {
@@ -162,15 +162,15 @@ impl Session {
             },
             Err(error) => return Fate::NotSent(error),
         };
-        let fate = open.call.next_fate().await;
+        let fate = cancel_guard.call.next_fate().await;
         if matches!(fate, Fate::UnderWay(_)) {
-            let (session, call) = (self.guard.key, open.call.ticket());
+            let (session, call) = (self.guard.key, cancel_guard.call.ticket());
             let _ = self
                 .client
-                .post_in_turn(Request::GiveUp { session, call })
+                .post_in_turn(Request::Cancel { session, call })
                 .await;
         }
-        open.is_armed = false;
+        cancel_guard.is_armed = false;
         fate
     }
 
@@ -190,7 +190,7 @@ impl Session {
     }
 
     /// Returns the status through which the program can observe the session's state. Only a session that was opened
-    /// with `Client::open_own` has one.
+    /// with `Client::open_with_status` has one.
     pub(crate) fn status(&self) -> Option<&SessionStatus> {
         self.guard.status.as_ref()
     }
@@ -240,7 +240,7 @@ impl Session {
     pub fn give_up(&self, call: &Call) -> Result<(), ClientError> {
         let session = self.guard.key;
         let call = call.ticket();
-        self.client.post(Request::GiveUp { session, call })
+        self.client.post(Request::Cancel { session, call })
     }
 
     /// Submits a query, which is queued by the time this returns. The result is at least as fresh as everything that
@@ -253,7 +253,7 @@ impl Session {
         bytes: impl Into<Vec<u8>>,
     ) -> Call {
         let question = self.build_question(operation, level);
-        self.client.ask(question, bytes.into())
+        self.client.post_query(question, bytes.into())
     }
 
     /// Returns a stream of the events that this session receives from now on. The first stream of a session also has
@@ -269,7 +269,7 @@ impl Session {
             .await?;
         receiver
             .await
-            .ok_or_else(|| self.client.ended())?
+            .ok_or_else(|| self.client.ended_error())?
             .map(Events::new)
     }
 
@@ -281,8 +281,8 @@ impl Session {
     pub async fn ended(&self) -> Result<Option<Refusal>, ClientError> {
         let (answer, receiver) = answer_channel();
         let session = self.guard.key;
-        self.client.post(Request::Ended { session, answer })?;
-        receiver.await.ok_or_else(|| self.client.ended())
+        self.client.post(Request::WhyLost { session, answer })?;
+        receiver.await.ok_or_else(|| self.client.ended_error())
     }
 
     /// Closes the session for all its handles, after the commands that were already submitted.
@@ -324,7 +324,7 @@ impl Drop for CancelOnDrop<'_> {
                 self.call.ticket(),
             );
             runtime
-                .spawn(async move { client.post_in_turn(Request::GiveUp { session, call }).await });
+                .spawn(async move { client.post_in_turn(Request::Cancel { session, call }).await });
         }
     }
 }

@@ -88,8 +88,8 @@ impl Sockets {
         let receive_buffer = &mut self.receive_buffer;
         self.sockets.retain(|&connection, socket| {
             match socket.poll(connection, protocol, receive_buffer, context) {
-                Ok(moved) => {
-                    progress = progress.and(moved);
+                Ok(socket_progress) => {
+                    progress = progress.or(socket_progress);
                     true
                 }
                 Err(reason) => {
@@ -180,7 +180,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     #[tokio::test]
-    async fn a_connection_asks_whether_the_server_is_still_there() {
+    async fn a_connection_has_keep_alive_enabled() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let stream = connect(address).await.expect("somebody listens");

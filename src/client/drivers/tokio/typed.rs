@@ -91,7 +91,7 @@ impl<M: Machine> Session<M> {
     /// the output does not decode as the command's output type.
     pub fn call<C: Command<M>>(&self, command: &C) -> Call<C::Output> {
         Call {
-            call: encoded(command).map_or_else(super::Call::refused, |it| {
+            call: encoded(command).map_or_else(super::Call::failed, |it| {
                 self.session.submit(C::OPERATION, it)
             }),
             output: PhantomData,
@@ -105,8 +105,8 @@ impl<M: Machine> Session<M> {
     /// output type.
     pub async fn call_in_turn<C: Command<M>>(&self, command: &C) -> Result<C::Output, ClientError> {
         let bytes = encoded(command)?;
-        let called = self.session.call_in_turn(C::OPERATION, bytes).await;
-        called.and_then(|reply| Fate::Done(reply).decoded().into_result())
+        let result = self.session.call_in_turn(C::OPERATION, bytes).await;
+        result.and_then(|reply| Fate::Done(reply).decoded().into_result())
     }
 
     /// Cancels a command, like [`super::Session::give_up`].
@@ -120,7 +120,7 @@ impl<M: Machine> Session<M> {
     /// Submits a query. The result is at least as fresh as everything that this session has seen.
     pub fn ask<Q: Query<M>>(&self, query: &Q, level: QueryLevel) -> Asked<M, Q> {
         Asked {
-            call: encoded(query).map_or_else(super::Call::refused, |it| {
+            call: encoded(query).map_or_else(super::Call::failed, |it| {
                 self.session.query(Q::OPERATION, level, it)
             }),
             query: PhantomData,
@@ -146,9 +146,9 @@ impl<M: Machine> Session<M> {
 
 impl<O: DecodeOwned> Call<O> {
     /// Creates a call that fails at once with `error`, for a command that was not accepted.
-    pub(crate) fn refused(error: ClientError) -> Self {
+    pub(crate) fn failed(error: ClientError) -> Self {
         Self {
-            call: super::Call::refused(error),
+            call: super::Call::failed(error),
             output: PhantomData,
         }
     }

@@ -24,22 +24,22 @@ impl Backoff {
     /// The delay is drawn from `[d/2, d)`. `d` starts at `bounds.start`, and doubles with each failure up to
     /// `bounds.end`.
     ///
-    /// `least_ns` is the minimum delay that the server has asked for, or 0. If it is nonzero, the delay is `least_ns`
-    /// plus a random time.
+    /// `delay_ns_min` is the minimum delay that the server has asked for, or 0. If it is nonzero, the delay is
+    /// `delay_ns_min` plus a random time.
     pub(crate) fn next_delay_ns(
         &mut self,
         random: &mut Random,
         bounds: core::ops::Range<u64>,
-        least_ns: u64,
+        delay_ns_min: u64,
     ) -> u64 {
         let doubled = bounds.start.saturating_mul(1 << self.failures.min(20));
         self.failures = self.failures.saturating_add(1);
         let longest = doubled.min(bounds.end).max(1);
         let jittered = longest / 2 + random.below(longest.div_ceil(2));
-        if least_ns == 0 {
+        if delay_ns_min == 0 {
             jittered
         } else {
-            least_ns + random.below((least_ns / 2 + jittered).max(1))
+            delay_ns_min + random.below((delay_ns_min / 2 + jittered).max(1))
         }
     }
 }
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_server_asks_for_is_a_lower_bound() {
+    fn the_delay_is_at_least_what_the_server_asked_for() {
         let (mut random, mut backoff) = (Random::new(7), Backoff::default());
         assert!(backoff.next_delay_ns(&mut random, 1_000..64_000, 50_000) >= 50_000);
     }

@@ -5,7 +5,7 @@
 
 /// The largest capacity of a pooled buffer. Pooling a larger one would gain little, because filling it costs more than
 /// allocating it.
-const KEPT_BYTES_MAX: usize = 16 << 10;
+const POOLED_BYTES_MAX: usize = 16 << 10;
 
 /// Empty buffers for reuse.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ impl Buffers {
 
     /// Puts a buffer back into the pool, or frees it if it is large.
     pub(crate) fn put(&mut self, mut buffer: Vec<u8>) {
-        if buffer.capacity() <= KEPT_BYTES_MAX {
+        if buffer.capacity() <= POOLED_BYTES_MAX {
             buffer.clear();
             self.0.push(buffer);
         }
@@ -39,11 +39,11 @@ mod tests {
         let mut buffers = Buffers::new();
         let mut small = buffers.take();
         small.extend_from_slice(b"payload");
-        let place = small.as_ptr();
+        let address = small.as_ptr();
         buffers.put(small);
         buffers.put(vec![0; 1 << 20]);
-        let again = buffers.take();
-        assert!(again.is_empty() && again.as_ptr() == place);
+        let reused = buffers.take();
+        assert!(reused.is_empty() && reused.as_ptr() == address);
         assert_eq!(buffers.take().capacity(), 0);
     }
 }

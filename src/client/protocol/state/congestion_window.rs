@@ -10,7 +10,7 @@
 //! Together, the sessions converge on the load that the leader can handle, and few commands are refused.
 
 /// After each round, the window grows by `1 + size / GROWTH_DIVISOR`. Test:
-/// `answers_give_places_back_until_the_window_is_the_only_bound`.
+/// `answers_grow_the_window_until_it_is_unlimited`.
 const GROWTH_DIVISOR: u32 = 16;
 
 /// The limit on the number of commands that one session has on the wire.
@@ -45,9 +45,9 @@ impl CongestionWindow {
 
     /// Counts an answer, and grows the congestion window after a full round.
     ///
-    /// `window` is the number of commands in flight that the group allows a session. Once the congestion window has
-    /// grown to that number, it becomes unlimited again.
-    pub(crate) fn on_answered(&mut self, window: u32) {
+    /// `group_limit` is the number of commands in flight that the group allows a session. Once the congestion window
+    /// has grown to that number, it becomes unlimited again.
+    pub(crate) fn on_answered(&mut self, group_limit: u32) {
         if self.size == u32::MAX {
             return;
         }
@@ -57,7 +57,7 @@ impl CongestionWindow {
         }
         self.answered = 0;
         self.size += 1 + self.size / GROWTH_DIVISOR;
-        if self.size >= window {
+        if self.size >= group_limit {
             *self = Self::new();
         }
     }
@@ -68,24 +68,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_halves_what_is_sent_down_to_one() {
-        let mut allowance = CongestionWindow::new();
-        assert!(allowance.has_capacity(1 << 20));
-        allowance.on_refused(64);
-        assert!(allowance.has_capacity(31) && !allowance.has_capacity(32));
+    fn refusals_halve_the_window_down_to_one() {
+        let mut congestion = CongestionWindow::new();
+        assert!(congestion.has_capacity(1 << 20));
+        congestion.on_refused(64);
+        assert!(congestion.has_capacity(31) && !congestion.has_capacity(32));
         for _ in 0..10 {
-            allowance.on_refused(64);
+            congestion.on_refused(64);
         }
-        assert!(allowance.has_capacity(0) && !allowance.has_capacity(1));
+        assert!(congestion.has_capacity(0) && !congestion.has_capacity(1));
     }
 
     #[test]
-    fn answers_give_places_back_until_the_window_is_the_only_bound() {
-        let mut allowance = CongestionWindow::new();
-        allowance.on_refused(0);
+    fn answers_grow_the_window_until_it_is_unlimited() {
+        let mut congestion = CongestionWindow::new();
+        congestion.on_refused(0);
         let mut answers = 0;
-        while allowance != CongestionWindow::new() {
-            allowance.on_answered(64);
+        while congestion != CongestionWindow::new() {
+            congestion.on_answered(64);
             answers += 1;
         }
         // The window grows by one per round from 1 to 16, and then by up to four per round.

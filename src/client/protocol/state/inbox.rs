@@ -14,12 +14,12 @@ const HELD_BYTES_MAX: usize = 16 << 20;
 /// The bytes that each event counts towards `HELD_BYTES_MAX` in addition to its payload.
 const OVERHEAD_BYTES: usize = 64;
 
-/// The most unused capacity that `copy_in` accepts in a reused buffer.
+/// The most unused capacity that `copy_reusing` accepts in a reused buffer.
 const UNUSED_BYTES_MAX: usize = 16;
 
 /// Returns a copy of `payload`. Reuses the buffer `spare` only if its capacity is close to the payload's size. Unused
 /// capacity does not count towards `HELD_BYTES_MAX`, so it must stay small.
-pub(crate) fn copy_in(spare: &mut Vec<u8>, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn copy_reusing(spare: &mut Vec<u8>, payload: &[u8]) -> Vec<u8> {
     if !(payload.len()..=payload.len() + UNUSED_BYTES_MAX).contains(&spare.capacity()) {
         return payload.to_vec();
     }
@@ -35,7 +35,7 @@ pub(crate) struct HeldEvent {
     pub(crate) payload: Vec<u8>,
     /// The sequence number that the session's next command would have got when the event arrived. Commands from this
     /// number on were submitted after the event, so the event does not wait for them.
-    pub(crate) before: SequenceNumber,
+    pub(crate) next_sequence: SequenceNumber,
 }
 
 /// The answer to a query, held because it reflects events or commands that the application has not received yet.
@@ -47,7 +47,7 @@ pub(crate) struct HeldAnswer {
     pub(crate) events: u64,
     /// The last command that must complete before this answer. The server may answer a `Linearizable` command later
     /// than a query that follows it.
-    pub(crate) behind: SequenceNumber,
+    pub(crate) after_command: SequenceNumber,
     pub(crate) output: Vec<u8>,
 }
 
@@ -87,8 +87,8 @@ mod tests {
     #[test]
     fn a_small_event_does_not_hold_the_memory_of_a_large_one() {
         let mut spare = vec![1; 1_000];
-        assert_eq!(copy_in(&mut spare, &[2]).capacity(), 1);
-        let copy = copy_in(&mut spare, &[3; 990]);
+        assert_eq!(copy_reusing(&mut spare, &[2]).capacity(), 1);
+        let copy = copy_reusing(&mut spare, &[3; 990]);
         assert_eq!((copy.capacity(), &copy[..]), (1_000, &[3; 990][..]));
     }
 
@@ -101,7 +101,7 @@ mod tests {
                 number,
                 index: Index::ZERO,
                 payload,
-                before: SequenceNumber::new(2),
+                next_sequence: SequenceNumber::new(2),
             });
         }
         assert_eq!(inbox.oldest().map(|event| event.number), Some(5));

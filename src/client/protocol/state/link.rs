@@ -86,8 +86,8 @@ pub(crate) struct Link {
     /// The kind of `address`. A failed dial switches it to the other kind, which the next dial tries.
     pub(crate) address_kind: AddressKind,
     /// The node that last accepted a hello on this link, identified by the id of its data directory.
-    pub(crate) answerer: Option<Incarnation>,
-    /// Whether the map has shown that `answerer` has left the cluster, or has moved to another address.
+    pub(crate) last_peer: Option<Incarnation>,
+    /// Whether the map has shown that `last_peer` has left the cluster, or has moved to another address.
     pub(crate) has_node_left: bool,
     /// The reason why the last connection or dial failed. It is reset when a connection becomes ready.
     pub(crate) failure: Option<String>,
@@ -103,7 +103,7 @@ pub(crate) struct Link {
     pub(crate) tls: Option<Box<LinkTls>>,
     /// The one generation in which the link connects without TLS. If the node seems not to support TLS, this is set to
     /// the generation of the next dial.
-    pub(crate) plain_generation: u32,
+    pub(crate) no_tls_generation: u32,
     /// The part of the server's hello that has arrived.
     pub(crate) hello: Vec<u8>,
     /// Splits the received bytes into frames.
@@ -148,14 +148,14 @@ impl Link {
             generation: 0,
             address: String::new(),
             address_kind: AddressKind::NodeAddress,
-            answerer: None,
+            last_peer: None,
             has_node_left: false,
             failure: None,
             unconfirmed_map: 0,
             out: Vec::new(),
             out_sent: 0,
             tls: None,
-            plain_generation: 0,
+            no_tls_generation: 0,
             hello: Vec::new(),
             splitter: splitter(),
             backoff: Backoff::default(),
@@ -180,7 +180,7 @@ impl Link {
         self.state == LinkState::Ready
     }
 
-    pub(crate) const fn is_of_endpoint(&self) -> bool {
+    pub(crate) const fn targets_endpoint(&self) -> bool {
         matches!(self.target, Target::Endpoint(_))
     }
 
@@ -188,7 +188,7 @@ impl Link {
     /// there.
     pub(crate) fn leads_to(&self, map_node: &MapNode) -> bool {
         match self.target {
-            Target::Endpoint(_) => self.answerer == Some(map_node.incarnation),
+            Target::Endpoint(_) => self.last_peer == Some(map_node.incarnation),
             Target::Shard { node, .. } => node == map_node.node,
         }
     }
@@ -203,7 +203,7 @@ impl Link {
     }
 
     /// Returns whether the link is backing off after a failure.
-    pub(crate) fn is_failing(&self, now_ns: u64) -> bool {
+    pub(crate) fn is_backing_off(&self, now_ns: u64) -> bool {
         self.state == LinkState::Idle && self.retry_at_ns > now_ns
     }
 
@@ -227,7 +227,7 @@ impl Link {
         self.ready_ns = now_ns;
         self.silent_since_ns = None;
         self.hello_rtt_ns = now_ns - self.hello_sent_ns;
-        self.answerer = Some(hello.sender);
+        self.last_peer = Some(hello.sender);
         self.has_node_left = false;
         self.failure = None;
     }
@@ -255,22 +255,22 @@ impl Link {
         bytes: &'a [u8],
     ) -> Option<([u8; HELLO_BYTES], &'a [u8])> {
         let missing = (HELLO_BYTES - self.hello.len()).min(bytes.len());
-        let (head, behind) = bytes.split_at(missing);
+        let (head, rest) = bytes.split_at(missing);
         self.hello.extend_from_slice(head);
         let hello = <[u8; HELLO_BYTES]>::try_from(self.hello.as_slice()).ok()?;
-        Some((hello, behind))
+        Some((hello, rest))
     }
 
-    /// Adds checksums to the frames in [`Self::out`] from the offset `before_bytes` on, if the connection uses
+    /// Adds checksums to the frames in [`Self::out`] from the offset `start` on, if the connection uses
     /// checksums.
-    pub(crate) fn on_written(&mut self, before_bytes: usize) {
+    pub(crate) fn add_checksums(&mut self, start: usize) {
         if self.has_checksums {
-            Checksums::behind(before_bytes).add(&mut self.out);
+            Checksums::behind(start).add(&mut self.out);
         }
     }
 
     /// Encrypts the frames in `out` into TLS records. Does nothing without TLS.
-    pub(crate) fn seal(&mut self) {
+    pub(crate) fn encrypt_output(&mut self) {
         if let Some(tls) = &mut self.tls {
             tls.channel.send(&self.out, &mut tls.records);
             self.out.clear();

@@ -11,16 +11,16 @@ use crate::protocol::state::backoff::Backoff;
 #[derive(Debug, Default)]
 pub(crate) struct MapSearch {
     /// Whether a search is in progress.
-    pub(crate) is_wanted: bool,
+    pub(crate) is_active: bool,
     /// The connection on which a map request is in flight.
-    pub(crate) asked: Option<ConnectionId>,
+    pub(crate) request_on: Option<ConnectionId>,
     /// The number of the latest map request. Requests are numbered from 1.
-    pub(crate) asked_count: u64,
+    pub(crate) last_request: u64,
     /// The number of the request with which the last search ended, or 0 if no search has ended.
-    pub(crate) answered: u64,
+    pub(crate) last_accepted: u64,
     /// Whether another search must follow this one, because a caller needs a map that is fresher than the request in
     /// flight.
-    pub(crate) is_wanted_again: bool,
+    pub(crate) must_repeat: bool,
     /// If no map has arrived by this time, another node is asked.
     pub(crate) timeout_at_ns: u64,
     pub(crate) backoff: Backoff,
@@ -29,7 +29,7 @@ pub(crate) struct MapSearch {
     /// When the last map arrived.
     pub(crate) received_ns: u64,
     /// The number of the last request that got a map, whether or not that map ended the search.
-    pub(crate) received: u64,
+    pub(crate) last_received: u64,
     /// The time since which all received maps have been unconfirmed, or `None` if the last map was confirmed.
     pub(crate) unconfirmed_since_ns: Option<u64>,
     /// The deadline of the *cross-check*, or `None` before it begins. If the client doubts its first map, it

@@ -25,10 +25,10 @@ pub(crate) const FORFEITS_PER_REFUSAL: u32 = 8;
 const FORFEITS_MAX: u32 = 2_048;
 /// Remaining forfeits are cancelled this long after the last refusal. Otherwise a client with few commands in flight
 /// would be slowed down for too long.
-const FORFEITS_NS_MAX: u64 = 100_000_000;
+const FORFEITS_EXPIRY_NS: u64 = 100_000_000;
 /// The queue exists at least this long after the last refusal, so that it is still there when the refused sessions
 /// retry.
-const OPEN_NS_MIN: u64 = 1_000_000_000;
+const LIFETIME_NS_MIN: u64 = 1_000_000_000;
 
 /// The waiting sessions of one group. Each session is in either the current or the next round.
 #[derive(Debug)]
@@ -60,16 +60,16 @@ impl OverloadQueue {
     }
 
     /// Returns whether a session may send without waiting.
-    pub(crate) fn is_free(&self) -> bool {
+    pub(crate) fn may_send_now(&self) -> bool {
         self.credit > 0 && self.is_empty()
     }
 
     /// Returns whether the overload has passed, so that the queue can be removed.
-    pub(crate) fn is_over(&self, now_ns: u64) -> bool {
-        self.is_empty() && now_ns - self.refused_ns >= OPEN_NS_MIN
+    pub(crate) fn has_overload_ended(&self, now_ns: u64) -> bool {
+        self.is_empty() && now_ns - self.refused_ns >= LIFETIME_NS_MIN
     }
 
-    pub(crate) fn has(&self, id: SessionId, key: SessionKey) -> bool {
+    pub(crate) fn contains(&self, id: SessionId, key: SessionKey) -> bool {
         self.round.contains(&(id, key)) || self.next_round.contains(&(id, key))
     }
 
@@ -112,7 +112,7 @@ impl OverloadQueue {
     /// Adds the periodic credit, and cancels old forfeits. Negative credit is first reset to 0: refused commands get no
     /// answers that would repay it.
     pub(crate) fn top_up(&mut self, now_ns: u64) {
-        if now_ns - self.refused_ns >= FORFEITS_NS_MAX {
+        if now_ns - self.refused_ns >= FORFEITS_EXPIRY_NS {
             self.forfeits = 0;
         }
         self.credit = self.credit.max(0) + i64::from(TOP_UP_COMMANDS);
@@ -123,50 +123,50 @@ impl OverloadQueue {
 mod tests {
     use super::*;
 
-    fn push(room: &mut OverloadQueue, slot: u32) {
+    fn push(queue: &mut OverloadQueue, slot: u32) {
         let key = SessionKey {
             slot,
             generation: 0,
         };
-        room.push(SessionId::new(u64::from(slot)), key);
+        queue.push(SessionId::new(u64::from(slot)), key);
     }
 
     /// New sessions have the highest ids. If they could join the current round, it would never end.
     #[test]
     fn new_sessions_do_not_keep_an_old_one_waiting() {
-        let mut room = OverloadQueue::new();
-        push(&mut room, 3);
-        push(&mut room, 2);
+        let mut queue = OverloadQueue::new();
+        push(&mut queue, 3);
+        push(&mut queue, 2);
         let mut turns = Vec::new();
         for newcomer in [1, 4, 5, 6, 7] {
-            turns.extend(room.pop_due().map(|key| key.slot));
-            push(&mut room, newcomer);
+            turns.extend(queue.pop_due().map(|key| key.slot));
+            push(&mut queue, newcomer);
         }
         assert_eq!(turns, [2, 3, 1, 4, 5]);
     }
 
     #[test]
-    fn a_storm_of_refusals_costs_the_saved_credit_and_a_bounded_number_of_turns() {
-        let mut room = OverloadQueue::new();
-        (0..50).for_each(|_| room.top_up(0));
-        (0..50_000).for_each(|_| room.on_refused(0));
-        room.on_sent(TOP_UP_COMMANDS);
-        (0..FORFEITS_MAX).for_each(|_| room.on_answered());
-        assert!(!room.is_free());
-        room.on_answered();
-        assert!(room.is_free());
+    fn many_refusals_drop_the_saved_credit_and_forfeits_are_bounded() {
+        let mut queue = OverloadQueue::new();
+        (0..50).for_each(|_| queue.top_up(0));
+        (0..50_000).for_each(|_| queue.on_refused(0));
+        queue.on_sent(TOP_UP_COMMANDS);
+        (0..FORFEITS_MAX).for_each(|_| queue.on_answered());
+        assert!(!queue.may_send_now());
+        queue.on_answered();
+        assert!(queue.may_send_now());
     }
 
     #[test]
-    fn answers_give_turns_again_soon_after_the_last_refusal() {
-        let mut room = OverloadQueue::new();
-        (0..500).for_each(|_| room.on_refused(0));
-        for (now_ns, is_free) in [(FORFEITS_NS_MAX - 1, false), (FORFEITS_NS_MAX, true)] {
-            room.on_sent(1_000);
-            room.top_up(now_ns);
-            room.on_sent(TOP_UP_COMMANDS);
-            room.on_answered();
-            assert_eq!(room.is_free(), is_free);
+    fn forfeits_expire_soon_after_the_last_refusal() {
+        let mut queue = OverloadQueue::new();
+        (0..500).for_each(|_| queue.on_refused(0));
+        for (now_ns, is_free) in [(FORFEITS_EXPIRY_NS - 1, false), (FORFEITS_EXPIRY_NS, true)] {
+            queue.on_sent(1_000);
+            queue.top_up(now_ns);
+            queue.on_sent(TOP_UP_COMMANDS);
+            queue.on_answered();
+            assert_eq!(queue.may_send_now(), is_free);
         }
     }
 }

@@ -68,14 +68,14 @@ pub(crate) struct PendingQuery {
     pub(crate) payload: Vec<u8>,
     pub(crate) deadline_ns: u64,
     /// An arbitrary number that selects which member is asked first, to spread the load.
-    pub(crate) turn: usize,
+    pub(crate) rotation: usize,
     /// The connection on which the query was sent, or `None` while it waits to be sent.
     pub(crate) sent_on: Option<ConnectionId>,
     /// The last command of the session that must complete before this query, or 0. It is fixed when the query is
     /// submitted.
     pub(crate) after_command: SequenceNumber,
     /// The last node that refused the query. Other nodes are asked first.
-    pub(crate) passed_over: Option<NodeId>,
+    pub(crate) refused_by: Option<NodeId>,
     pub(crate) backoff: Backoff,
     /// The query is not sent again before this time.
     pub(crate) retry_at_ns: u64,
@@ -90,14 +90,14 @@ pub(crate) struct Queries {
     free: Vec<u32>,
     buffers: Buffers,
     /// The queries of sessions, by session.
-    of_sessions: BTreeSet<(SessionKey, QueryKey)>,
+    by_session: BTreeSet<(SessionKey, QueryKey)>,
     /// The queries without a session that wait for a connection, or for a newer map of the cluster.
     pub(crate) waiting: Vec<QueryKey>,
     /// The queries that are backing off, ordered by the end of their pause. The end times are rounded, so that many
     /// queries share one wake-up.
     paused: BTreeSet<(u64, QueryKey)>,
     /// Before this time, a query does not cause another map request, even if the map lacks its group.
-    pub(crate) map_again_at_ns: u64,
+    pub(crate) next_map_request_ns: u64,
 }
 
 impl Queries {
@@ -106,10 +106,10 @@ impl Queries {
             slots: Vec::new(),
             free: Vec::new(),
             buffers: Buffers::new(),
-            of_sessions: BTreeSet::new(),
+            by_session: BTreeSet::new(),
             waiting: Vec::new(),
             paused: BTreeSet::new(),
-            map_again_at_ns: 0,
+            next_map_request_ns: 0,
         }
     }
 
@@ -130,7 +130,7 @@ impl Queries {
             slot,
             generation: *generation,
         };
-        self.of_sessions
+        self.by_session
             .extend(session.map(|session| (session, key)));
         key
     }
@@ -141,9 +141,9 @@ impl Queries {
             slot: 0,
             generation: 0,
         };
-        let after_command = self.of_sessions.range((session, first)..);
-        let own = after_command.take_while(|(owner, _)| *owner == session);
-        own.map(|(_, key)| *key).collect()
+        let after_command = self.by_session.range((session, first)..);
+        let owned = after_command.take_while(|(owner, _)| *owner == session);
+        owned.map(|(_, key)| *key).collect()
     }
 
     pub(crate) fn get_mut(&mut self, key: QueryKey) -> Option<&mut PendingQuery> {
@@ -161,7 +161,7 @@ impl Queries {
         if let Some(query) = query.take() {
             self.paused.remove(&(query.retry_at_ns, key));
             if let Some(session) = query.session {
-                self.of_sessions.remove(&(session, key));
+                self.by_session.remove(&(session, key));
             }
             self.buffers.put(query.payload);
         }
@@ -178,8 +178,8 @@ impl Queries {
 
     /// Returns whether the query is paused.
     pub(crate) fn is_paused(&self, key: QueryKey) -> bool {
-        let known = self.slots.get(key.slot as usize);
-        let query = known.and_then(|(_, query)| query.as_ref());
+        let entry_of_slot = self.slots.get(key.slot as usize);
+        let query = entry_of_slot.and_then(|(_, query)| query.as_ref());
         // No check of the generation is needed: a newer query in the same slot has a different key in `paused`.
         query.is_some_and(|query| self.paused.contains(&(query.retry_at_ns, key)))
     }
@@ -202,7 +202,7 @@ impl Queries {
     }
 
     /// Returns whether any query waits for an answer on this connection.
-    pub(crate) fn are_sent_on(&self, connection: ConnectionId) -> bool {
+    pub(crate) fn has_any_sent_on(&self, connection: ConnectionId) -> bool {
         let mut queries = self.slots.iter().filter_map(|(_, query)| query.as_ref());
         queries.any(|query| query.sent_on == Some(connection))
     }

@@ -3,7 +3,7 @@
 //!
 //! The session stays bound to the leader as well, for its commands. `readers.rs` has the logic.
 //!
-//! A binding goes from `AtLeader` through `Asked` to `Bound`. It returns to `AtLeader` if, for example, the replica
+//! A binding goes from `AtLeader` through `Attaching` to `Bound`. It returns to `AtLeader` if, for example, the replica
 //! refuses a request, stays silent, or falls behind with events.
 
 use crate::protocol::keys::ConnectionId;
@@ -18,7 +18,7 @@ pub(crate) enum Stage {
     /// The leader answers queries and sends events.
     AtLeader,
     /// An attach request to a replica is in flight on this connection. The leader still serves the session.
-    Asked(ConnectionId),
+    Attaching(ConnectionId),
     Bound(ReadReplica),
 }
 
@@ -34,12 +34,12 @@ pub(crate) struct ReadReplica {
 #[derive(Debug)]
 pub(crate) struct ReadBinding {
     /// The application's choice of replica.
-    pub(crate) at: ReadAt,
+    pub(crate) read_at: ReadAt,
     pub(crate) stage: Stage,
     /// The number of the latest attach request. Answers to earlier requests are ignored.
-    pub(crate) asked_count: u64,
+    pub(crate) attach_number: u64,
     /// A counter that selects which member is tried next.
-    pub(crate) turn: usize,
+    pub(crate) rotation: usize,
     /// The node that the session last had to leave, and the time until which that node is not asked again.
     pub(crate) avoided: Option<(NodeId, u64)>,
     pub(crate) backoff: Backoff,
@@ -52,22 +52,22 @@ pub(crate) struct ReadBinding {
     pub(crate) announced_event: u64,
     /// The number of events that the session had received when the replica was found to lag behind `announced_event`.
     /// The session leaves the replica if no more have arrived by the next check.
-    pub(crate) stalled_at: Option<u64>,
+    pub(crate) events_at_stall: Option<u64>,
 }
 
 impl ReadBinding {
-    pub(crate) fn new(at: ReadAt, turn: usize) -> Self {
+    pub(crate) fn new(read_at: ReadAt, rotation: usize) -> Self {
         Self {
-            at,
+            read_at,
             stage: Stage::AtLeader,
-            asked_count: 0,
-            turn,
+            attach_number: 0,
+            rotation,
             avoided: None,
             backoff: Backoff::default(),
             check_at_ns: 0,
             holds_until_ns: u64::MAX,
             announced_event: 0,
-            stalled_at: None,
+            events_at_stall: None,
         }
     }
 
@@ -75,7 +75,7 @@ impl ReadBinding {
     pub(crate) const fn connection(&self) -> Option<ConnectionId> {
         match self.stage {
             Stage::AtLeader => None,
-            Stage::Asked(connection) | Stage::Bound(ReadReplica { connection, .. }) => {
+            Stage::Attaching(connection) | Stage::Bound(ReadReplica { connection, .. }) => {
                 Some(connection)
             }
         }

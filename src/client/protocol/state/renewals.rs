@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The most unanswered renewals whose send time is remembered. This many renewals span more than a session timeout, so
 /// the confirmation of an older renewal could not end a suspension.
-const SENT_MAX: usize = 16;
+const UNANSWERED_MAX: usize = 16;
 
 /// Returns the time at which a session becomes suspended, if its last confirmed request was sent at `confirmed_ns`.
 pub(crate) fn suspension_ns(confirmed_ns: u64, timeout_ms: u32) -> u64 {
@@ -28,9 +28,9 @@ pub(crate) struct Renewals {
     /// The send time of the newest request that the group has confirmed.
     confirmed_ns: u64,
     /// The number and the send time of each unanswered renewal, the oldest first.
-    sent: VecDeque<(u64, u64)>,
+    unanswered: VecDeque<(u64, u64)>,
     /// The number of the latest renewal.
-    count: u64,
+    last_number: u64,
 }
 
 impl Renewals {
@@ -38,8 +38,8 @@ impl Renewals {
         Self {
             pace,
             confirmed_ns: 0,
-            sent: VecDeque::new(),
-            count: 0,
+            unanswered: VecDeque::new(),
+            last_number: 0,
         }
     }
 
@@ -52,11 +52,11 @@ impl Renewals {
     /// With `Steady`, the client sends several renewals for each log entry that the leader writes. An entry confirms
     /// the newest waiting renewal, so the extra renewals make `confirmed_ns` more recent.
     pub(crate) fn interval_ns(&self, timeout_ms: u32) -> u64 {
-        let parts = match self.pace {
+        let per_timeout = match self.pace {
             Renewal::Steady => 8,
             Renewal::Eager => 10,
         };
-        u64::from(timeout_ms) * 1_000_000 / parts
+        u64::from(timeout_ms) * 1_000_000 / per_timeout
     }
 
     /// Records when the request to open the session was sent. The answer to that request will be the first
@@ -67,19 +67,19 @@ impl Renewals {
 
     /// Records that a renewal is sent now, and returns its number, which cycles from 1 to `number_max`.
     pub(crate) fn on_sent(&mut self, now_ns: u64, number_max: u64) -> u64 {
-        self.count = self.count % number_max + 1;
-        if self.sent.len() == SENT_MAX {
-            self.sent.pop_front();
+        self.last_number = self.last_number % number_max + 1;
+        if self.unanswered.len() == UNANSWERED_MAX {
+            self.unanswered.pop_front();
         }
-        self.sent.push_back((self.count, now_ns));
-        self.count
+        self.unanswered.push_back((self.last_number, now_ns));
+        self.last_number
     }
 
     /// Records that the renewal with this number was confirmed.
     pub(crate) fn on_confirmed(&mut self, number: u64) {
-        if let Some(position) = self.sent.iter().position(|(it, _)| *it == number) {
-            self.confirmed_ns = self.sent[position].1;
-            self.sent.drain(..=position);
+        if let Some(position) = self.unanswered.iter().position(|(it, _)| *it == number) {
+            self.confirmed_ns = self.unanswered[position].1;
+            self.unanswered.drain(..=position);
         }
     }
 }

@@ -36,19 +36,19 @@ pub(crate) struct Router {
     map: Option<ClusterMap>,
     routes: BTreeMap<GroupId, Route>,
     /// A random offset that selects the member which this client asks first.
-    start: usize,
+    start_offset: usize,
     /// The highest group id that the client has seen so far.
-    last_group: GroupId,
+    highest_group: GroupId,
 }
 
 impl Router {
-    pub(crate) const fn new(start: usize) -> Self {
+    pub(crate) const fn new(start_offset: usize) -> Self {
         Self {
             history: None,
             map: None,
             routes: BTreeMap::new(),
-            start,
-            last_group: GroupId::SYSTEM,
+            start_offset,
+            highest_group: GroupId::SYSTEM,
         }
     }
 
@@ -58,15 +58,15 @@ impl Router {
         if let Some(ClusterMap { map, .. }) = &mut self.map {
             map.keyspaces.retain(|known| !known.groups.contains(&group));
             map.groups.retain(|known| known.group != group);
-            self.last_group = self.last_group.max(group);
+            self.highest_group = self.highest_group.max(group);
         }
     }
 
     /// Returns whether the group was deleted. Group ids ascend and are never reused. So a group that the map lacks was
-    /// deleted if its id is at most `last_group`. A group with a higher id may be newer than the map.
+    /// deleted if its id is at most `highest_group`. A group with a higher id may be newer than the map.
     pub(crate) fn is_deleted(&self, group: GroupId) -> bool {
         let map = self.map();
-        group <= self.last_group && map.is_some_and(|map| map.group(group).is_none())
+        group <= self.highest_group && map.is_some_and(|map| map.group(group).is_none())
     }
 
     pub(crate) const fn map(&self) -> Option<&Map> {
@@ -115,7 +115,7 @@ impl Router {
             self.history.clone_from(&cluster_map.history);
         }
         for group in &map.groups {
-            self.last_group = self.last_group.max(group.group);
+            self.highest_group = self.highest_group.max(group.group);
             self.forget_outdated_route(group);
             if let Some(hint) = group.leader {
                 self.on_hint(group.group, Some(hint.node), hint.term, None);
@@ -159,8 +159,8 @@ impl Router {
         let map = self.map.as_ref().map(|cluster_map| &cluster_map.map);
         // After a refusal, also move on to the next member if the map lacks the hinted leader. Do not do that for a
         // hint from `install` (`asked` is `None`): the new map, which is not stored yet, may contain that leader.
-        if route.leader.is_none() || (asked.is_some() && route.mapped_leader(map).is_none()) {
-            route.pass_over(map, group, self.start, asked);
+        if route.leader.is_none() || (asked.is_some() && route.leader_in_map(map).is_none()) {
+            route.advance_cursor(map, group, self.start_offset, asked);
         }
     }
 
@@ -178,11 +178,11 @@ impl Router {
     pub(crate) fn claim_leader_lookup(&mut self, group: GroupId, term: Term) -> bool {
         let route = self.routes.entry(group).or_default();
         let is_known = term < route.term || (term == route.term && route.leader.is_some());
-        let is_new = !is_known && term > route.looked_up_term;
-        if is_new {
+        let is_first_lookup = !is_known && term > route.looked_up_term;
+        if is_first_lookup {
             route.looked_up_term = term;
         }
-        is_new
+        is_first_lookup
     }
 
     /// Called when a node is unreachable. Each route that points to the node moves on to the next member. If the node
@@ -191,11 +191,11 @@ impl Router {
         let map = self.map.as_ref().map(|cluster_map| &cluster_map.map);
         for (group, route) in &mut self.routes {
             let asked = route
-                .mapped_leader(map)
-                .or_else(|| route.member(map, *group, self.start));
+                .leader_in_map(map)
+                .or_else(|| route.current_member(map, *group, self.start_offset));
             if asked == Some(node) {
                 route.leader.take_if(|leader| *leader == node);
-                route.pass_over(map, *group, self.start, asked);
+                route.advance_cursor(map, *group, self.start_offset, asked);
             }
         }
     }
@@ -206,16 +206,16 @@ impl Router {
         let route = self.routes.entry(group).or_default();
 
         let map = &self.map.as_ref()?.map;
-        let leader = route.mapped_leader(Some(map));
-        leader.or_else(|| route.member(Some(map), group, self.start))
+        let leader = route.leader_in_map(Some(map));
+        leader.or_else(|| route.current_member(Some(map), group, self.start_offset))
     }
 
     /// Returns whether the group has a route, and that route points to this shard of this node.
     pub(crate) fn is_routed_to(&self, group: GroupId, node: NodeId, shard: ShardId) -> bool {
         let target = |route: &Route| {
             route
-                .mapped_leader(self.map())
-                .or_else(|| route.member(self.map(), group, self.start))
+                .leader_in_map(self.map())
+                .or_else(|| route.current_member(self.map(), group, self.start_offset))
         };
         self.routes.get(&group).and_then(target) == Some(node) && self.shard(node, group) == shard
     }
@@ -251,27 +251,34 @@ impl Router {
 
 impl Route {
     /// Returns the known leader, unless the map lacks that node.
-    fn mapped_leader(&self, map: Option<&Map>) -> Option<NodeId> {
+    fn leader_in_map(&self, map: Option<&Map>) -> Option<NodeId> {
         Some(map?.node(self.leader?)?.node)
     }
 
     /// Returns the member to ask while no leader is known.
-    fn member(&self, map: Option<&Map>, group: GroupId, start: usize) -> Option<NodeId> {
+    fn current_member(
+        &self,
+        map: Option<&Map>,
+        group: GroupId,
+        start_offset: usize,
+    ) -> Option<NodeId> {
         let members = &map?.group(group)?.members;
-        let at = start.wrapping_add(self.cursor).checked_rem(members.len())?;
-        members.get(at).copied()
+        let position = start_offset
+            .wrapping_add(self.cursor)
+            .checked_rem(members.len())?;
+        members.get(position).copied()
     }
 
     /// Moves on to the next member. Skips the node that was just asked, unless there is no other.
-    fn pass_over(
+    fn advance_cursor(
         &mut self,
         map: Option<&Map>,
         group: GroupId,
-        start: usize,
+        start_offset: usize,
         asked: Option<NodeId>,
     ) {
         self.cursor = self.cursor.wrapping_add(1);
-        if asked.is_some() && self.member(map, group, start) == asked {
+        if asked.is_some() && self.current_member(map, group, start_offset) == asked {
             self.cursor = self.cursor.wrapping_add(1);
         }
     }
@@ -336,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_of_a_smaller_term_says_nothing() {
+    fn a_hint_with_a_lower_term_is_ignored() {
         let mut router = Router::new(0);
         router.install(
             map(Some(LeaderHint {
@@ -353,7 +360,7 @@ mod tests {
 
     /// A node that was offline may return an outdated map. That must not make the client forget newer groups.
     #[test]
-    fn a_map_that_is_older_is_not_taken() {
+    fn an_older_map_is_ignored() {
         let mut router = Router::new(0);
         router.install(map(None).into());
         let older = Map {
@@ -384,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_denies_to_lead_is_not_asked_again_at_once() {
+    fn a_node_that_denies_leading_is_not_asked_again_at_once() {
         let mut router = Router::new(0);
         router.install(
             map(Some(LeaderHint {

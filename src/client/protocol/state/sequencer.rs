@@ -38,7 +38,7 @@ use std::collections::VecDeque;
 #[derive(Debug)]
 enum CommandState {
     /// Not answered yet.
-    Waiting,
+    Unanswered,
     /// A skip has replaced the command, for this reason, and is not answered yet.
     Skipping(Refusal),
     /// Applied at this index, with this output.
@@ -65,7 +65,7 @@ struct InFlightCommand {
 
 /// Whether an abandoned command may have been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Delivery {
+pub(crate) enum AbandonedOutcome {
     /// The command was not applied: it was never sent, or all its transmissions were refused.
     NotApplied,
     /// The command was sent, and may have been applied.
@@ -74,7 +74,7 @@ pub(crate) enum Delivery {
 
 /// The outcome of the command that is next to complete.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum DueOutcome<'a> {
+pub(crate) enum FinalOutcome<'a> {
     Done { index: Index, output: &'a [u8] },
     Refused(Refusal),
 }
@@ -150,7 +150,7 @@ impl Sequencer {
             epoch: None,
             unrefused_sends: 0,
             deadline_ns,
-            state: CommandState::Waiting,
+            state: CommandState::Unanswered,
             events: 0,
         });
         self.deadline_ns = self.deadline_ns.min(deadline_ns);
@@ -158,7 +158,7 @@ impl Sequencer {
     }
 
     /// Removes the newest command, which must not have been sent. Used if that command turns out to be too large.
-    pub(crate) fn take_back(&mut self) {
+    pub(crate) fn remove_newest(&mut self) {
         assert!(
             self.send_from < self.next_number(),
             "what was sent keeps its number"
@@ -200,14 +200,14 @@ impl Sequencer {
         let operation =
             |it: &InFlightCommand| CommandView::decode(&it.payload).ok().map(|it| it.operation);
         let distance = sequence.number().saturating_sub(self.acknowledged_below);
-        let mut from = self
+        let mut commands = self
             .in_flight
             .iter()
             .skip(usize::try_from(distance).unwrap_or(usize::MAX));
-        from.next().is_some_and(|own| {
-            from.any(|it| {
-                matches!(it.state, CommandState::Waiting)
-                    && (own.deadline_ns < u64::MAX || operation(it) != operation(own))
+        commands.next().is_some_and(|refused| {
+            commands.any(|it| {
+                matches!(it.state, CommandState::Unanswered)
+                    && (refused.deadline_ns < u64::MAX || operation(it) != operation(refused))
             })
         })
     }
@@ -218,7 +218,7 @@ impl Sequencer {
         let command = self
             .in_flight
             .get(usize::try_from(self.on_wire()).ok()?)
-            .filter(|it| matches!(it.state, CommandState::Waiting))?;
+            .filter(|it| matches!(it.state, CommandState::Unanswered))?;
         Some((
             SequenceNumber::new(self.send_from),
             CommandView::decode(&command.payload).ok()?.operation,
@@ -231,16 +231,16 @@ impl Sequencer {
         let is_unanswered = |command: &InFlightCommand| {
             matches!(
                 command.state,
-                CommandState::Waiting | CommandState::Skipping(_)
+                CommandState::Unanswered | CommandState::Skipping(_)
             )
         };
         let first = usize::try_from(self.on_wire()).ok()?;
-        let mut left = self.in_flight.range(first..);
-        let Some(skipped) = left.position(is_unanswered) else {
+        let mut unsent = self.in_flight.range(first..);
+        let Some(answered_count) = unsent.position(is_unanswered) else {
             self.send_from = self.next_number();
             return None;
         };
-        let sequence = SequenceNumber::new(self.send_from + skipped as u64);
+        let sequence = SequenceNumber::new(self.send_from + answered_count as u64);
         let below = self.acknowledged_below();
         let below = if mutant::is(Mutant::AcknowledgedUnreceived) {
             sequence
@@ -248,7 +248,7 @@ impl Sequencer {
             below
         };
         self.send_from = sequence.number() + 1;
-        let command = self.in_flight.get_mut(first + skipped)?;
+        let command = self.in_flight.get_mut(first + answered_count)?;
         command.epoch = Some(epoch);
         command.unrefused_sends += 1;
         CommandHeader::acknowledge(&mut command.payload, below);
@@ -295,10 +295,10 @@ impl Sequencer {
         }
     }
 
-    /// Returns the sequence number of the command in flight whose low bits (`mask`) equal `low`, if there is one. A
-    /// response carries only these bits.
-    pub(crate) fn in_flight_number(&self, low: u64, mask: u64) -> Option<SequenceNumber> {
-        let distance = low.wrapping_sub(self.acknowledged_below) & mask;
+    /// Returns the sequence number of the command in flight whose low bits (`mask`) equal `low_bits`, if there is one.
+    /// A response carries only these bits.
+    pub(crate) fn in_flight_number(&self, low_bits: u64, mask: u64) -> Option<SequenceNumber> {
+        let distance = low_bits.wrapping_sub(self.acknowledged_below) & mask;
         (distance < self.in_flight.len() as u64)
             .then(|| SequenceNumber::new(self.acknowledged_below + distance))
     }
@@ -330,7 +330,7 @@ impl Sequencer {
         };
         if matches!(
             command.state,
-            CommandState::Waiting | CommandState::Skipping(_)
+            CommandState::Unanswered | CommandState::Skipping(_)
         ) {
             command.state = CommandState::Done {
                 index,
@@ -366,17 +366,18 @@ impl Sequencer {
     }
 
     /// Records that one transmission of a command was refused, and is known to have changed nothing.
-    pub(crate) fn on_not_taken(&mut self, sequence: SequenceNumber) {
+    pub(crate) fn on_send_refused(&mut self, sequence: SequenceNumber) {
         if let Some(command) = self.get_mut(sequence) {
             command.unrefused_sends = command.unrefused_sends.saturating_sub(1);
         }
     }
 
     /// Returns whether a command is unanswered, and none of its transmissions can have been applied.
-    pub(crate) fn is_untaken(&self, sequence: SequenceNumber) -> bool {
+    pub(crate) fn is_surely_unapplied(&self, sequence: SequenceNumber) -> bool {
         let command = self.get(sequence);
-        command
-            .is_some_and(|it| matches!(it.state, CommandState::Waiting) && it.unrefused_sends == 0)
+        command.is_some_and(|it| {
+            matches!(it.state, CommandState::Unanswered) && it.unrefused_sends == 0
+        })
     }
 
     /// Returns whether a skip has replaced this command, and is not answered yet.
@@ -387,7 +388,7 @@ impl Sequencer {
 
     /// Records a refusal that is the final outcome of a command. If the refusal is `Skipped`, a command that was
     /// replaced by a skip completes with the reason for that skip instead.
-    pub(crate) fn on_decided(&mut self, sequence: SequenceNumber, refusal: Refusal) {
+    pub(crate) fn on_final_refusal(&mut self, sequence: SequenceNumber, refusal: Refusal) {
         let Some(command) = self.get_mut(sequence) else {
             return;
         };
@@ -395,7 +396,7 @@ impl Sequencer {
             CommandState::Skipping(first) if refusal == Refusal::Skipped => {
                 command.state = CommandState::Refused(first);
             }
-            CommandState::Waiting | CommandState::Skipping(_) => {
+            CommandState::Unanswered | CommandState::Skipping(_) => {
                 command.state = CommandState::Refused(refusal)
             }
             CommandState::Done { .. } | CommandState::Refused(_) => {}
@@ -403,8 +404,8 @@ impl Sequencer {
     }
 
     /// Replaces a command by a skip, and marks the skip and all later commands for resending.
-    pub(crate) fn skip(&mut self, session: SessionId, sequence: SequenceNumber, why: Refusal) {
-        if self.replace_by_skip(session, sequence, why) {
+    pub(crate) fn skip(&mut self, session: SessionId, sequence: SequenceNumber, reason: Refusal) {
+        if self.replace_by_skip(session, sequence, reason) {
             self.rewind(sequence);
         }
     }
@@ -415,12 +416,12 @@ impl Sequencer {
         &mut self,
         session: SessionId,
         sequence: SequenceNumber,
-        why: Refusal,
+        reason: Refusal,
     ) -> bool {
         let below = self.acknowledged_below();
         let Some(command) = self
             .get_mut(sequence)
-            .filter(|it| matches!(it.state, CommandState::Waiting))
+            .filter(|it| matches!(it.state, CommandState::Unanswered))
         else {
             return false;
         };
@@ -430,30 +431,30 @@ impl Sequencer {
             .payload
             .extend_from_slice(CommandHeader::new(session, sequence, below, SKIP).bytes());
         let after = command.payload.len();
-        command.state = CommandState::Skipping(why);
+        command.state = CommandState::Skipping(reason);
         self.in_flight_bytes = self.in_flight_bytes - before + after;
         true
     }
 
     /// Completes the oldest command if it is answered. Returns whether it did.
-    pub(crate) fn take_due(
+    pub(crate) fn complete_if_answered(
         &mut self,
-        complete: impl FnOnce(SequenceNumber, DueOutcome<'_>),
+        complete: impl FnOnce(SequenceNumber, FinalOutcome<'_>),
     ) -> bool {
         let sequence = self.acknowledged_below();
         match self.in_flight.front().map(|oldest| &oldest.state) {
-            None | Some(CommandState::Waiting | CommandState::Skipping(_)) => return false,
+            None | Some(CommandState::Unanswered | CommandState::Skipping(_)) => return false,
             Some(CommandState::Done { index, output }) => {
                 complete(
                     sequence,
-                    DueOutcome::Done {
+                    FinalOutcome::Done {
                         index: *index,
                         output,
                     },
                 );
             }
             Some(CommandState::Refused(refusal)) => {
-                complete(sequence, DueOutcome::Refused(*refusal))
+                complete(sequence, FinalOutcome::Refused(*refusal))
             }
         }
         self.pop();
@@ -462,15 +463,15 @@ impl Sequencer {
 
     /// Removes the oldest command because its session has ended. Returns its number, and whether it may have been
     /// applied.
-    pub(crate) fn abandon_oldest(&mut self) -> Option<(SequenceNumber, Delivery)> {
+    pub(crate) fn abandon_oldest(&mut self) -> Option<(SequenceNumber, AbandonedOutcome)> {
         let sequence = self.acknowledged_below();
         let oldest = self.in_flight.front()?;
-        let delivery = match oldest.unrefused_sends {
-            0 => Delivery::NotApplied,
-            _ => Delivery::MaybeApplied,
+        let outcome = match oldest.unrefused_sends {
+            0 => AbandonedOutcome::NotApplied,
+            _ => AbandonedOutcome::MaybeApplied,
         };
         self.pop();
-        Some((sequence, delivery))
+        Some((sequence, outcome))
     }
 
     /// Calls `report` for each command whose deadline has passed, unless it was reported before. That includes a

@@ -75,7 +75,7 @@ proptest! {
                     prop_assert!(sent.is_sorted_by(|one, next| one < next));
                 }
             }
-            while sequencer.take_due(|number, _| completed.push(number.number())) {}
+            while sequencer.complete_if_answered(|number, _| completed.push(number.number())) {}
             prop_assert_eq!(sequencer.acknowledged_below().number(), completed.len() as u64 + 1);
         }
         prop_assert!(completed.iter().copied().eq(1..=completed.len() as u64));

@@ -33,7 +33,7 @@ pub(crate) enum Binding {
     /// The session waits for a connection to become ready.
     Waiting,
     /// A bind request was sent on this connection.
-    Asked(ConnectionId),
+    Requested(ConnectionId),
     /// Bound to this connection. The `Attachment` is the session's number on the connection.
     Bound(ConnectionId, Attachment),
 }
@@ -41,11 +41,11 @@ pub(crate) enum Binding {
 /// Whether the session is closing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CloseStage {
-    No,
+    NotClosing,
     /// The session is to be closed once all its commands have completed.
     Wanted,
     /// The close request was sent in this epoch.
-    Asked,
+    Requested,
 }
 
 /// The identity of an open session.
@@ -83,7 +83,7 @@ pub(crate) struct Session {
     pub(crate) paused_until_ns: Option<u64>,
     pub(crate) backoff: Backoff,
     /// The last refusal of a command since the session last made progress.
-    pub(crate) obstacle: Option<Refusal>,
+    pub(crate) last_refusal: Option<Refusal>,
     /// How long commands have been refused for lack of disk space.
     pub(crate) shortage: SpaceShortage,
     /// The number of redirects and resends since the session last made progress.
@@ -97,7 +97,7 @@ pub(crate) struct Session {
     pub(crate) seen: Index,
     /// The highest log index that an answer to a query has reflected. A later answer with a lower index is discarded.
     /// That can occur because two replicas, for example an old and a new leader, can answer in any order.
-    pub(crate) answered: Index,
+    pub(crate) last_answer_index: Index,
     /// The number of the last event that was received. All earlier events were received too, or were reported as lost.
     pub(crate) events_received: u64,
     /// The number of the last event whose acknowledgement was attached to a command. That is how an acknowledgement
@@ -110,12 +110,12 @@ pub(crate) struct Session {
     pub(crate) overflow: Overflow,
     pub(crate) inbox: Inbox,
     /// The index of the last log entry whose events may have been lost before they reached the client.
-    pub(crate) lost: Index,
+    pub(crate) lost_up_to: Index,
     /// The value of `events_received` when the session last subscribed again because events were missing. This prevents
     /// a second subscription for the same gap.
-    pub(crate) gap_at: Option<u64>,
+    pub(crate) resubscribed_at: Option<u64>,
     /// The binding to a replica for reading. It is `None` if the session is meant to read from the leader.
-    pub(crate) reading: Option<Box<ReadBinding>>,
+    pub(crate) read_binding: Option<Box<ReadBinding>>,
     /// Tracks when the group last confirmed that the session is open. It is `None` if the session uses no renewals.
     pub(crate) renewals: Option<Box<Renewals>>,
 }
@@ -131,27 +131,27 @@ impl Session {
             was_used: false,
             bound_ns: 0,
             binding: Binding::Unbound,
-            closing: CloseStage::No,
+            closing: CloseStage::NotClosing,
             sequencer: Sequencer::new(),
             congestion: CongestionWindow::new(),
             epoch: 0,
             paused_until_ns: None,
             backoff: Backoff::default(),
-            obstacle: None,
+            last_refusal: None,
             shortage: SpaceShortage::default(),
             redirects: 0,
             lane_offset: 0,
             window: 1,
             seen: Index::ZERO,
-            answered: Index::ZERO,
+            last_answer_index: Index::ZERO,
             events_received: 0,
             events_logged: 0,
             listen_count: 0,
             overflow: Overflow::default(),
             inbox: Inbox::default(),
-            lost: Index::ZERO,
-            gap_at: None,
-            reading: None,
+            lost_up_to: Index::ZERO,
+            resubscribed_at: None,
+            read_binding: None,
             renewals: None,
         }
     }
@@ -173,7 +173,7 @@ impl Session {
 
     /// Returns the sequence number below which the group may discard outputs. A keyed session never allows that,
     /// because the next client with the same key needs the output.
-    pub(crate) const fn releases_below(&self) -> SequenceNumber {
+    pub(crate) const fn discardable_below(&self) -> SequenceNumber {
         match self.is_keyed() {
             true => SequenceNumber::new(1),
             false => self.sequencer.acknowledged_below(),
@@ -182,23 +182,23 @@ impl Session {
 
     /// Returns the replica that answers the session's queries and sends its events, or `None` if the leader does that.
     pub(crate) fn reader(&self) -> Option<ReadReplica> {
-        match self.reading.as_ref()?.stage {
+        match self.read_binding.as_ref()?.stage {
             Stage::Bound(reader) => Some(reader),
-            Stage::AtLeader | Stage::Asked(_) => None,
+            Stage::AtLeader | Stage::Attaching(_) => None,
         }
     }
 
     /// Returns the connection to the replica that the session reads from, even if that replica has not accepted the
     /// session yet.
-    pub(crate) fn reading_on(&self) -> Option<ConnectionId> {
-        self.reading.as_ref()?.connection()
+    pub(crate) fn reader_connection(&self) -> Option<ConnectionId> {
+        self.read_binding.as_ref()?.connection()
     }
 
     /// Begins a new epoch, so that refusals of earlier transmissions are ignored. If a close request is in flight, its
     /// refusal would be ignored too, so it must be sent again.
     pub(crate) const fn begin_epoch(&mut self) {
         self.epoch = self.epoch.wrapping_add(1);
-        if matches!(self.closing, CloseStage::Asked) {
+        if matches!(self.closing, CloseStage::Requested) {
             self.closing = CloseStage::Wanted;
         }
     }
@@ -206,7 +206,7 @@ impl Session {
     /// Resets the state of retries after a success.
     pub(crate) const fn on_progress(&mut self) {
         self.backoff.reset();
-        self.obstacle = None;
+        self.last_refusal = None;
         self.redirects = 0;
     }
 
@@ -214,7 +214,7 @@ impl Session {
     pub(crate) const fn connection(&self) -> Option<ConnectionId> {
         match self.binding {
             Binding::Unbound | Binding::Waiting => None,
-            Binding::Asked(connection) | Binding::Bound(connection, _) => Some(connection),
+            Binding::Requested(connection) | Binding::Bound(connection, _) => Some(connection),
         }
     }
 
@@ -236,11 +236,11 @@ impl Session {
             self.sequencer.has_unsent() && self.congestion.has_capacity(self.sequencer.on_wire());
         matches!(self.binding, Binding::Bound(..))
             && !self.is_paused(now_ns)
-            && (has_command || self.can_close())
+            && (has_command || self.is_close_due())
     }
 
     /// Returns whether the close request is due: the session is to be closed, and has no commands left.
-    pub(crate) fn can_close(&self) -> bool {
+    pub(crate) fn is_close_due(&self) -> bool {
         self.closing == CloseStage::Wanted && self.sequencer.len() == 0
     }
 
@@ -282,10 +282,11 @@ impl Sessions {
         session.as_ref().filter(|_| *generation == key.generation)
     }
 
-    /// Returns the key of the session in `slot`, if the low bits of its generation (selected by `mask`) equal `low`.
-    pub(crate) fn key(&self, slot: u32, low: u32, mask: u32) -> Option<SessionKey> {
+    /// Returns the key of the session in `slot`, if the low bits of its generation (selected by `mask`) equal
+    /// `low_bits`.
+    pub(crate) fn key(&self, slot: u32, low_bits: u32, mask: u32) -> Option<SessionKey> {
         let (generation, session) = self.slots.get(slot as usize)?;
-        let matches = session.is_some() && generation & mask == low;
+        let matches = session.is_some() && generation & mask == low_bits;
         matches.then_some(SessionKey {
             slot,
             generation: *generation,

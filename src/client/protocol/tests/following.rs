@@ -256,7 +256,7 @@ fn callers_wait_for_a_confirmed_map_from_another_node() {
     scene.cut_off("n2");
     scene.join(4);
     let number = scene.protocol.request_fresh_map();
-    while !scene.protocol.has_map(number) {
+    while !scene.protocol.has_accepted_map(number) {
         scene.pass(10);
     }
     scene.demand_present_map();
@@ -271,9 +271,12 @@ fn without_a_quorum_of_group_0_callers_get_an_unconfirmed_map_and_the_search_goe
     }
     let number = scene.protocol.request_fresh_map();
     scene.open();
-    assert!(!scene.protocol.has_map(number), "sessions do not wait");
+    assert!(
+        !scene.protocol.has_accepted_map(number),
+        "sessions do not wait"
+    );
     scene.pass(1_000);
-    assert!(scene.protocol.has_map(number));
+    assert!(scene.protocol.has_accepted_map(number));
     assert!(scene.protocol.contact().is_map_unconfirmed);
     scene.join(3);
     scene.pass(15_000);
@@ -312,7 +315,7 @@ fn a_client_that_knows_a_successor_does_not_take_the_map_of_given_up_nodes() {
         scene.hosts.get_mut(address).expect("it runs").own = Some(own);
     }
     let number = scene.protocol.request_fresh_map();
-    while !scene.protocol.has_map(number) {
+    while !scene.protocol.has_accepted_map(number) {
         scene.pass(10);
     }
     scene.demand_present_map();

@@ -329,7 +329,10 @@ fn a_later_recovery_replaces_a_position_even_if_its_number_is_lower() {
     world.protocol.at_least(GROUP, second, Index::new(20));
     world.protocol.at_least(GROUP, first, Index::new(950));
     assert_eq!(world.protocol.positions()[&GROUP], (second, Index::new(20)));
-    assert_eq!(world.protocol.floor(GROUP, Some(second)), Index::new(20));
+    assert_eq!(
+        world.protocol.token_floor(GROUP, Some(second)),
+        Index::new(20)
+    );
 }
 
 #[test]

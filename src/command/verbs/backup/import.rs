@@ -117,7 +117,7 @@ pub(in crate::verbs) fn try_import(
         let file = SnapshotFile::open(File::open(path)?)?;
         let log = file
             .applied()
-            .and_then(|it| MemberLog::beside(path, it).ok()?);
+            .and_then(|it| MemberLog::read_for_db(path, it).ok()?);
         if log.is_some_and(|it| it.has_v2_keys) {
             console.warn(V2_KEYS_WARNING);
         }
@@ -214,7 +214,7 @@ fn import(
 /// file certainly lacks. Only warns if the log is missing, or if the file may lack writes.
 fn check_member(console: &Console, path: &Path, applied: AppliedIndex) -> Result<(), Failure> {
     console.warn("warning: the file has no hash, as the db of a member. A changed byte in a value goes unnoticed");
-    let log = MemberLog::beside(path, applied);
+    let log = MemberLog::read_for_db(path, applied);
     let Some(log) = log.map_err(|error| failure(&path.with_file_name("../wal"), &error.into()))?
     else {
         console.warn("warning: member/wal is not beside it. If the member was killed, the file lacks its last writes");

@@ -33,7 +33,7 @@ pub(super) struct ReplicaLocation {
     pub(super) node: NodeId,
     pub(super) address: String,
     /// Whether the cluster map assigns a replica of the group to this node.
-    pub(super) is_member: bool,
+    pub(super) is_assigned: bool,
 }
 
 impl DoorList {
@@ -57,8 +57,8 @@ impl DoorList {
     /// Fetches the cluster map and the door URLs again. Keeps the old values where a request fails.
     pub(super) fn refresh(&mut self, own: NodeId, endpoints: &[String]) {
         let own = self.map.node(own).map(|it| it.address.clone());
-        let asked: Vec<String> = own.into_iter().chain(endpoints.iter().cloned()).collect();
-        let map = ask_cluster(&asked, &MapRequest, Deadline::after(MAP_TIMEOUT));
+        let addresses: Vec<String> = own.into_iter().chain(endpoints.iter().cloned()).collect();
+        let map = ask_cluster(&addresses, &MapRequest, Deadline::after(MAP_TIMEOUT));
         if let Some(map) = map.ok().filter(|it| it.cluster == self.map.cluster) {
             self.map = map;
         }
@@ -69,13 +69,17 @@ impl DoorList {
     fn ask_nodes(&mut self) {
         let deadline = Deadline::after(NODE_TIMEOUT);
         let keyspace = &self.keyspace;
-        let door_of =
-            |node: &MapNode| Some((node.node, door_url(&node.address, keyspace, deadline).ok()?));
+        let door_of = |node: &MapNode| {
+            Some((
+                node.node,
+                ask_door_url(&node.address, keyspace, deadline).ok()?,
+            ))
+        };
         thread::scope(|scope| {
             let start = |node| thread::Builder::new().spawn_scoped(scope, move || door_of(node));
-            let asking = Vec::from_iter(self.map.nodes.iter().flat_map(start));
+            let threads = Vec::from_iter(self.map.nodes.iter().flat_map(start));
             self.door_urls
-                .extend(asking.into_iter().filter_map(|it| it.join().ok()?));
+                .extend(threads.into_iter().filter_map(|it| it.join().ok()?));
         });
     }
 
@@ -87,7 +91,7 @@ impl DoorList {
         Some(ReplicaLocation {
             node,
             address: self.map.node(node)?.address.clone(),
-            is_member: (self.map.group(group)).is_some_and(|it| it.members.contains(&node)),
+            is_assigned: (self.map.group(group)).is_some_and(|it| it.members.contains(&node)),
         })
     }
 
@@ -107,41 +111,44 @@ impl DoorList {
     /// * Another node's door is left out if only the door, and not the node, has a loopback address. Remote clients
     ///   cannot reach such a door.
     pub(super) fn doors(&self, own: NodeId) -> impl Iterator<Item = (NodeId, &str, String)> {
-        let model = self.map.node(own).zip(self.door_urls.get(&own));
+        let own_door = self.map.node(own).zip(self.door_urls.get(&own));
         self.map.nodes.iter().filter_map(move |node| {
-            let url = match (self.door_urls.get(&node.node), model) {
+            let url = match (self.door_urls.get(&node.node), own_door) {
                 (Some(reported), _) => reported.clone()?,
                 (None, Some((own, url))) => guess_url(url.as_ref()?, &own.address, &node.address),
                 (None, None) => return None,
             };
-            let (host, _) = split(&node.address);
+            let (host, _) = host_and_port(&node.address);
             let url = url.replacen("://:", &format!("://{host}:"), 1);
-            let is_far = is_loopback(split(&url).0) && !is_loopback(host) && node.node != own;
-            (!is_far).then_some((node.node, host, url))
+            let is_unreachable =
+                is_loopback(host_and_port(&url).0) && !is_loopback(host) && node.node != own;
+            (!is_unreachable).then_some((node.node, host, url))
         })
     }
 }
 
 /// Asks the node at `address` for the URL of its door. Returns `None` if the node has no door, or if it reports that
 /// its door serves another keyspace.
-fn door_url(
+fn ask_door_url(
     address: &str,
     keyspace: &str,
     deadline: Deadline,
 ) -> Result<Option<String>, OperatorError> {
     let is_too_old = |error: &OperatorError| error.refusal() == Some(&Refusal::BadRequest);
-    let mut line = Line::to(address.to_owned());
-    match line.ask(&ServiceStateRequest::default(), deadline) {
+    let mut connection = Line::to(address.to_owned());
+    match connection.ask(&ServiceStateRequest::default(), deadline) {
         Ok(state) => {
             let has_same_store = state.door_keyspace.as_deref() == Some(keyspace);
             Ok(state.services.door_url.filter(|_| has_same_store))
         }
         // Fall back to the older request. Version 0.1.2 answers it, but does not report its door's keyspace. Earlier
         // versions refuse it too, and run no door.
-        Err(error) if is_too_old(&error) => match line.ask(&ServicesRequest::default(), deadline) {
-            Err(error) if is_too_old(&error) => Ok(None),
-            services => Ok(services?.door_url),
-        },
+        Err(error) if is_too_old(&error) => {
+            match connection.ask(&ServicesRequest::default(), deadline) {
+                Err(error) if is_too_old(&error) => Ok(None),
+                services => Ok(services?.door_url),
+            }
+        }
         Err(error) => Err(error),
     }
 }
@@ -153,12 +160,16 @@ fn door_url(
 /// port 7400 and its door 2379, a node with port 7401 gets 2380.
 fn guess_url(own_url: &str, own_address: &str, address: &str) -> String {
     let (scheme, _) = own_url.split_once("://").unwrap_or_default();
-    let port = (split(own_url).1).wrapping_add(split(address).1.wrapping_sub(split(own_address).1));
+    let port = (host_and_port(own_url).1).wrapping_add(
+        host_and_port(address)
+            .1
+            .wrapping_sub(host_and_port(own_address).1),
+    );
     format!("{scheme}://:{port}")
 }
 
 /// Splits an address or a URL into its host and its port. The port defaults to 443.
-fn split(address: &str) -> (&str, u16) {
+fn host_and_port(address: &str) -> (&str, u16) {
     let address = address.rsplit("://").next().unwrap_or(address);
     let parts = address.rsplit_once(':');
     let parts = parts.and_then(|(host, port)| Some((host, port.parse().ok()?)));
@@ -176,7 +187,7 @@ mod tests {
     use margay_types::{ClusterId, Incarnation, Index};
 
     #[test]
-    fn a_silent_node_is_listed_and_one_without_a_reachable_door_is_not() {
+    fn lists_silent_nodes_but_not_nodes_without_a_reachable_door() {
         let nodes = (1..=5).map(|number| MapNode {
             node: NodeId::new(number),
             incarnation: Incarnation::new([1; 16]),

@@ -43,7 +43,7 @@ struct MembersState {
     unlisted_problem: Option<String>,
     /// The Raft group of the store, and a log index that the group's leader has recently applied. The index is `None`
     /// until `note_index` is called.
-    store: (GroupId, Option<Index>),
+    group_and_index: (GroupId, Option<Index>),
 }
 
 impl Members {
@@ -62,28 +62,34 @@ impl Members {
                 list: list.clone(),
                 replica: ReplicaView::default(),
                 unlisted_problem: Some("the replicas were not asked yet".to_owned()),
-                store: (group, None),
+                group_and_index: (group, None),
             }),
         });
         let mut replica = ReplicaMonitor::default();
-        members.repeat("replica", REPLICA_PAUSE, move |it| {
+        members.spawn_poller("replica", REPLICA_PAUSE, move |it| {
             let state = it.state();
-            let (location, store) = (state.list.location_of(own, state.store.0), state.store);
+            let (location, group_and_index) = (
+                state.list.location_of(own, state.group_and_index.0),
+                state.group_and_index,
+            );
             drop(state);
-            let view = replica.poll(location, store);
+            let view = replica.poll(location, group_and_index);
             it.state().replica = view;
         })?;
-        let mut unlisted: BTreeMap<NodeId, ReplicaMonitor> = BTreeMap::new();
-        members.repeat("unlisted", REPLICA_PAUSE, move |it| {
+        let mut monitors: BTreeMap<NodeId, ReplicaMonitor> = BTreeMap::new();
+        members.spawn_poller("unlisted", REPLICA_PAUSE, move |it| {
             let state = it.state();
-            let (locations, store) = (state.list.unlisted(own, state.store.0), state.store);
+            let (locations, group_and_index) = (
+                state.list.unlisted(own, state.group_and_index.0),
+                state.group_and_index,
+            );
             drop(state);
             let health_problem = locations.into_iter().find_map(|location| {
                 let node = location.node;
-                let why = unlisted
+                let why = monitors
                     .entry(node)
                     .or_default()
-                    .poll(Some(location), store)
+                    .poll(Some(location), group_and_index)
                     .problem?;
                 Some(format!(
                     "the replica on node {node} is no listed member, and not healthy: {why}"
@@ -91,7 +97,7 @@ impl Members {
             });
             it.state().unlisted_problem = health_problem;
         })?;
-        members.repeat("members", LIST_PAUSE, move |it| {
+        members.spawn_poller("members", LIST_PAUSE, move |it| {
             list.refresh(own, &endpoints);
             it.state().list.clone_from(&list);
         })?;
@@ -99,7 +105,7 @@ impl Members {
     }
 
     /// Starts a thread that runs `step` repeatedly, with `pause` in between, until `self` is dropped.
-    fn repeat(
+    fn spawn_poller(
         self: &Arc<Self>,
         name: &str,
         pause: Duration,
@@ -120,7 +126,7 @@ impl Members {
 
     /// Records that the store's leader has answered a query at this log index.
     pub(super) fn note_index(&self, group: GroupId, index: Index) {
-        self.state().store = (group, Some(index));
+        self.state().group_and_index = (group, Some(index));
     }
 
     /// Returns why this node's replica of the store is unhealthy, or `None` if it is healthy.
@@ -147,16 +153,25 @@ impl Members {
     /// Returns the member id of the node that leads the store, if that node is known.
     pub(super) fn leader(&self) -> Option<u64> {
         let state = self.state();
-        let hint = || Some(state.list.map().group(state.store.0)?.leader?.node);
+        let leader_in_map = || {
+            Some(
+                state
+                    .list
+                    .map()
+                    .group(state.group_and_index.0)?
+                    .leader?
+                    .node,
+            )
+        };
         let reported = state.replica.status.as_ref().and_then(|it| it.leader);
-        reported.or_else(hint).map(id_of)
+        reported.or_else(leader_in_map).map(node_member_id)
     }
 
     /// Returns etcd's member list.
-    pub(super) fn all(&self) -> Vec<Member> {
+    pub(super) fn member_list(&self) -> Vec<Member> {
         let state = self.state();
         let member = |(node, name, url): (NodeId, &str, String)| Member {
-            id: id_of(node),
+            id: node_member_id(node),
             name: name.to_owned(),
             peer_urls: Vec::new(),
             client_urls: vec![url],
@@ -168,22 +183,27 @@ impl Members {
     /// Transfers the leadership of the store to the node with this member id. Blocks until the transfer ends or times
     /// out.
     pub(super) fn move_leader(&self, id: u64, timeout: Duration) -> Result<()> {
-        let refused = Failure::new(
+        let bad_transferee = Failure::new(
             Code::FailedPrecondition,
             "etcdserver: bad leader transferee",
         );
         let (map, group) = {
             let state = self.state();
-            (state.list.map().clone(), state.store.0)
+            (state.list.map().clone(), state.group_and_index.0)
         };
-        let Some(to) = map.nodes.iter().find(|it| id_of(it.node) == id) else {
-            return Err(refused);
+        let Some(target) = map.nodes.iter().find(|it| node_member_id(it.node) == id) else {
+            return Err(bad_transferee);
         };
-        let asked = GroupTransfer::new(group, to.node, Intent::Begin);
-        let endpoints = [to.address.clone()];
-        match ask_leader(&endpoints, (&map, group), &asked, Deadline::after(timeout)) {
+        let request = GroupTransfer::new(group, target.node, Intent::Begin);
+        let endpoints = [target.address.clone()];
+        match ask_leader(
+            &endpoints,
+            (&map, group),
+            &request,
+            Deadline::after(timeout),
+        ) {
             Ok(Some(Transferred::Done)) => Ok(()),
-            Ok(Some(_)) => Err(refused),
+            Ok(Some(_)) => Err(bad_transferee),
             Ok(None) => Err(NO_LEADER),
             Err(error @ OperatorError::Refused { .. }) => {
                 Err(Failure::new(Code::FailedPrecondition, error.to_string()))
@@ -202,7 +222,8 @@ impl MembersState {
         match &self.replica.status {
             Some(own) => (own.members.iter())
                 .any(|it| it.node == node && it.member_type == MemberType::Active),
-            None => (self.list.location_of(node, self.store.0)).is_some_and(|it| it.is_member),
+            None => (self.list.location_of(node, self.group_and_index.0))
+                .is_some_and(|it| it.is_assigned),
         }
     }
 }
@@ -213,6 +234,6 @@ pub(super) fn member_id(url: &str) -> u64 {
 }
 
 /// Returns the member id that represents a node. All doors compute the same id.
-pub(super) fn id_of(node: NodeId) -> u64 {
+pub(super) fn node_member_id(node: NodeId) -> u64 {
     member_id(&format!("node {node}"))
 }

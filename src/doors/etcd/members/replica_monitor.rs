@@ -48,7 +48,7 @@ impl Default for ReplicaView {
 #[derive(Default)]
 pub(super) struct ReplicaMonitor {
     /// The connection to the node.
-    line: Option<Line>,
+    connection: Option<Line>,
     group: Option<GroupId>,
     progress: Progress,
     leader: Option<NodeId>,
@@ -57,22 +57,22 @@ pub(super) struct ReplicaMonitor {
 
 impl ReplicaMonitor {
     /// Asks the node at `location` for the status of its replica of `group`, and decides whether the replica is
-    /// healthy. `location` is `None` if the node is not in the cluster. `leaders_index` is an index that the group's
+    /// healthy. `location` is `None` if the node is not in the cluster. `leader_index` is an index that the group's
     /// leader has recently applied.
     pub(super) fn poll(
         &mut self,
         location: Option<ReplicaLocation>,
-        (group, leaders_index): (GroupId, Option<Index>),
+        (group, leader_index): (GroupId, Option<Index>),
     ) -> ReplicaView {
-        let asked = self.ask(location, group);
+        let asked = self.fetch_status(location, group);
         let status = asked.as_ref().ok().cloned().flatten();
         if status.is_none() || self.group.replace(group) != Some(group) {
             self.progress = Progress::default();
         }
-        let lag = status.as_ref().and_then(|own| {
-            let reached = own.applied.min(own.durable);
-            let is_current = self.progress.note(reached, leaders_index, now_ns());
-            (!is_current).then(|| "the replica of its node is behind".to_owned())
+        let lag_problem = status.as_ref().and_then(|replica| {
+            let reached = replica.applied.min(replica.durable);
+            let keeps_up = self.progress.update(reached, leader_index, now_ns());
+            (!keeps_up).then(|| "the replica of its node is behind".to_owned())
         });
         if let Some(leader) = status.as_ref().and_then(|it| it.leader) {
             self.leader_changes += u64::from(self.leader.replace(leader) != Some(leader));
@@ -80,25 +80,28 @@ impl ReplicaMonitor {
         ReplicaView {
             status,
             leader_changes: self.leader_changes,
-            problem: asked.err().or(lag),
+            problem: asked.err().or(lag_problem),
         }
     }
 
     /// Returns the status of the replica, or `None` if the node is not supposed to have one. Fails with the reason if
     /// the node or the replica is unhealthy.
-    fn ask(
+    fn fetch_status(
         &mut self,
         location: Option<ReplicaLocation>,
         group: GroupId,
     ) -> Result<Option<GroupStatus>, String> {
         let location = location.ok_or("its node is not in the cluster")?;
-        self.line.take_if(|it| it.address() != location.address);
-        let line = self.line.get_or_insert_with(|| Line::to(location.address));
+        self.connection
+            .take_if(|it| it.address() != location.address);
+        let connection = self
+            .connection
+            .get_or_insert_with(|| Line::to(location.address));
         let asked = StatusRequest {
             from_group: group,
             groups_max: 1,
         };
-        let status = line.ask(&asked, Deadline::after(STATUS_TIMEOUT));
+        let status = connection.ask(&asked, Deadline::after(STATUS_TIMEOUT));
         let status = status.map_err(|error| format!("its node does not answer: {error}"))?;
         if !matches!(status.formation, Formation::Member { node, .. } if node == location.node) {
             return Err("another node has the address of its own".to_owned());
@@ -114,11 +117,11 @@ impl ReplicaMonitor {
             ));
         }
         match status.groups.into_iter().find(|it| it.group == group) {
-            Some(own) if own.role == ReplicaRole::Inactive || own.stopped.is_some() => {
+            Some(replica) if replica.role == ReplicaRole::Inactive || replica.stopped.is_some() => {
                 Err("the replica of its node does not run".to_owned())
             }
-            None if location.is_member => Err("its node lacks its replica".to_owned()),
-            own => Ok(own),
+            None if location.is_assigned => Err("its node lacks its replica".to_owned()),
+            replica => Ok(replica),
         }
     }
 }
@@ -129,7 +132,7 @@ struct Progress {
     /// An index that the leader has applied and that the replica must reach next, with the time in nanoseconds at which
     /// this target was set.
     target: Option<(Index, u64)>,
-    is_current: bool,
+    keeps_up: bool,
 }
 
 impl Progress {
@@ -137,13 +140,13 @@ impl Progress {
     ///
     /// A replica starts to keep up when it reaches a target within `LAG_NS_MAX`. It stops keeping up when a target
     /// takes longer.
-    fn note(&mut self, reached: Index, leaders_index: Option<Index>, now_ns: u64) -> bool {
-        self.target = self.target.or(leaders_index.map(|it| (it, now_ns)));
+    fn update(&mut self, reached: Index, leader_index: Option<Index>, now_ns: u64) -> bool {
+        self.target = self.target.or(leader_index.map(|it| (it, now_ns)));
         if let Some((index, since_ns)) = self.target {
             let is_reached = self.target.take_if(|_| reached >= index).is_some();
-            self.is_current = now_ns - since_ns <= LAG_NS_MAX && (self.is_current || is_reached);
+            self.keeps_up = now_ns - since_ns <= LAG_NS_MAX && (self.keeps_up || is_reached);
         }
-        self.is_current
+        self.keeps_up
     }
 }
 
@@ -152,26 +155,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_is_current_once_it_reaches_its_leader_in_time_and_while_it_goes_on_doing_so() {
+    fn a_replica_keeps_up_while_it_reaches_each_target_in_time() {
         let mut progress = Progress::default();
-        assert!(!progress.note(Index::new(9), None, 0));
-        let mut at = |second: u64, reached, leaders| {
-            progress.note(
+        assert!(!progress.update(Index::new(9), None, 0));
+        let mut keeps_up_at = |second: u64, reached, leader_applied| {
+            progress.update(
                 Index::new(reached),
-                Some(Index::new(leaders)),
+                Some(Index::new(leader_applied)),
                 second * 1_000_000_000,
             )
         };
         // The replica needs 9 seconds for its first target, and the leader advances meanwhile.
         assert_eq!(
-            [at(0, 1, 100), at(9, 100, 200), at(10, 150, 210)],
+            [
+                keeps_up_at(0, 1, 100),
+                keeps_up_at(9, 100, 200),
+                keeps_up_at(10, 150, 210)
+            ],
             [false; 3]
         );
         // Under load, the replica always lacks some entries, but no target is overdue.
         assert_eq!(
-            [at(11, 210, 220), at(12, 220, 230), at(15, 225, 260)],
+            [
+                keeps_up_at(11, 210, 220),
+                keeps_up_at(12, 220, 230),
+                keeps_up_at(15, 225, 260)
+            ],
             [true; 3]
         );
-        assert!(!at(16, 225, 270));
+        assert!(!keeps_up_at(16, 225, 270));
     }
 }

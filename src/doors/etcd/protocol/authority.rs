@@ -28,7 +28,7 @@ const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
 
 /// The index of `:authority` in HPACK's static table.
-const AUTHORITY: usize = 1;
+const AUTHORITY_INDEX: usize = 1;
 
 /// The Huffman code of `X`, which has exactly eight bits.
 const HUFFMAN_X: u8 = 0xfc;
@@ -55,7 +55,7 @@ pub(in crate::etcd) struct AuthorityRewriter<S> {
     traffic: Traffic,
     /// The first bytes of the connection, buffered until they show which protocol it uses. The library would mistake an
     /// HTTP/2 preface that arrives in pieces for HTTP/1.
-    start: Vec<u8>,
+    first_bytes: Vec<u8>,
 }
 
 impl<S> AuthorityRewriter<S> {
@@ -66,7 +66,7 @@ impl<S> AuthorityRewriter<S> {
             frames,
             pacing: Pacing::new(throttle),
             traffic,
-            start: Vec::new(),
+            first_bytes: Vec::new(),
         }
     }
 }
@@ -85,11 +85,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRewriter<S> {
                 return Poll::Ready(Ok(()));
             }
             self.frames.scan(piece.filled_mut());
-            self.start.extend_from_slice(piece.filled());
+            self.first_bytes.extend_from_slice(piece.filled());
         }
-        if !self.start.is_empty() {
-            let count = self.start.len().min(buffer.remaining());
-            buffer.put_slice(self.start.drain(..count).as_slice());
+        if !self.first_bytes.is_empty() {
+            let count = self.first_bytes.len().min(buffer.remaining());
+            buffer.put_slice(self.first_bytes.drain(..count).as_slice());
             return Poll::Ready(Ok(()));
         }
         let Self {
@@ -100,17 +100,17 @@ impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRewriter<S> {
             ..
         } = &mut *self;
         ready!(pacing.poll_ready(&mut frames.data_frames, context));
-        let known = buffer.filled().len();
+        let filled_before = buffer.filled().len();
         let bytes_max = if frames.is_other_protocol {
             u64::MAX
         } else {
             READ_BYTES_MAX as u64
         };
         ready!(Pin::new(&mut socket.take(bytes_max)).poll_read(context, buffer))?;
-        frames.scan(&mut buffer.filled_mut()[known..]);
+        frames.scan(&mut buffer.filled_mut()[filled_before..]);
         traffic
             .received
-            .inc_by((buffer.filled().len() - known) as u64);
+            .inc_by((buffer.filled().len() - filled_before) as u64);
         Poll::Ready(Ok(()))
     }
 }
@@ -145,19 +145,19 @@ struct FrameScanner {
     /// The number of `DATA` frames without `END_STREAM` since `Pacing` last reset this counter.
     data_frames: usize,
     /// The frame header that is being read.
-    head: [u8; 9],
-    /// The number of bytes of `head` that have arrived.
-    head_bytes: usize,
+    frame_header: [u8; 9],
+    /// The number of bytes of `frame_header` that have arrived.
+    header_filled: usize,
     /// Whether the next byte is the length of the frame's padding.
-    is_padded: bool,
+    expects_pad_length: bool,
     /// The number of bytes left to skip before the frame's header block. They hold the stream's priority.
-    before: usize,
+    priority_left: usize,
     /// The number of bytes left in the frame's header block.
     block: usize,
     /// The number of bytes left to skip before the next frame: the padding after a header block, or the payload of a
     /// frame that has no header block.
     after: usize,
-    field: Field,
+    field: HpackState,
 }
 
 impl FrameScanner {
@@ -169,11 +169,11 @@ impl FrameScanner {
             if let Some(expected) = PREFACE.get(self.preface_bytes) {
                 self.preface_bytes += 1;
                 self.is_other_protocol = byte != expected;
-            } else if std::mem::take(&mut self.is_padded) {
+            } else if std::mem::take(&mut self.expects_pad_length) {
                 self.after = usize::from(*byte);
                 self.block = self.block.saturating_sub(self.after);
-            } else if self.before > 0 {
-                self.before -= 1;
+            } else if self.priority_left > 0 {
+                self.priority_left -= 1;
             } else if self.block > 0 {
                 self.block -= 1;
                 self.field = self.field.next(byte);
@@ -182,26 +182,27 @@ impl FrameScanner {
                 self.after -= skipped;
                 at += skipped - 1;
             } else {
-                self.on_head(*byte);
+                self.on_header_byte(*byte);
             }
         }
     }
 
     /// Adds a byte to the frame header. When the header is complete, computes the sizes of the parts of the payload.
-    fn on_head(&mut self, byte: u8) {
-        self.head[self.head_bytes] = byte;
-        self.head_bytes = (self.head_bytes + 1) % self.head.len();
-        if self.head_bytes > 0 {
+    fn on_header_byte(&mut self, byte: u8) {
+        self.frame_header[self.header_filled] = byte;
+        self.header_filled = (self.header_filled + 1) % self.frame_header.len();
+        if self.header_filled > 0 {
             return;
         }
-        let [a, b, c, kind, flags, ..] = self.head;
+        let [a, b, c, kind, flags, ..] = self.frame_header;
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
         self.data_frames += usize::from(kind == DATA && flags & END_STREAM == 0);
         match kind {
             HEADERS => {
-                self.is_padded = flags & PADDED != 0;
-                self.before = if flags & PRIORITY == 0 { 0 } else { 5 };
-                self.block = length.saturating_sub(self.before + usize::from(self.is_padded));
+                self.expects_pad_length = flags & PADDED != 0;
+                self.priority_left = if flags & PRIORITY == 0 { 0 } else { 5 };
+                self.block = length
+                    .saturating_sub(self.priority_left + usize::from(self.expects_pad_length));
             }
             CONTINUATION => self.block = length,
             _ => self.after = length,
@@ -211,19 +212,19 @@ impl FrameScanner {
 
 /// The meaning of an integer in an HPACK header block.
 #[derive(Clone, Copy)]
-enum Meaning {
+enum IntegerRole {
     /// The index of a complete header field, or a new table size. No string follows.
     Standalone,
     /// The table index of a header field's name, or 0 if the name follows as a string.
     NameIndex,
     /// The length of a string. Holds the kind of the string, and the byte that represents `X` in its encoding.
-    Length(Text, u8),
+    Length(StringKind, u8),
 }
 
 /// The kind of a string in a header block. `Authority` is a value that gets overwritten, and `Value` is any other
 /// value.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Text {
+enum StringKind {
     Name,
     Value,
     Authority,
@@ -231,70 +232,70 @@ enum Text {
 
 /// The state of the HPACK parser: the part of a header field to which the next byte belongs.
 #[derive(Clone, Copy, Default)]
-enum Field {
+enum HpackState {
     #[default]
     Start,
     /// Inside a multi-byte integer. Holds its meaning, its value so far, and the factor for its next seven bits.
-    InNumber(Meaning, usize, usize),
+    InInteger(IntegerRole, usize, usize),
     /// Before the length of a string.
-    Before(Text),
+    BeforeString(StringKind),
     /// Inside a string. Holds its kind, the byte that represents `X` in its encoding, and the number of bytes left.
-    InText(Text, u8, usize),
+    InString(StringKind, u8, usize),
 }
 
-impl Field {
+impl HpackState {
     /// Consumes `byte`, and returns the next state. Overwrites `byte` if it is part of an authority.
     ///
     /// The high bits of a field's first byte select its representation (RFC 7541, section 6). The high bit of a
     /// string's first byte says whether it is Huffman-coded. The bits in `mask` hold the start of an integer.
     fn next(self, byte: &mut u8) -> Self {
-        let (meaning, mask) = match (self, *byte) {
-            (Self::Start, 0x80..) => (Meaning::Standalone, 0x7f),
-            (Self::Start, 0x40..) => (Meaning::NameIndex, 0x3f),
-            (Self::Start, 0x20..) => (Meaning::Standalone, 0x1f),
-            (Self::Start, _) => (Meaning::NameIndex, 0x0f),
-            (Self::Before(text), 0x80..) => (Meaning::Length(text, HUFFMAN_X), 0x7f),
-            (Self::Before(text), _) => (Meaning::Length(text, b'X'), 0x7f),
-            (Self::InNumber(meaning, number, weight), bits) => {
+        let (role, mask) = match (self, *byte) {
+            (Self::Start, 0x80..) => (IntegerRole::Standalone, 0x7f),
+            (Self::Start, 0x40..) => (IntegerRole::NameIndex, 0x3f),
+            (Self::Start, 0x20..) => (IntegerRole::Standalone, 0x1f),
+            (Self::Start, _) => (IntegerRole::NameIndex, 0x0f),
+            (Self::BeforeString(text), 0x80..) => (IntegerRole::Length(text, HUFFMAN_X), 0x7f),
+            (Self::BeforeString(text), _) => (IntegerRole::Length(text, b'X'), 0x7f),
+            (Self::InInteger(role, number, weight), bits) => {
                 let number = number.saturating_add(weight.saturating_mul((bits & 0x7f).into()));
                 return match bits < 0x80 {
-                    true => Self::after(meaning, number),
-                    false => Self::InNumber(meaning, number, weight.saturating_mul(0x80)),
+                    true => Self::after(role, number),
+                    false => Self::InInteger(role, number, weight.saturating_mul(0x80)),
                 };
             }
-            (Self::InText(text, filler, left), _) => {
-                if text == Text::Authority {
+            (Self::InString(text, filler, left), _) => {
+                if text == StringKind::Authority {
                     *byte = filler;
                 }
-                return Self::in_text(text, filler, left - 1);
+                return Self::in_string(text, filler, left - 1);
             }
         };
         match *byte & mask {
-            bits if bits == mask => Self::InNumber(meaning, bits.into(), 1),
-            bits => Self::after(meaning, bits.into()),
+            bits if bits == mask => Self::InInteger(role, bits.into(), 1),
+            bits => Self::after(role, bits.into()),
         }
     }
 
     /// Returns the state that follows a complete integer.
-    const fn after(meaning: Meaning, number: usize) -> Self {
-        match (meaning, number) {
-            (Meaning::Standalone, _) => Self::Start,
-            (Meaning::NameIndex, 0) => Self::Before(Text::Name),
-            (Meaning::NameIndex, AUTHORITY) => Self::Before(Text::Authority),
-            (Meaning::NameIndex, _) => Self::Before(Text::Value),
-            (Meaning::Length(Text::Authority, filler), ..=UNCHANGED_BYTES_MAX) => {
-                Self::in_text(Text::Value, filler, number)
+    const fn after(role: IntegerRole, number: usize) -> Self {
+        match (role, number) {
+            (IntegerRole::Standalone, _) => Self::Start,
+            (IntegerRole::NameIndex, 0) => Self::BeforeString(StringKind::Name),
+            (IntegerRole::NameIndex, AUTHORITY_INDEX) => Self::BeforeString(StringKind::Authority),
+            (IntegerRole::NameIndex, _) => Self::BeforeString(StringKind::Value),
+            (IntegerRole::Length(StringKind::Authority, filler), ..=UNCHANGED_BYTES_MAX) => {
+                Self::in_string(StringKind::Value, filler, number)
             }
-            (Meaning::Length(text, filler), _) => Self::in_text(text, filler, number),
+            (IntegerRole::Length(text, filler), _) => Self::in_string(text, filler, number),
         }
     }
 
     /// Returns the state for a string with `left` bytes to go. If none are left, returns the state after the string.
-    const fn in_text(text: Text, filler: u8, left: usize) -> Self {
+    const fn in_string(text: StringKind, filler: u8, left: usize) -> Self {
         match (text, left) {
-            (Text::Name, 0) => Self::Before(Text::Value),
+            (StringKind::Name, 0) => Self::BeforeString(StringKind::Value),
             (_, 0) => Self::Start,
-            _ => Self::InText(text, filler, left),
+            _ => Self::InString(text, filler, left),
         }
     }
 }
@@ -308,9 +309,9 @@ mod tests {
         [&length[1..], &[kind, flags, 0, 0, 0, 1], payload].concat()
     }
 
-    /// Returns the bytes of a connection with two long authorities: `plain`, and the Huffman-coded `coded`. The filler
-    /// is 0x41, which a parser that has lost its position would take for the start of an authority.
-    fn conversation(plain: &[u8; 13], coded: &[u8; 10]) -> Vec<u8> {
+    /// Returns the bytes of a connection with two long authorities: `plain`, and the Huffman-coded `huffman`. The
+    /// filler is 0x41, which a parser that has lost its position would take for the start of an authority.
+    fn client_bytes(plain: &[u8; 13], huffman: &[u8; 10]) -> Vec<u8> {
         let block = [
             &[0x3f, 0xe1, 0x1f, 0x83, 0xff, 0x41][..],
             &[0x40, 2, 0x41, 0x41, 0x7f, 0xc9, 0],
@@ -318,7 +319,7 @@ mod tests {
             &[0x41, 13],
             plain,
             &[0x1f, 0x41, 0, 0x01, 2, 0x41, 0x41, 0x01, 0x8a],
-            coded,
+            huffman,
         ]
         .concat();
         let padded = [&[3][..], &[0x41; 5], &block[..220], &[0x41; 3]].concat();
@@ -334,22 +335,22 @@ mod tests {
     }
 
     #[test]
-    fn only_authorities_change_wherever_the_bytes_are_cut() {
+    fn only_authorities_change_however_the_input_is_split() {
         for piece_bytes in 1..900 {
             let (mut frames, mut bytes) = (
                 FrameScanner::default(),
-                conversation(b"http://a:2379", &[7; 10]),
+                client_bytes(b"http://a:2379", &[7; 10]),
             );
             for piece in bytes.chunks_mut(piece_bytes) {
                 frames.scan(piece);
             }
-            assert_eq!(bytes, conversation(&[b'X'; 13], &[HUFFMAN_X; 10]));
+            assert_eq!(bytes, client_bytes(&[b'X'; 13], &[HUFFMAN_X; 10]));
         }
     }
 
     #[test]
     fn another_protocol_is_left_alone() {
-        let mut bytes = conversation(b"http://a:2379", &[7; 10]);
+        let mut bytes = client_bytes(b"http://a:2379", &[7; 10]);
         bytes[1] = b'O';
         let sent = bytes.clone();
         FrameScanner::default().scan(&mut bytes);

@@ -42,7 +42,7 @@ const LINGER: Duration = Duration::from_secs(2);
 pub(super) struct Backlog {
     shared: Arc<Shared>,
     /// Never used to send. Dropping it notifies the task.
-    _wanted: oneshot::Sender<()>,
+    _drop_signal: oneshot::Sender<()>,
 }
 
 struct Shared {
@@ -55,7 +55,7 @@ struct Queue {
     /// The memory reserved for `pieces`. Its size is the total length of the pieces.
     reservation: Reservation,
     /// The time since which the oldest piece has been at the front of the queue.
-    moved_ns: u64,
+    front_since_ns: u64,
     /// How the stream has ended, or `None` while it is open.
     end: Option<Result<()>>,
 }
@@ -70,17 +70,17 @@ impl Backlog {
             queue: Mutex::new(Queue::new(pool.reserve())),
             changed: Notify::new(),
         });
-        let filled = Arc::clone(&shared);
-        let (wanted, dropped) = oneshot::channel();
+        let producer = Arc::clone(&shared);
+        let (drop_signal, dropped) = oneshot::channel();
         tokio::spawn(async move {
             let failure = tokio::select! {
                 biased;
                 _ = dropped => GONE,
-                Err(failure) = filled.fill(&mut body, throttle.as_ref()) => failure,
-                () = filled.await_eviction(&pool) => TOO_FAR_AHEAD,
+                Err(failure) = producer.fill(&mut body, throttle.as_ref()) => failure,
+                () = producer.await_eviction(&pool) => TOO_FAR_AHEAD,
             };
-            filled.queue().fail(failure);
-            filled.changed.notify_one();
+            producer.queue().fail(failure);
+            producer.changed.notify_one();
             // Keep reading for a while. If `body` were dropped now, frames that still arrive would count toward the
             // library's limit of unread frames forever.
             let discard =
@@ -89,7 +89,7 @@ impl Backlog {
         });
         Self {
             shared,
-            _wanted: wanted,
+            _drop_signal: drop_signal,
         }
     }
 
@@ -141,7 +141,7 @@ impl Queue {
         Self {
             pieces: VecDeque::new(),
             reservation,
-            moved_ns: 0,
+            front_since_ns: 0,
             end: None,
         }
     }
@@ -161,7 +161,7 @@ impl Queue {
                 self.pieces.push_back(data.to_vec());
             }
             None => {
-                self.moved_ns = now_ns();
+                self.front_since_ns = now_ns();
                 self.pieces.push_back(data.to_vec());
             }
         }
@@ -173,23 +173,23 @@ impl Queue {
         let Some(piece) = self.pieces.pop_front() else {
             return self.end.clone().map(|end| end.map(|()| None));
         };
-        self.moved_ns = now_ns();
+        self.front_since_ns = now_ns();
         self.reservation
-            .force(self.reservation.bytes() - piece.len());
+            .force_resize(self.reservation.bytes() - piece.len());
         Some(Ok(Some(piece.into())))
     }
 
     /// Returns whether the backlog is large and its oldest piece has not been consumed for some time.
     fn is_stalled(&self) -> bool {
         self.reservation.bytes() > SMALL_BYTES_MAX
-            && Duration::from_nanos(now_ns() - self.moved_ns) > CONTENDED_STALL_TIMEOUT
+            && Duration::from_nanos(now_ns() - self.front_since_ns) > CONTENDED_STALL_TIMEOUT
     }
 
     /// Ends the backlog with a failure, and frees its memory. Freeing cannot wait for the end of the call, because the
     /// call may never end if the client reads no responses.
     fn fail(&mut self, failure: Failure) {
         self.pieces = VecDeque::new();
-        self.reservation.force(0);
+        self.reservation.force_resize(0);
         self.end = Some(Err(failure));
     }
 }
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_backlog_ends_its_stream_and_frees_its_room() {
+    fn a_full_backlog_ends_its_stream_and_frees_its_memory() {
         let pool = MemoryPool::new(2 * BACKLOG_BYTES_MAX);
         let mut queue = Queue::new(pool.reserve());
         for _ in 0..BACKLOG_BYTES_MAX / 64 {

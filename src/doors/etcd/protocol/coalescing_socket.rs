@@ -77,19 +77,19 @@ pub(in crate::etcd) async fn coalesce_writes<S: AsyncWrite + Unpin, F: Future>(
     socket: S,
     serve: impl FnOnce(CoalescingSocket<S>) -> F,
 ) -> Option<F::Output> {
-    let own = CoalescingSocket(Arc::new(Mutex::new(WriteBuffer {
+    let flusher = CoalescingSocket(Arc::new(Mutex::new(WriteBuffer {
         socket,
         bytes: Vec::new(),
         written: 0,
         large_permit: None,
     })));
-    let mut serving = pin!(serve(CoalescingSocket(Arc::clone(&own.0))));
+    let mut serving = pin!(serve(CoalescingSocket(Arc::clone(&flusher.0))));
     poll_fn(|context| {
-        let ended = serving.as_mut().poll(context).map(Some);
-        match own.socket().poll_flush(context) {
-            Poll::Ready(Err(_)) if ended.is_pending() => Poll::Ready(None),
+        let output = serving.as_mut().poll(context).map(Some);
+        match flusher.socket().poll_flush(context) {
+            Poll::Ready(Err(_)) if output.is_pending() => Poll::Ready(None),
             // Do not wait for the flush. A client that reads nothing must not keep a finished connection open.
-            Poll::Ready(_) | Poll::Pending => ended,
+            Poll::Ready(_) | Poll::Pending => output,
         }
     })
     .await
@@ -141,9 +141,9 @@ mod tests {
     use tokio::task::yield_now;
 
     /// A socket that records the size of each write.
-    struct Writes<'a>(&'a Mutex<Vec<usize>>);
+    struct WriteRecorder<'a>(&'a Mutex<Vec<usize>>);
 
-    impl AsyncWrite for Writes<'_> {
+    impl AsyncWrite for WriteRecorder<'_> {
         fn poll_write(
             self: Pin<&mut Self>,
             _: &mut Context<'_>,
@@ -163,9 +163,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_answers_of_one_turn_leave_in_one_write() {
+    async fn writes_within_one_poll_are_combined() {
         let writes = Mutex::default();
-        coalesce_writes(Writes(&writes), async |mut socket| {
+        coalesce_writes(WriteRecorder(&writes), async |mut socket| {
             for count in [3, 1, 40] {
                 yield_now().await;
                 for _ in 0..count {

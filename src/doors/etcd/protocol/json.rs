@@ -47,11 +47,11 @@ fn number<T: std::str::FromStr>(value: &Value) -> Result<T, String> {
     // Some encoders write every number as a float with 14 significant digits, so accept a float that has an integer
     // value. From 1e14 on, such a float may have been rounded, and is rejected.
     let float = || text.parse::<f64>().ok().filter(|it| it.abs() < 1e14);
-    let whole = text
+    let integer = text
         .parse()
         .ok()
         .or_else(|| float()?.to_string().parse().ok());
-    whole.ok_or_else(|| {
+    integer.ok_or_else(|| {
         "expected a whole number; write one of more than 14 digits in full".to_owned()
     })
 }
@@ -124,14 +124,15 @@ impl Json for Bytes {
     fn read(value: &Value) -> Result<Self, String> {
         // Convert to the standard alphabet without padding. This also accepts the URL-safe alphabet, and the line
         // breaks that the program `base64` writes.
-        let standard = |byte: u8| match byte {
+        let to_standard = |byte: u8| match byte {
             b'-' => Some(b'+'),
             b'_' => Some(b'/'),
             b'=' | b'\n' | b'\r' => None,
             _ => Some(byte),
         };
         let text = value.as_str().ok_or("expected a string in base64")?;
-        let bytes = STANDARD_NO_PAD.decode(text.bytes().filter_map(standard).collect::<Vec<_>>());
+        let bytes =
+            STANDARD_NO_PAD.decode(text.bytes().filter_map(to_standard).collect::<Vec<_>>());
         Ok(bytes.map_err(|_| "expected a string in base64")?.into())
     }
 }

@@ -303,12 +303,12 @@ messages! {
 pub(in crate::etcd) struct EncodedEvent(Bytes);
 
 impl EncodedEvent {
-    pub(in crate::etcd) fn of(event: &Event) -> Self {
+    pub(in crate::etcd) fn from_event(event: &Event) -> Self {
         Self(event.encode_to_vec().into())
     }
 
     /// Truncates the event to its first `bytes` bytes, which must end at a field boundary.
-    pub(in crate::etcd) fn cut(mut self, bytes: usize) -> Self {
+    pub(in crate::etcd) fn truncated(mut self, bytes: usize) -> Self {
         self.0.truncate(bytes);
         self
     }
@@ -332,7 +332,7 @@ impl Message for EncodedEvent {
     ) -> Result<(), DecodeError> {
         let mut event = self.decoded();
         event.merge_field(tag, wire, bytes, context)?;
-        *self = Self::of(&event);
+        *self = Self::from_event(&event);
         Ok(())
     }
 
@@ -351,7 +351,7 @@ impl Json for EncodedEvent {
     }
 
     fn read(value: &Value) -> Result<Self, String> {
-        Event::read(value).map(|it| Self::of(&it))
+        Event::read(value).map(|it| Self::from_event(&it))
     }
 }
 
@@ -361,7 +361,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn json_is_read_in_each_spelling_and_written_in_one() {
+    fn json_accepts_alternative_spellings_and_writes_the_canonical_one() {
         let given = json!({
             "key": "YQ", "rangeEnd": "-_8=\n", "limit": 7, "sort_order": 2,
             "other": 1, "revision": null,

@@ -18,5 +18,7 @@ pub(super) use coalescing_socket::coalesce_writes;
 pub(super) use dialect::{Encoding, Message};
 pub(super) use pacing::Throttle;
 pub(super) use request_reader::RequestReader;
-pub(super) use response_writer::{Body, ResponseWriter, answer, plain, refusal, stream};
+pub(super) use response_writer::{
+    Body, ResponseWriter, failure_response, plain_response, stream_response, unary_response,
+};
 pub(super) use unread_counter::UnreadCounter;

@@ -1,7 +1,7 @@
 //! Decides when an HTTP/2 connection may continue to read from its socket. Reading is interrupted for two reasons.
 //!
 //! First, the HTTP/2 library would read all available frames before any call could consume them. So the connection
-//! yields to other tasks after `FRAMES_PER_TURN` data frames.
+//! yields to other tasks after `FRAMES_PER_YIELD` data frames.
 //!
 //! Second, a watch stream may build up a long backlog of unprocessed requests. The stream then *charges* each further
 //! byte to the connection's `Throttle`, and the connection pauses for a time that is proportional to the charged bytes.
@@ -9,7 +9,7 @@
 //! Pausing until the backlog is processed could deadlock. To make progress, the stream may need a window update from
 //! the client, and that update may still be unread in the socket.
 
-use crate::etcd::limits::{BACKLOG_BYTE_TIME, FRAMES_PER_TURN};
+use crate::etcd::limits::{BACKLOG_BYTE_DELAY, FRAMES_PER_YIELD};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -51,8 +51,8 @@ impl Pacing {
     pub(super) fn poll_ready(&mut self, frames: &mut usize, context: &mut Context<'_>) -> Poll<()> {
         if self.pause.is_none() && self.throttle.0.load(Relaxed) >= PAUSE_BYTES_MIN {
             let bytes = u32::try_from(self.throttle.0.swap(0, Relaxed)).unwrap_or(u32::MAX);
-            self.pause = Some(Box::pin(sleep(BACKLOG_BYTE_TIME * bytes)));
-        } else if self.pause.is_none() && *frames >= FRAMES_PER_TURN {
+            self.pause = Some(Box::pin(sleep(BACKLOG_BYTE_DELAY * bytes)));
+        } else if self.pause.is_none() && *frames >= FRAMES_PER_YIELD {
             *frames = 0;
             let spawned = tokio::spawn(yield_now());
             // Yield by waiting for another task. Awaiting `yield_now` directly would not be enough: it completes at its

@@ -21,13 +21,13 @@ enum Source {
     /// The HTTP body, which is read only when more bytes are needed.
     Direct(Incoming),
     /// A queue that another task fills from the HTTP body as soon as frames arrive.
-    Queued(Backlog),
+    ReadAhead(Backlog),
 }
 
 impl Source {
     async fn next(&mut self) -> Result<Option<Bytes>> {
         match self {
-            Self::Queued(backlog) => backlog.next().await,
+            Self::ReadAhead(backlog) => backlog.next().await,
             Self::Direct(body) => {
                 let frame = body.frame().await.transpose().map_err(|_| GONE)?;
                 Ok(frame.map(|it| it.into_data().unwrap_or_default()))
@@ -40,7 +40,7 @@ impl Source {
 pub(in crate::etcd) struct RequestReader {
     /// The remaining body, or `None` once the client has finished sending.
     body: Option<Source>,
-    dialect: Encoding,
+    encoding: Encoding,
     limits: RequestLimits,
     buffer: BytesMut,
     scanner: JsonScanner,
@@ -52,13 +52,13 @@ pub(in crate::etcd) struct RequestReader {
 impl RequestReader {
     pub(in crate::etcd) fn new(
         body: Incoming,
-        dialect: Encoding,
+        encoding: Encoding,
         limits: RequestLimits,
         reservation: Reservation,
     ) -> Self {
         Self {
             body: Some(Source::Direct(body)),
-            dialect,
+            encoding,
             limits,
             buffer: BytesMut::new(),
             scanner: JsonScanner::default(),
@@ -97,7 +97,11 @@ impl RequestReader {
     pub(in crate::etcd) fn read_ahead(&mut self, pool: &MemoryPool, throttle: Option<Throttle>) {
         if let Some(Source::Direct(body)) = self.body.take_if(|it| matches!(it, Source::Direct(_)))
         {
-            self.body = Some(Source::Queued(Backlog::start(body, pool.clone(), throttle)));
+            self.body = Some(Source::ReadAhead(Backlog::start(
+                body,
+                pool.clone(),
+                throttle,
+            )));
         }
     }
 
@@ -106,14 +110,14 @@ impl RequestReader {
         let Some(body) = &mut self.body else {
             return Ok(());
         };
-        let is_stream = matches!(body, Source::Queued(_));
+        let reads_ahead = matches!(body, Source::ReadAhead(_));
         match body.next().await? {
             None => self.body = None,
             Some(data) => {
                 match self.reservation.grow(data.len()) {
                     // `TOO_FAR_AHEAD` has the gRPC code `Unavailable`. A watch stream carries many watches, and a
                     // client resumes them on a new stream only after that code.
-                    Err(ReserveError::Exhausted) if is_stream => return Err(TOO_FAR_AHEAD),
+                    Err(ReserveError::Exhausted) if reads_ahead => return Err(TOO_FAR_AHEAD),
                     grown => grown?,
                 }
                 self.buffer.extend_from_slice(&data);
@@ -124,10 +128,10 @@ impl RequestReader {
 
     /// Discards the buffer. For JSON, also reads and discards the rest of the body, up to the size limit. A client that
     /// is still sending would otherwise miss the error response.
-    async fn drain(&mut self) {
+    async fn discard_input(&mut self) {
         let mut read_bytes = std::mem::take(&mut self.buffer).len();
-        self.reservation.force(0);
-        while self.dialect == Encoding::Json
+        self.reservation.force_resize(0);
+        while self.encoding == Encoding::Json
             && read_bytes <= self.limits.json_bytes()
             && let Some(body) = &mut self.body
             && let Ok(Some(data)) = body.next().await
@@ -147,13 +151,13 @@ impl RequestReader {
     ) -> Result<M> {
         while self.body.is_some() {
             if let Err(failure) = self.receive().await {
-                self.drain().await;
+                self.discard_input().await;
                 return Err(failure);
             }
-            match self.dialect {
+            match self.encoding {
                 Encoding::Json => check_size(self.buffer.len(), self.limits.json_bytes())?,
                 Encoding::Grpc => {
-                    if frame_bytes(&self.buffer, self.limits)?
+                    if grpc_message_size(&self.buffer, self.limits)?
                         .is_some_and(|it| self.buffer.len() > PREFIX_BYTES + it)
                     {
                         return Err(malformed("another one follows it"));
@@ -161,13 +165,13 @@ impl RequestReader {
                 }
             }
         }
-        let (dialect, limits, mut buffer) =
-            (self.dialect, self.limits, std::mem::take(&mut self.buffer));
-        let separators = || buffer.iter().filter(|it| matches!(it, b',' | b'{')).count();
+        let (encoding, limits, mut buffer) =
+            (self.encoding, self.limits, std::mem::take(&mut self.buffer));
+        let count_separators = || buffer.iter().filter(|it| matches!(it, b',' | b'{')).count();
         let is_large = buffer.len() > SMALL_BYTES_MAX
-            || (dialect == Encoding::Json && separators() > INLINE_ITEMS_MAX);
+            || (encoding == Encoding::Json && count_separators() > INLINE_ITEMS_MAX);
         let decode = move || {
-            let decoded = take_message(dialect, limits, &mut JsonScanner::default(), &mut buffer)?;
+            let decoded = take_message(encoding, limits, &mut JsonScanner::default(), &mut buffer)?;
             match (buffer.trim_ascii().is_empty(), decoded) {
                 (true, decoded) => Ok(decoded.unwrap_or_default()),
                 (false, Some(_)) => Err(malformed("another one follows it")),
@@ -180,10 +184,13 @@ impl RequestReader {
     }
 
     /// Waits for the next message, and returns it together with further messages that are already buffered, up to
-    /// `count` in total. Returns an empty list when the client has finished sending.
-    pub(in crate::etcd) async fn next_batch<M: Message>(&mut self, count: usize) -> Result<Vec<M>> {
+    /// `count_max` in total. Returns an empty list when the client has finished sending.
+    pub(in crate::etcd) async fn next_batch<M: Message>(
+        &mut self,
+        count_max: usize,
+    ) -> Result<Vec<M>> {
         let mut messages = Vec::from_iter(self.next().await?);
-        while messages.len() < count
+        while messages.len() < count_max
             && let Some(message) = self.take_buffered()?
         {
             messages.push(message);
@@ -192,16 +199,16 @@ impl RequestReader {
     }
 
     fn take_buffered<M: Message>(&mut self) -> Result<Option<M>> {
-        let had_bytes = self.buffer.len();
+        let bytes_before = self.buffer.len();
         let message = take_message(
-            self.dialect,
+            self.encoding,
             self.limits,
             &mut self.scanner,
             &mut self.buffer,
         )?;
         // After a large message, copy the remaining bytes to a new buffer. Otherwise they would keep the large
         // allocation alive for as long as the stream is open.
-        if had_bytes - self.buffer.len() > SMALL_BYTES_MAX {
+        if bytes_before - self.buffer.len() > SMALL_BYTES_MAX {
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
         Ok(message.map(|(message, _)| message))
@@ -212,18 +219,18 @@ impl RequestReader {
 /// which the caller can estimate its decoded size. In JSON, each value is an item. In gRPC, only the comparisons and
 /// operations of a transaction are items.
 fn take_message<M: Message>(
-    dialect: Encoding,
+    encoding: Encoding,
     limits: RequestLimits,
     scanner: &mut JsonScanner,
     buffer: &mut BytesMut,
 ) -> Result<Option<(M, usize)>> {
-    if dialect == Encoding::Json {
+    if encoding == Encoding::Json {
         return scanner
             .take_object(buffer, limits)?
-            .map(|(text, items)| Ok((parse(&text, limits)?, items)))
+            .map(|(text, items)| Ok((parse_json(&text, limits)?, items)))
             .transpose();
     }
-    let Some(frame) = take_frame(buffer, limits)? else {
+    let Some(frame) = take_grpc_message(buffer, limits)? else {
         return Ok(None);
     };
     let (mut message, mut items) = (M::default(), 0);
@@ -244,7 +251,7 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<()> {
 
 /// Returns the size of the first gRPC message in the buffer, not counting its prefix. Returns `None` if the prefix is
 /// incomplete. Fails if the message is compressed or too large.
-fn frame_bytes(buffer: &[u8], limits: RequestLimits) -> Result<Option<usize>> {
+fn grpc_message_size(buffer: &[u8], limits: RequestLimits) -> Result<Option<usize>> {
     let Some(&[flag, a, b, c, d]) = buffer.first_chunk::<PREFIX_BYTES>() else {
         return Ok(None);
     };
@@ -259,17 +266,18 @@ fn frame_bytes(buffer: &[u8], limits: RequestLimits) -> Result<Option<usize>> {
 }
 
 /// Removes the first gRPC message from the buffer, if it is complete, and returns it without its prefix.
-fn take_frame(buffer: &mut BytesMut, limits: RequestLimits) -> Result<Option<Bytes>> {
-    let whole = frame_bytes(buffer, limits)?.filter(|bytes| buffer.len() >= PREFIX_BYTES + bytes);
-    Ok(whole.map(|bytes| {
+fn take_grpc_message(buffer: &mut BytesMut, limits: RequestLimits) -> Result<Option<Bytes>> {
+    let complete_size =
+        grpc_message_size(buffer, limits)?.filter(|bytes| buffer.len() >= PREFIX_BYTES + bytes);
+    Ok(complete_size.map(|bytes| {
         buffer.advance(PREFIX_BYTES);
-        take(buffer, bytes)
+        split_front(buffer, bytes)
     }))
 }
 
 /// Splits the first `bytes` bytes off the buffer. If fewer bytes remain than were taken, copies them to a new buffer. A
 /// stream would otherwise keep the allocation of its largest message.
-fn take(buffer: &mut BytesMut, bytes: usize) -> Bytes {
+fn split_front(buffer: &mut BytesMut, bytes: usize) -> Bytes {
     let taken = buffer.split_to(bytes).freeze();
     if buffer.len() < bytes {
         *buffer = BytesMut::from(&buffer[..]);
@@ -277,7 +285,7 @@ fn take(buffer: &mut BytesMut, bytes: usize) -> Bytes {
     taken
 }
 
-fn parse<M: Message>(text: &[u8], limits: RequestLimits) -> Result<M> {
+fn parse_json<M: Message>(text: &[u8], limits: RequestLimits) -> Result<M> {
     let value: Value = serde_json::from_slice(text).map_err(malformed)?;
     let message = M::read(&value).map_err(malformed)?;
     check_size(message.encoded_len(), limits.message_bytes())?;
@@ -288,7 +296,7 @@ fn parse<M: Message>(text: &[u8], limits: RequestLimits) -> Result<M> {
 #[derive(Default)]
 struct JsonScanner {
     /// The number of bytes of the buffer that were examined.
-    seen: usize,
+    scanned: usize,
     /// The approximate number of values found so far.
     items: usize,
     depth: usize,
@@ -304,8 +312,8 @@ impl JsonScanner {
         buffer: &mut BytesMut,
         limits: RequestLimits,
     ) -> Result<Option<(Bytes, usize)>> {
-        while let Some(&byte) = buffer.get(self.seen) {
-            self.seen += 1;
+        while let Some(&byte) = buffer.get(self.scanned) {
+            self.scanned += 1;
             match byte {
                 _ if self.is_escaped => self.is_escaped = false,
                 b'\\' if self.is_in_string => self.is_escaped = true,
@@ -315,15 +323,15 @@ impl JsonScanner {
                 b'{' => (self.depth, self.items) = (self.depth + 1, self.items + 1),
                 _ if self.depth == 0 => return Err(malformed("expected an object of JSON")),
                 b'}' if self.depth == 1 => {
-                    let Self { seen, items, .. } = std::mem::take(self);
-                    return Ok(Some((take(buffer, seen), items)));
+                    let Self { scanned, items, .. } = std::mem::take(self);
+                    return Ok(Some((split_front(buffer, scanned), items)));
                 }
                 b'}' => self.depth -= 1,
                 b',' | b'[' => self.items += 1,
                 _ => {}
             }
         }
-        check_size(self.seen, limits.json_bytes()).map(|()| None)
+        check_size(self.scanned, limits.json_bytes()).map(|()| None)
     }
 }
 
@@ -334,7 +342,7 @@ mod tests {
     const LIMITS: RequestLimits = RequestLimits::DEFAULT;
 
     #[test]
-    fn objects_are_found_wherever_the_bytes_are_cut() {
+    fn json_objects_are_found_however_the_input_is_split() {
         let objects = [r#"{"a": {"b": "}\"{\\"}}"#, "\n{}"];
         let (mut scanner, mut buffer, mut found) =
             (JsonScanner::default(), BytesMut::new(), Vec::new());
@@ -361,9 +369,10 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_is_refused_by_its_prefix() {
-        let frame =
-            |bytes: &[u8]| take_frame(&mut BytesMut::from(bytes), LIMITS).map_err(|it| it.code);
+    fn a_grpc_message_is_refused_from_its_prefix_alone() {
+        let frame = |bytes: &[u8]| {
+            take_grpc_message(&mut BytesMut::from(bytes), LIMITS).map_err(|it| it.code)
+        };
         assert_eq!(frame(&[0, 0, 0, 0, 2, 7]), Ok(None));
         assert_eq!(
             frame(&[0, 0, 0, 0, 1, 7, 0]),

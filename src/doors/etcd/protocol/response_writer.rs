@@ -111,7 +111,7 @@ fn response(status: StatusCode, content_type: &'static str, body: Body) -> Respo
 }
 
 /// Builds a response whose body is `text`.
-pub(in crate::etcd) fn plain(
+pub(in crate::etcd) fn plain_response(
     status: StatusCode,
     content_type: &'static str,
     text: impl Into<Bytes>,
@@ -124,12 +124,12 @@ pub(in crate::etcd) fn plain(
 }
 
 /// Builds the response of a call that failed before it sent any message.
-pub(in crate::etcd) fn refusal(dialect: Encoding, failure: &Failure) -> Response<Body> {
-    if dialect == Encoding::Json {
-        let mut body = error(failure);
+pub(in crate::etcd) fn failure_response(encoding: Encoding, failure: &Failure) -> Response<Body> {
+    if encoding == Encoding::Json {
+        let mut body = error_json(failure);
         // Clients that were written for etcd 3.4 read only the field `error`.
         body["error"] = body["message"].clone();
-        return plain(failure.code.http_status(), JSON, body.to_string());
+        return plain_response(failure.code.http_status(), JSON, body.to_string());
     }
     let mut response = response(StatusCode::OK, GRPC, Body::default());
     response.headers_mut().extend(trailers(Some(failure)));
@@ -142,13 +142,13 @@ pub(in crate::etcd) fn refusal(dialect: Encoding, failure: &Failure) -> Response
 
 /// Builds the response of a unary call. `reservation` covers the memory of `message`. A large message is sent by a
 /// separate task, which keeps the reservation until sending ends.
-pub(in crate::etcd) fn answer<M: Message>(
-    dialect: Encoding,
+pub(in crate::etcd) fn unary_response<M: Message>(
+    encoding: Encoding,
     message: M,
     reservation: Reservation,
 ) -> Response<Body> {
     if message.encoded_len() > SMALL_BYTES_MAX {
-        let (mut writer, response) = open(dialect, reservation.pool(), None);
+        let (mut writer, response) = open_writer(encoding, reservation.pool(), None);
         tokio::spawn(async move {
             let sent = writer.send(message).await;
             drop(reservation);
@@ -156,11 +156,11 @@ pub(in crate::etcd) fn answer<M: Message>(
         });
         return response;
     }
-    let data = encode(dialect, &message, false);
-    match dialect {
-        Encoding::Json => plain(StatusCode::OK, JSON, data),
+    let data = encode(encoding, &message, false);
+    match encoding {
+        Encoding::Json => plain_response(StatusCode::OK, JSON, data),
         Encoding::Grpc => {
-            let mut response = plain(StatusCode::OK, GRPC, data);
+            let mut response = plain_response(StatusCode::OK, GRPC, data);
             response.body_mut().has_trailers = true;
             response
         }
@@ -169,18 +169,18 @@ pub(in crate::etcd) fn answer<M: Message>(
 
 /// Builds the response of a streaming call, and the writer for its messages. The caller reserves memory for the
 /// messages in `pool`. The writer notifies `hang_up` if the call's connection must be closed.
-pub(in crate::etcd) fn stream(
-    dialect: Encoding,
+pub(in crate::etcd) fn stream_response(
+    encoding: Encoding,
     pool: &MemoryPool,
     hang_up: Arc<Notify>,
 ) -> (ResponseWriter, Response<Body>) {
-    open(dialect, pool, Some(hang_up))
+    open_writer(encoding, pool, Some(hang_up))
 }
 
 /// Builds a response whose body is sent incrementally, and the writer that fills it. `hang_up` is `None` for a unary
 /// call.
-fn open(
-    dialect: Encoding,
+fn open_writer(
+    encoding: Encoding,
     pool: &MemoryPool,
     hang_up: Option<Arc<Notify>>,
 ) -> (ResponseWriter, Response<Body>) {
@@ -191,13 +191,13 @@ fn open(
     };
     let writer = ResponseWriter {
         sender,
-        dialect,
+        encoding,
         pool: pool.clone(),
         hang_up,
-        is_in_message: false,
+        is_mid_message: false,
         queued: Vec::new(),
     };
-    let content_type = if dialect == Encoding::Grpc {
+    let content_type = if encoding == Encoding::Grpc {
         GRPC
     } else {
         JSON
@@ -208,12 +208,12 @@ fn open(
 /// Sends messages into the body of a response.
 pub(in crate::etcd) struct ResponseWriter {
     sender: Sender<Option<Frame<Bytes>>>,
-    dialect: Encoding,
+    encoding: Encoding,
     pool: MemoryPool,
     /// Closes the connection when notified. It is `None` for a unary call.
     hang_up: Option<Arc<Notify>>,
     /// Whether a large message is only partly sent.
-    is_in_message: bool,
+    is_mid_message: bool,
     /// Small messages that wait for [`Self::flush`].
     queued: Vec<u8>,
 }
@@ -238,29 +238,29 @@ impl ResponseWriter {
     /// timeout.
     pub(in crate::etcd) async fn send<M: Message>(&mut self, mut message: M) -> Result<()> {
         self.flush().await?;
-        let (dialect, is_stream, bytes) =
-            (self.dialect, self.hang_up.is_some(), message.encoded_len());
-        if dialect == Encoding::Grpc
+        let (encoding, is_stream, bytes) =
+            (self.encoding, self.hang_up.is_some(), message.encoded_len());
+        if encoding == Encoding::Grpc
             && bytes > SMALL_BYTES_MAX
             && let Some(range) = (&mut message as &mut dyn Any).downcast_mut::<RangeResponse>()
         {
             return Box::pin(self.send_pair_by_pair(std::mem::take(range), bytes)).await;
         }
-        let encoded = move || encode(dialect, &message, is_stream);
+        let encoded = move || encode(encoding, &message, is_stream);
         if bytes <= SMALL_BYTES_MAX {
             return self.send_frame(Frame::data(encoded().into())).await;
         }
-        self.is_in_message = true;
+        self.is_mid_message = true;
         let encoded = match bytes > INLINE_ENCODE_BYTES_MAX {
             true => spawn_blocking(encoded).await.map_err(|_| GONE)?,
             false => encoded(),
         };
-        match dialect {
+        match encoding {
             // Some JSON clients treat each HTTP chunk of a stream as one message, so the message must not be split.
-            Encoding::Json if is_stream => self.send_whole(encoded).await?,
+            Encoding::Json if is_stream => self.send_in_one_frame(encoded).await?,
             Encoding::Json | Encoding::Grpc => self.send_in_pieces(&encoded).await?,
         }
-        self.is_in_message = false;
+        self.is_mid_message = false;
         Ok(())
     }
 
@@ -268,13 +268,13 @@ impl ResponseWriter {
     /// write and a wakeup of the connection's task. Sends a larger message or a JSON message immediately.
     pub(in crate::etcd) async fn queue<M: Message>(&mut self, message: M) -> Result<()> {
         let bytes = message.encoded_len();
-        if self.dialect == Encoding::Json || bytes > QUEUED_BYTES_MAX {
+        if self.encoding == Encoding::Json || bytes > QUEUED_BYTES_MAX {
             return self.send(message).await;
         }
         if self.queued.len() + PREFIX_BYTES + bytes > QUEUED_BYTES_MAX {
             self.flush().await?;
         }
-        self.queued.extend(prefix(bytes, 0));
+        self.queued.extend(grpc_prefix(bytes, 0));
         message.encode_raw(&mut self.queued);
         Ok(())
     }
@@ -303,35 +303,39 @@ impl ResponseWriter {
         const VALUE_TAG: u32 = 5;
         let (pairs, mut piece) = (
             std::mem::take(&mut range.kvs),
-            prefix(bytes, SMALL_BYTES_MAX),
+            grpc_prefix(bytes, SMALL_BYTES_MAX),
         );
         prost::Message::encode(&range, &mut piece).expect("a vector grows");
-        self.is_in_message = true;
-        let mut head = Vec::new();
+        self.is_mid_message = true;
+        let mut before_value = Vec::new();
         for mut pair in pairs {
-            head.clear();
-            begin_field(KVS_TAG, prost::Message::encoded_len(&pair), &mut head);
+            before_value.clear();
+            begin_field(
+                KVS_TAG,
+                prost::Message::encoded_len(&pair),
+                &mut before_value,
+            );
             let value = std::mem::take(&mut pair.value);
-            prost::Message::encode_raw(&pair, &mut head);
+            prost::Message::encode_raw(&pair, &mut before_value);
             if !value.is_empty() {
-                begin_field(VALUE_TAG, value.len(), &mut head);
+                begin_field(VALUE_TAG, value.len(), &mut before_value);
             }
-            for mut rest in [&head[..], &value] {
+            for mut rest in [&before_value[..], &value] {
                 while rest.len() > SMALL_BYTES_MAX - piece.len() {
-                    let (fitting, behind) = rest.split_at(SMALL_BYTES_MAX - piece.len());
+                    let (fitting, remainder) = rest.split_at(SMALL_BYTES_MAX - piece.len());
                     piece.extend_from_slice(fitting);
                     self.send_piece(std::mem::replace(
                         &mut piece,
                         Vec::with_capacity(SMALL_BYTES_MAX),
                     ))
                     .await?;
-                    rest = behind;
+                    rest = remainder;
                 }
                 piece.extend_from_slice(rest);
             }
         }
         self.send_piece(piece).await?;
-        self.is_in_message = false;
+        self.is_mid_message = false;
         Ok(())
     }
 
@@ -348,12 +352,12 @@ impl ResponseWriter {
     }
 
     /// Sends `bytes` as a single frame, and waits until the connection has dropped them.
-    async fn send_whole(&self, bytes: Vec<u8>) -> Result<()> {
-        let pieces = u32::try_from(bytes.len().div_ceil(BYTES_PER_STALL_TIMEOUT))
+    async fn send_in_one_frame(&self, bytes: Vec<u8>) -> Result<()> {
+        let timeout_factor = u32::try_from(bytes.len().div_ceil(BYTES_PER_STALL_TIMEOUT))
             .expect("answers have a limit");
         let (held, released) = oneshot::channel();
         let frame = Frame::data(Bytes::from_owner(TrackedBytes { bytes, _held: held }));
-        self.with_stall_timeout(pieces, async {
+        self.with_stall_timeout(timeout_factor, async {
             self.send_frame(frame).await?;
             let _ = released.await;
             Ok(())
@@ -363,17 +367,17 @@ impl ResponseWriter {
 
     /// Waits for the future `sent`, but fails if the client stalls. There are two timeouts:
     ///
-    /// * The first is `CONTENDED_STALL_TIMEOUT` multiplied by `pieces`. Once it has passed, the wait fails as soon as
-    ///   another call lacks memory in the pool.
+    /// * The first is `CONTENDED_STALL_TIMEOUT` multiplied by `timeout_factor`. Once it has passed, the wait fails as
+    ///   soon as another call lacks memory in the pool.
     /// * The second is `STALL_TIMEOUT`, after which the wait fails regardless of memory. It applies only to unary
     ///   calls.
     async fn with_stall_timeout(
         &self,
-        pieces: u32,
+        timeout_factor: u32,
         sent: impl Future<Output = Result<()>>,
     ) -> Result<()> {
         let contended = async {
-            sleep(CONTENDED_STALL_TIMEOUT * pieces).await;
+            sleep(CONTENDED_STALL_TIMEOUT * timeout_factor).await;
             self.pool.await_contention().await;
         };
         tokio::select! {
@@ -392,22 +396,26 @@ impl ResponseWriter {
 
     /// Ends the response with the call's final status. If a message was only partly sent, aborts the response instead.
     pub(in crate::etcd) async fn end(mut self, result: Result<()>) {
-        if self.is_in_message {
+        if self.is_mid_message {
             // In a JSON stream, the connection may still hold the whole message. Close the connection to free that
             // memory.
-            if let (Encoding::Json, Some(hang_up)) = (self.dialect, self.hang_up) {
+            if let (Encoding::Json, Some(hang_up)) = (self.encoding, self.hang_up) {
                 hang_up.notify_one();
             }
             return;
         }
-        let last = match (self.dialect, result.err()) {
+        let status_frame = match (self.encoding, result.err()) {
             (Encoding::Grpc, failure) => Some(Frame::trailers(trailers(failure.as_ref()))),
-            (Encoding::Json, failure) => {
-                failure.map(|it| Frame::data(format!("{}\n", json!({"error": error(&it)})).into()))
-            }
+            (Encoding::Json, failure) => failure
+                .map(|it| Frame::data(format!("{}\n", json!({"error": error_json(&it)})).into())),
         };
         let queued = self.take_queued();
-        for frame in queued.into_iter().chain(last).map(Some).chain([None]) {
+        for frame in queued
+            .into_iter()
+            .chain(status_frame)
+            .map(Some)
+            .chain([None])
+        {
             if !matches!(
                 timeout(STALL_TIMEOUT, self.sender.send(frame)).await,
                 Ok(Ok(()))
@@ -422,13 +430,13 @@ impl ResponseWriter {
     }
 }
 
-fn encode<M: Message>(dialect: Encoding, message: &M, is_stream: bool) -> Vec<u8> {
-    match dialect {
+fn encode<M: Message>(encoding: Encoding, message: &M, is_stream: bool) -> Vec<u8> {
+    match encoding {
         Encoding::Json if is_stream => format!("{{\"result\":{}}}\n", message.write()).into_bytes(),
         Encoding::Json => message.write().to_string().into_bytes(),
         Encoding::Grpc => {
             let bytes = message.encoded_len();
-            let mut frame = prefix(bytes, bytes);
+            let mut frame = grpc_prefix(bytes, bytes);
             message.encode(&mut frame).expect("a vector grows");
             frame
         }
@@ -442,7 +450,7 @@ fn begin_field(tag: u32, bytes: usize, out: &mut Vec<u8>) {
 }
 
 /// Returns a buffer with the gRPC prefix for a message of size `bytes`, and with space for `capacity` more bytes.
-fn prefix(bytes: usize, capacity: usize) -> Vec<u8> {
+fn grpc_prefix(bytes: usize, capacity: usize) -> Vec<u8> {
     let mut frame = Vec::with_capacity(PREFIX_BYTES + capacity);
     frame.push(0);
     frame.extend(
@@ -453,7 +461,7 @@ fn prefix(bytes: usize, capacity: usize) -> Vec<u8> {
     frame
 }
 
-fn error(failure: &Failure) -> Value {
+fn error_json(failure: &Failure) -> Value {
     json!({"code": failure.code as u8, "message": failure.message})
 }
 
@@ -483,7 +491,7 @@ mod tests {
     use http_body_util::BodyExt;
 
     /// Returns a memory pool, a large message, and a reservation for the message that fills the whole pool.
-    fn large() -> (MemoryPool, KeyValue, Reservation) {
+    fn full_pool_and_message() -> (MemoryPool, KeyValue, Reservation) {
         let pool = MemoryPool::new(500_000);
         let mut reservation = pool.reserve();
         reservation.grow(500_000).unwrap();
@@ -495,9 +503,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_stops_reading_gives_back_the_room_and_sees_an_error() {
-        let (pool, message, reservation) = large();
-        let body = answer(Encoding::Grpc, message, reservation).into_body();
+    async fn a_stalled_response_frees_its_memory_and_fails() {
+        let (pool, message, reservation) = full_pool_and_message();
+        let body = unary_response(Encoding::Grpc, message, reservation).into_body();
         sleep(STALL_TIMEOUT / 2).await;
         assert!(pool.used_bytes() > 0);
         sleep(STALL_TIMEOUT).await;
@@ -506,19 +514,20 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn it_has_less_time_when_another_lacks_the_room() {
-        let (pool, message, reservation) = large();
-        let _body = answer(Encoding::Grpc, message, reservation);
-        for is_given in [false, false, true] {
-            assert_eq!(pool.reserve().grow(500_000).is_ok(), is_given);
+    async fn a_stalled_response_ends_sooner_if_another_call_lacks_memory() {
+        let (pool, message, reservation) = full_pool_and_message();
+        let _body = unary_response(Encoding::Grpc, message, reservation);
+        for is_granted in [false, false, true] {
+            assert_eq!(pool.reserve().grow(500_000).is_ok(), is_granted);
             sleep(2 * CONTENDED_STALL_TIMEOUT).await;
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_that_keeps_a_whole_message_is_closed_when_the_room_is_wanted() {
-        let ((pool, message, _), hang_up) = (large(), Arc::new(Notify::new()));
-        let (mut writer, mut response) = stream(Encoding::Json, &pool, Arc::clone(&hang_up));
+    async fn a_stalled_json_stream_closes_its_connection_if_memory_is_needed() {
+        let ((pool, message, _), hang_up) = (full_pool_and_message(), Arc::new(Notify::new()));
+        let (mut writer, mut response) =
+            stream_response(Encoding::Json, &pool, Arc::clone(&hang_up));
         let written = async { drop(response.body_mut().frame().await) };
         assert_eq!(
             tokio::join!(writer.send(message.clone()), written).0,

@@ -33,14 +33,14 @@ pub(super) fn decode(
                 .push(decode_operation(field, limits, depth, items)?),
             _ => {}
         }
-        let longest = txn
+        let longest_list = txn
             .compare
             .len()
             .max(txn.success.len())
             .max(txn.failure.len());
         // Check the lengths of the three lists only at the top level. If a nested transaction is too long, etcd reports
         // the request's other errors first, so that check must wait until the request is validated.
-        if (depth == 0 && longest > limits.operations) || *items > limits.items() {
+        if (depth == 0 && longest_list > limits.operations) || *items > limits.items() {
             return Err(TOO_MANY_OPERATIONS);
         }
     }
@@ -71,15 +71,15 @@ fn decode_operation(
 /// known fields of `TxnRequest` and `RequestOp` are length-delimited.
 fn next_field(bytes: &mut Bytes) -> Result<Option<(u32, Bytes)>> {
     while !bytes.is_empty() {
-        let (tag, kind) = decode_key(bytes).map_err(malformed)?;
-        if kind == WireType::LengthDelimited {
+        let (tag, wire_type) = decode_key(bytes).map_err(malformed)?;
+        if wire_type == WireType::LengthDelimited {
             let length = prost::decode_length_delimiter(&mut *bytes).map_err(malformed)?;
             if length > bytes.len() {
                 return Err(malformed("it ends too early"));
             }
             return Ok(Some((tag, bytes.split_to(length))));
         }
-        skip_field(kind, tag, bytes, DecodeContext::default()).map_err(malformed)?;
+        skip_field(wire_type, tag, bytes, DecodeContext::default()).map_err(malformed)?;
     }
     Ok(None)
 }
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_may_be_as_deep_as_a_branch_is_long() {
+    fn nesting_beyond_the_depth_limit_is_refused() {
         let decoded = |depth| {
             decode(
                 nested(depth).encode_to_vec().into(),
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn decoding_ends_at_the_first_part_too_many() {
+    fn decoding_stops_at_the_first_item_beyond_the_limit() {
         let mut items = 0;
         assert_eq!(
             decode(

@@ -11,15 +11,15 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// Responses below this size are not counted, because they take no more memory than the state of their HTTP/2 stream.
 const COUNTED_BYTES_MIN: usize = 1 << 10;
 /// A connection with at most this many unread bytes passes `allows_call`, however much the other connections have.
-const OWN_BYTES_MAX: usize = 64 << 10;
+const ALWAYS_ALLOWED_BYTES: usize = 64 << 10;
 
 /// The counters of unread bytes for one connection and for all connections together.
 #[derive(Clone, Debug, Default)]
 pub(in crate::etcd) struct UnreadCounter {
     /// The unread bytes of this connection.
-    own: Arc<AtomicUsize>,
+    this_connection: Arc<AtomicUsize>,
     /// The unread bytes of all connections.
-    all: Arc<AtomicUsize>,
+    total: Arc<AtomicUsize>,
 }
 
 /// A buffer that counts as unread until the connection drops it.
@@ -29,19 +29,20 @@ impl UnreadCounter {
     /// Returns a counter for a new connection, which shares the total with this counter.
     pub(in crate::etcd) fn for_new_connection(&self) -> Self {
         Self {
-            own: Arc::default(),
-            all: Arc::clone(&self.all),
+            this_connection: Arc::default(),
+            total: Arc::clone(&self.total),
         }
     }
 
-    pub(in crate::etcd) fn all_bytes(&self) -> usize {
-        self.all.load(Relaxed)
+    pub(in crate::etcd) fn total_bytes(&self) -> usize {
+        self.total.load(Relaxed)
     }
 
     /// Returns whether this connection may start another unary call. It is refused only if it has more than
-    /// `OWN_BYTES_MAX` unread bytes, and the total of all connections also exceeds `all_bytes_max`.
-    pub(in crate::etcd) fn allows_call(&self, all_bytes_max: usize) -> bool {
-        self.own.load(Relaxed) <= OWN_BYTES_MAX || self.all_bytes() <= all_bytes_max
+    /// `ALWAYS_ALLOWED_BYTES` unread bytes, and the total of all connections also exceeds `total_bytes_max`.
+    pub(in crate::etcd) fn allows_call(&self, total_bytes_max: usize) -> bool {
+        self.this_connection.load(Relaxed) <= ALWAYS_ALLOWED_BYTES
+            || self.total_bytes() <= total_bytes_max
     }
 
     /// Wraps `bytes` so that they count as unread until the returned buffer is dropped. Returns a buffer below
@@ -50,7 +51,7 @@ impl UnreadCounter {
         if bytes.len() < COUNTED_BYTES_MIN {
             return bytes;
         }
-        for count in [&self.own, &self.all] {
+        for count in [&self.this_connection, &self.total] {
             count.fetch_add(bytes.len(), Relaxed);
         }
         Bytes::from_owner(CountedBytes(bytes, self.clone()))
@@ -65,7 +66,7 @@ impl AsRef<[u8]> for CountedBytes {
 
 impl Drop for CountedBytes {
     fn drop(&mut self) {
-        for count in [&self.1.own, &self.1.all] {
+        for count in [&self.1.this_connection, &self.1.total] {
             count.fetch_sub(self.0.len(), Relaxed);
         }
     }
@@ -84,6 +85,6 @@ mod tests {
         assert!(slow.allows_call(300_000) && !slow.allows_call(299_999));
         assert!(slow.for_new_connection().allows_call(0));
         drop(answers);
-        assert_eq!(slow.all_bytes(), 0);
+        assert_eq!(slow.total_bytes(), 0);
     }
 }

@@ -12,8 +12,8 @@
 //! * The store has no leader, so no pin can be set (see the module `stale`).
 
 use super::schema::{
-    ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, META, ROLES,
-    USERS, key_of,
+    ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTION_KEYS, HASH_BYTES, KEYS, LEASES, META,
+    ROLES, USERS, revision_key,
 };
 use super::stale;
 use super::writer::{Buckets, Entry, Layout};
@@ -45,9 +45,9 @@ use tokio::time::timeout;
 const KEPT_VALUE_BYTES_MAX: u32 = 64;
 
 /// The maximum number of values that are fetched concurrently.
-const VALUES_AT_ONCE: usize = 256;
+const BATCH_VALUES_MAX: usize = 256;
 /// A batch of concurrently fetched values is complete once it has this many bytes.
-const BYTES_AT_ONCE: usize = 4 << 20;
+const BATCH_BYTES: usize = 4 << 20;
 
 /// The number of file bytes in one response message. Such a message is small enough to need no memory reservation.
 const BLOB_BYTES: usize = SMALL_BYTES_MAX - 1_024;
@@ -59,9 +59,9 @@ const ACCOUNT_ATTEMPTS: usize = 5;
 struct KeyVersion {
     position: Position,
     is_deletion: bool,
-    /// Where the version's encoded `KeyValue` is in [`Listing::heads`]. That encoding lacks the value if
+    /// Where the version's encoded `KeyValue` is in [`Listing::records`]. That encoding lacks the value if
     /// `missing_bytes` is not 0.
-    head: std::ops::Range<usize>,
+    record: std::ops::Range<usize>,
     /// The length of the value if the second pass must fetch it, and otherwise 0.
     missing_bytes: u32,
 }
@@ -70,8 +70,8 @@ impl KeyVersion {
     /// Returns the size of the encoded `KeyValue`, including its value.
     fn bytes(&self) -> usize {
         match self.missing_bytes {
-            0 => self.head.len(),
-            bytes => self.head.len() + 1 + encoded_len_varint(bytes.into()) + bytes as usize,
+            0 => self.record.len(),
+            bytes => self.record.len() + 1 + encoded_len_varint(bytes.into()) + bytes as usize,
         }
     }
 }
@@ -81,7 +81,7 @@ impl KeyVersion {
 struct Listing {
     versions: Vec<KeyVersion>,
     /// The encoded `KeyValue` of each version, back to back. Values above `KEPT_VALUE_BYTES_MAX` are left out.
-    heads: Vec<u8>,
+    records: Vec<u8>,
 }
 
 /// Answers etcd's `Snapshot` call.
@@ -93,20 +93,20 @@ pub(in crate::etcd) async fn send(
     let (store, sessions) = (access.store, access.store.sessions());
     // The pin belongs to this session. Dropping the session closes it, and releases the pin.
     let session;
-    let (source, revision, from) = if store.situation().is_some() {
+    let (source, revision, history_start) = if store.situation().is_some() {
         session = sessions.reads.open().await?;
         let pinned = session.call(&As(access.caller, Pin(true))).await??;
         (ReadSource::Session(&session), pinned.revision, pinned.from)
     } else {
         let source = ReadSource::Replica(&sessions.replica);
-        let (revision, from) = stale::begin(access, source).await?;
-        (source, revision, from)
+        let (revision, history_start) = stale::begin_export(access, source).await?;
+        (source, revision, history_start)
     };
     let mut export = Export {
         store,
         source,
         revision,
-        from,
+        history_start,
         reservation: store.pool.reserve(),
     };
     export
@@ -127,7 +127,7 @@ struct Export<'a> {
     /// The revision that the snapshot shows.
     revision: u64,
     /// The position of the oldest change that the store's history still has.
-    from: Position,
+    history_start: Position,
     reservation: Reservation,
 }
 
@@ -135,15 +135,16 @@ impl Export<'_> {
     async fn send(&mut self, writer: &mut ResponseWriter) -> Result<()> {
         // The store keeps no history of leases, users and roles. Read them first, so that they are as close as possible
         // to the snapshot's revision.
-        let leases = lease::all(
+        let leases = lease::ids_and_ttls(
             StoreAccess::as_owner(self.store),
             self.source,
             &mut self.reservation,
         )
         .await?;
-        let (mut small, mut leases) = (self.read_accounts().await?, BTreeMap::from_iter(leases));
-        let mut listing = self.list(&mut leases).await?;
-        let stored = |(id, ttl): (i64, u64)| {
+        let (mut small_buckets, mut leases) =
+            (self.read_accounts().await?, BTreeMap::from_iter(leases));
+        let mut listing = self.list_versions(&mut leases).await?;
+        let lease_entry = |(id, ttl): (i64, u64)| {
             (
                 id.to_be_bytes().to_vec(),
                 StoredLease {
@@ -154,22 +155,22 @@ impl Export<'_> {
                 .encode_to_vec(),
             )
         };
-        small.insert(LEASES, leases.into_iter().map(stored).collect());
-        add_meta(&mut small, self.revision, self.from);
+        small_buckets.insert(LEASES, leases.into_iter().map(lease_entry).collect());
+        add_meta(&mut small_buckets, self.revision, self.history_start);
         let planned = spawn_blocking(move || {
             listing.versions.sort_unstable_by_key(|it| it.position);
             let entry = |index: usize| {
                 let it: &KeyVersion = &listing.versions[index];
-                (key_of(it.position, it.is_deletion), it.bytes())
+                (revision_key(it.position, it.is_deletion), it.bytes())
             };
             (
-                Layout::plan(KEYS, listing.versions.len(), entry, small),
+                Layout::plan(KEYS, listing.versions.len(), entry, small_buckets),
                 listing,
             )
         });
         let (layout, listing) = planned.await.map_err(|_| GONE)?;
         self.reservation
-            .grow(layout.tail.len() + size_of_val(&layout.leaves[..]) + BYTES_AT_ONCE)?;
+            .grow(layout.tail.len() + size_of_val(&layout.leaves[..]) + BATCH_BYTES)?;
         let mut file = FileSender {
             writer,
             header: self.store.header(self.revision),
@@ -197,23 +198,24 @@ impl Export<'_> {
     ///
     /// `leases` maps lease ids to TTLs. It was read after that revision, so it may lack the lease of a listed key. Such
     /// a lease is added with the minimum TTL.
-    async fn list(&mut self, leases: &mut BTreeMap<i64, u64>) -> Result<Listing> {
+    async fn list_versions(&mut self, leases: &mut BTreeMap<i64, u64>) -> Result<Listing> {
         let (owner, source) = (StoreAccess::as_owner(self.store), self.source);
-        let (revision, from, mut listing) = (self.revision, self.from, Listing::default());
+        let (revision, history_start, mut listing) =
+            (self.revision, self.history_start, Listing::default());
         // Maps a key to its lease if that lease is missing from `leases`. A later version of the key replaces or
         // removes the entry.
-        let mut unknown: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
+        let mut missing_leases: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
         let mut add = |pair: &Pair<'_>, reservation: &mut Reservation| {
             match pair.lease == 0 || leases.contains_key(&pair.lease) {
-                true => unknown.remove(pair.key),
-                false => unknown.insert(pair.key.to_vec(), pair.lease),
+                true => missing_leases.remove(pair.key),
+                false => missing_leases.insert(pair.key.to_vec(), pair.lease),
             };
             listing.add(pair, reservation)
         };
         let mut next = Some(Vec::new());
         while let Some(first) = next {
             let mut range = Range::new(Keys::From(&[]));
-            (range.at, range.from) = (At::Before(from), &first);
+            (range.at, range.from) = (At::Before(history_start), &first);
             let answer = owner.ask(source, range, QueryLevel::Sequential).await?;
             let page = answer.value()??;
             page.pairs
@@ -221,7 +223,7 @@ impl Export<'_> {
                 .try_for_each(|it| add(it, &mut self.reservation))?;
             next = page.next.map(<[u8]>::to_vec);
         }
-        let mut changes = Changes::new(Keys::From(&[]), from);
+        let mut changes = Changes::new(Keys::From(&[]), history_start);
         (changes.through, changes.value_bytes_max) = (revision, KEPT_VALUE_BYTES_MAX);
         while changes.from.revision <= revision {
             let answer = owner.ask(source, changes, QueryLevel::Sequential).await?;
@@ -231,38 +233,38 @@ impl Export<'_> {
                 .try_for_each(|it| add(&it.pair, &mut self.reservation))?;
             changes.from = page.next;
         }
-        leases.extend(unknown.into_values().map(|id| (id, TTL_SECONDS_MIN)));
+        leases.extend(missing_leases.into_values().map(|id| (id, TTL_SECONDS_MIN)));
         Ok(listing)
     }
 
     /// Returns the file entries for a batch of versions, starting at index `first` of the listing.
     async fn read_batch(&self, listing: &Listing, first: usize) -> Result<Vec<Entry>> {
         let (mut bytes, mut reads) = (0, Vec::new());
-        for version in listing.versions[first..].iter().take(VALUES_AT_ONCE) {
-            reads.push(self.read(version, &listing.heads[version.head.clone()]));
+        for version in listing.versions[first..].iter().take(BATCH_VALUES_MAX) {
+            reads.push(self.read(version, &listing.records[version.record.clone()]));
             bytes += version.bytes();
-            if bytes >= BYTES_AT_ONCE {
+            if bytes >= BATCH_BYTES {
                 break;
             }
         }
         stream::iter(reads)
-            .buffered(VALUES_AT_ONCE)
+            .buffered(BATCH_VALUES_MAX)
             .try_collect()
             .await
     }
 
     /// Returns the file entry for a version, and fetches its value if the first pass has left it out. For that fetch,
     /// `Pair::deleted` only serves to build a pair with an empty value.
-    async fn read(&self, version: &KeyVersion, head: &[u8]) -> Result<Entry> {
-        let key = key_of(version.position, version.is_deletion);
+    async fn read(&self, version: &KeyVersion, record: &[u8]) -> Result<Entry> {
+        let key = revision_key(version.position, version.is_deletion);
         if version.missing_bytes == 0 {
-            return Ok((key, head.to_vec()));
+            return Ok((key, record.to_vec()));
         }
-        let mut known = KeyValue::decode(head).expect("the door has encoded it");
-        let mut pair = Pair::deleted(&known.key, 0);
+        let mut full_record = KeyValue::decode(record).expect("the door has encoded it");
+        let mut pair = Pair::deleted(&full_record.key, 0);
         (pair.position, pair.value_bytes) = (version.position, version.missing_bytes.into());
-        known.value = with_full_value(self.store, self.source, &pair).await?.value;
-        Ok((key, known.encode_to_vec()))
+        full_record.value = with_full_value(self.store, self.source, &pair).await?.value;
+        Ok((key, full_record.encode_to_vec()))
     }
 
     /// Returns the buckets for users, roles and the authentication settings.
@@ -353,21 +355,21 @@ impl Listing {
         }
         let (is_kept, start) = (
             pair.value_bytes <= KEPT_VALUE_BYTES_MAX.into(),
-            self.heads.len(),
+            self.records.len(),
         );
-        let mut head = key_value(
+        let mut record = key_value(
             pair,
             Bytes::copy_from_slice(if is_kept { pair.value } else { &[] }),
         );
         if pair.version == 0 {
-            head.mod_revision = 0;
+            record.mod_revision = 0;
         }
-        reservation.grow(size_of::<KeyVersion>() + head.encoded_len())?;
-        head.encode(&mut self.heads).expect("a vector grows");
+        reservation.grow(size_of::<KeyVersion>() + record.encoded_len())?;
+        record.encode(&mut self.records).expect("a vector grows");
         self.versions.push(KeyVersion {
             position: pair.position,
             is_deletion: pair.version == 0,
-            head: start..self.heads.len(),
+            record: start..self.records.len(),
             missing_bytes: if is_kept {
                 0
             } else {
@@ -380,9 +382,14 @@ impl Listing {
 
 /// Adds the bucket `meta`, which holds the compacted revision. Also adds the empty buckets that etcd's tools expect.
 /// The buckets for members can stay empty, because the tools fill them in during a restore.
-fn add_meta(buckets: &mut Buckets, revision: u64, from: Position) {
-    let compacted = key_of(Position::new(from.revision.min(revision), 0), false);
-    let compactions = COMPACTIONS.into_iter().filter(|_| from.revision > 0);
+fn add_meta(buckets: &mut Buckets, revision: u64, history_start: Position) {
+    let compacted = revision_key(
+        Position::new(history_start.revision.min(revision), 0),
+        false,
+    );
+    let compactions = COMPACTION_KEYS
+        .into_iter()
+        .filter(|_| history_start.revision > 0);
     let mut meta: BTreeMap<Vec<u8>, Vec<u8>> = compactions
         .map(|it| (it.into(), compacted.clone()))
         .collect();

@@ -6,8 +6,8 @@
 use super::member_log::AppliedIndex;
 use super::reader::{Reader, Result, SnapshotError, damaged};
 use super::schema::{
-    ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTIONS, HASH_BYTES, KEYS, LEASES, MEMBERS,
-    META, ROLES, USERS, parse_key,
+    ALARMS, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTION_KEYS, HASH_BYTES, KEYS, LEASES, MEMBERS,
+    META, ROLES, USERS, parse_revision_key,
 };
 use crate::etcd::protocol::accounts::{StoredLease, StoredRole, StoredUser};
 use crate::etcd::protocol::messages::{AlarmMember, KeyValue};
@@ -103,32 +103,35 @@ impl<F: Read + Seek> SnapshotFile<F> {
     pub fn open(mut file: F) -> Result<Self> {
         let file_bytes = file.seek(std::io::SeekFrom::End(0))?;
         let mut reader = Reader::open(file, file_bytes)?;
-        let rest = file_bytes % reader.page_bytes();
-        let (paged_bytes, has_hash) = (file_bytes - rest, rest == HASH_BYTES as u64);
-        if rest != 0 && !has_hash {
-            let next = if rest < HASH_BYTES as u64 {
+        let trailing_bytes = file_bytes % reader.page_bytes();
+        let (paged_bytes, has_hash) = (
+            file_bytes - trailing_bytes,
+            trailing_bytes == HASH_BYTES as u64,
+        );
+        if trailing_bytes != 0 && !has_hash {
+            let missing_page_bytes = if trailing_bytes < HASH_BYTES as u64 {
                 0
             } else {
                 reader.page_bytes()
             };
             return Err(SnapshotError::CutShort(
                 file_bytes,
-                paged_bytes + next + HASH_BYTES as u64,
+                paged_bytes + missing_page_bytes + HASH_BYTES as u64,
             ));
         }
-        let (file, mut context, mut piece) = (reader.file(), Context::new(&SHA256), Vec::new());
+        let (file, mut hasher, mut piece) = (reader.file(), Context::new(&SHA256), Vec::new());
         file.rewind()?;
         let mut pages = file.by_ref().take(paged_bytes);
         while pages.by_ref().take(1 << 20).read_to_end(&mut piece)? > 0 {
-            context.update(&piece);
+            hasher.update(&piece);
             piece.clear();
         }
-        let hash = context
+        let hash = hasher
             .finish()
             .as_ref()
             .try_into()
             .expect("SHA-256 has 32 bytes");
-        file.take(rest).read_to_end(&mut piece)?;
+        file.take(trailing_bytes).read_to_end(&mut piece)?;
         if has_hash && piece != hash {
             return Err(damaged(
                 "it has other bytes than etcd wrote: its SHA-256 differs",
@@ -276,8 +279,12 @@ impl<F: Read + Seek> SnapshotFile<F> {
                 )));
             }
         }
-        let mut marks = COMPACTIONS.iter().filter_map(|it| meta.get(it.as_bytes()));
-        let greatest = marks.try_fold(0, |greatest, mark| Some(parse_key(mark)?.0.max(greatest)));
+        let mut compactions = COMPACTION_KEYS
+            .iter()
+            .filter_map(|it| meta.get(it.as_bytes()));
+        let greatest = compactions.try_fold(0, |greatest, compaction| {
+            Some(parse_revision_key(compaction)?.0.max(greatest))
+        });
         greatest.ok_or_else(|| damaged("its compacted revision cannot be read"))
     }
 
@@ -290,16 +297,16 @@ impl<F: Read + Seek> SnapshotFile<F> {
         Ok(all)
     }
 
-    /// Decodes each value of a bucket, and passes it to `take` with its key. Returns the number of entries.
+    /// Decodes each value of a bucket, and passes it to `handle` with its key. Returns the number of entries.
     fn decode_each<M: Message + Default>(
         &mut self,
         name: &str,
-        mut take: impl FnMut(&[u8], M) -> Result<()>,
+        mut handle: impl FnMut(&[u8], M) -> Result<()>,
     ) -> Result<u64> {
         let mut count = 0;
         self.walk(name, |key, value| {
             count += 1;
-            take(
+            handle(
                 key,
                 M::decode(value)
                     .map_err(|_| damaged(format!("a record of the bucket `{name}` is damaged")))?,
@@ -323,13 +330,13 @@ impl<F: Read + Seek> SnapshotFile<F> {
 /// Imports one entry of the bucket `key`, which is a put or a deletion. `revision_key` is the entry's key in the
 /// bucket, and `stored` has the key that clients see.
 fn add_change(import: &mut Import, revision_key: &[u8], stored: &KeyValue) -> Result<()> {
-    let (revision, is_deletion) =
-        parse_key(revision_key).ok_or_else(|| damaged("the revision of a key cannot be read"))?;
+    let (revision, is_deletion) = parse_revision_key(revision_key)
+        .ok_or_else(|| damaged("the revision of a key cannot be read"))?;
     let mut pair = Pair::deleted(&stored.key, revision);
-    let is_sound = stored.mod_revision.cast_unsigned() == revision
+    let is_consistent = stored.mod_revision.cast_unsigned() == revision
         && (1..=stored.mod_revision).contains(&stored.create_revision)
         && (1..=REVISION_MAX).contains(&stored.version.cast_unsigned());
-    if stored.key.is_empty() || !(is_deletion || is_sound) {
+    if stored.key.is_empty() || !(is_deletion || is_consistent) {
         return Err(damaged(format!("a key of revision {revision} is damaged")));
     }
     if !is_deletion {
@@ -353,9 +360,11 @@ fn add_change(import: &mut Import, revision_key: &[u8], stored: &KeyValue) -> Re
 /// * There may be several permissions for the same range. They are merged into one.
 /// * A permission may allow nothing, for example because its start key is empty. It is skipped.
 pub(super) fn add_role(import: &mut Import, role: &StoredRole) -> Result<()> {
-    let unfit =
+    let cannot_import =
         |why| SnapshotError::Unfit(format!("the role {:?} cannot be taken: {why}", role.name));
-    import.manage(&Manage::AddRole(&role.name)).map_err(unfit)?;
+    import
+        .manage(&Manage::AddRole(&role.name))
+        .map_err(cannot_import)?;
     let mut merged: BTreeMap<(Vec<u8>, Vec<u8>), Access> = BTreeMap::new();
     for Permission {
         access,
@@ -364,9 +373,9 @@ pub(super) fn add_role(import: &mut Import, role: &StoredRole) -> Result<()> {
         ..
     } in role.permissions.iter().filter_map(|it| it.for_machine())
     {
-        let known = merged.entry((key, range_end)).or_insert(access);
-        if *known != access {
-            *known = Access::ReadWrite;
+        let merged_access = merged.entry((key, range_end)).or_insert(access);
+        if *merged_access != access {
+            *merged_access = Access::ReadWrite;
         }
     }
     merged
@@ -374,12 +383,12 @@ pub(super) fn add_role(import: &mut Import, role: &StoredRole) -> Result<()> {
         .try_for_each(|((key, range_end), access)| {
             let change =
                 Manage::GrantPermission(&role.name, Permission::new(access, key, range_end));
-            ignore_denial(Denial::Unfit, import.manage(&change)).map_err(unfit)
+            ignore_denial(Denial::Unfit, import.manage(&change)).map_err(cannot_import)
         })
 }
 
 fn add_user(import: &mut Import, user: &StoredUser) -> Result<()> {
-    let unfit =
+    let cannot_import =
         |why| SnapshotError::Unfit(format!("the user {:?} cannot be taken: {why}", user.name));
     let has_password = user.options.as_ref().is_none_or(|it| !it.no_password);
     import
@@ -387,25 +396,25 @@ fn add_user(import: &mut Import, user: &StoredUser) -> Result<()> {
             &user.name,
             has_password.then_some(&user.password),
         ))
-        .map_err(unfit)?;
+        .map_err(cannot_import)?;
     let mut roles = user.roles.iter();
     roles.try_for_each(|role| {
         ignore_denial(
             Denial::NoRole,
             import.manage(&Manage::GrantRole(&user.name, role)),
         )
-        .map_err(unfit)
+        .map_err(cannot_import)
     })
 }
 
-/// Returns `result`, but turns the error `harmless` into success. This skips grants that had no effect in etcd either,
+/// Returns `result`, but turns the error `ignored` into success. This skips grants that had no effect in etcd either,
 /// such as the grant of a role that does not exist.
 fn ignore_denial(
-    harmless: Denial,
+    ignored: Denial,
     result: std::result::Result<(), Refused>,
 ) -> std::result::Result<(), Refused> {
     result.or_else(|why| {
-        if why == harmless.into() {
+        if why == ignored.into() {
             Ok(())
         } else {
             Err(why)

@@ -83,14 +83,14 @@ impl MemberLog {
     ///
     /// # Errors
     /// Fails if a file or directory cannot be read.
-    pub fn beside(db: &Path, applied: AppliedIndex) -> io::Result<Option<Self>> {
+    pub fn read_for_db(db: &Path, applied: AppliedIndex) -> io::Result<Option<Self>> {
         let snap = db.canonicalize()?.with_file_name("");
         let wal = snap.with_file_name("wal");
         let files = files_in(&wal, "wal")?;
         if files.is_empty() {
             return Ok(None);
         }
-        let (mut log, mut writes, mut commit) = (Self::default(), BTreeSet::new(), 0);
+        let (mut log, mut unapplied_writes, mut commit) = (Self::default(), BTreeSet::new(), 0);
         for path in files {
             let mut file = BufReader::new(File::open(path)?);
             while let Some(record) = next_record(&mut file)? {
@@ -99,9 +99,9 @@ impl MemberLog {
                     (ENTRY, Ok(entry)) => {
                         // If this index has occurred before, a later leader has overwritten the log from here on.
                         // Forget the writes that it replaced.
-                        writes.split_off(&entry.index);
-                        let is_write = log.note_request(&entry.data);
-                        writes.extend(
+                        unapplied_writes.split_off(&entry.index);
+                        let is_write = log.inspect_request(&entry.data);
+                        unapplied_writes.extend(
                             (is_write && entry.index > applied.index).then_some(entry.index),
                         );
                     }
@@ -112,9 +112,11 @@ impl MemberLog {
         // A clean stop deletes the preallocated `.tmp` log file. If that file exists, the member was killed. The
         // recorded commit index may then be outdated, so writes beyond it count as missing too.
         match files_in(&wal, "tmp")?.is_empty() {
-            false => log.missing_writes = writes.len(),
-            true if applied.is_exact => log.missing_writes = writes.range(..=commit).count(),
-            true => log.doubtful_writes = writes.range(..=commit).count(),
+            false => log.missing_writes = unapplied_writes.len(),
+            true if applied.is_exact => {
+                log.missing_writes = unapplied_writes.range(..=commit).count()
+            }
+            true => log.doubtful_writes = unapplied_writes.range(..=commit).count(),
         }
         if let Some(newest) = files_in(&snap, "snap")?.pop() {
             log.has_v2_keys |=
@@ -125,7 +127,7 @@ impl MemberLog {
 
     /// Returns whether a logged request may change `db`. Also sets `has_v2_keys` if the request uses a key of API
     /// version 2.
-    fn note_request(&mut self, bytes: &[u8]) -> bool {
+    fn inspect_request(&mut self, bytes: &[u8]) -> bool {
         let Request {
             path,
             header,
@@ -153,16 +155,16 @@ fn files_in(folder: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
 
 /// Reads the next record. Returns `None` at the zeros after the last record, or at a record that was torn by a crash.
 fn next_record(file: &mut impl Read) -> io::Result<Option<Record>> {
-    let mut take = |count: u64| {
+    let mut read_bytes = |count: u64| {
         let mut bytes = Vec::new();
         file.by_ref()
             .take(count)
             .read_to_end(&mut bytes)
             .map(|_| bytes)
     };
-    let head = take(8)?.try_into().map_or(0, u64::from_le_bytes);
-    let bytes = take(head & (u64::MAX >> 8))?;
-    take((head >> 56) & 7)?;
+    let length_prefix = read_bytes(8)?.try_into().map_or(0, u64::from_le_bytes);
+    let bytes = read_bytes(length_prefix & (u64::MAX >> 8))?;
+    read_bytes((length_prefix >> 56) & 7)?;
     Ok(Record::decode(&bytes[..])
         .ok()
         .filter(|_| !bytes.is_empty()))

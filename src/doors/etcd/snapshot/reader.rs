@@ -35,9 +35,9 @@ impl fmt::Display for SnapshotError {
         match self {
             Self::Unreadable(error) => error.fmt(formatter),
             Self::NoSnapshot => formatter.write_str("it is no snapshot of etcd"),
-            Self::CutShort(found, wanted) => write!(
+            Self::CutShort(found, needed_bytes) => write!(
                 formatter,
-                "it is cut short: it has {found} bytes, and needs {wanted}"
+                "it is cut short: it has {found} bytes, and needs {needed_bytes}"
             ),
             Self::Damaged(why) | Self::Unfit(why) => formatter.write_str(why),
         }
@@ -93,12 +93,12 @@ impl<F: Read + Seek> Reader<F> {
         } else {
             first
         };
-        let wanted = meta
+        let needed_bytes = meta
             .page_count
             .saturating_mul(meta.page_bytes)
             .max(file_bytes - file_bytes % meta.page_bytes);
-        if file_bytes < wanted {
-            return Err(SnapshotError::CutShort(file_bytes, wanted));
+        if file_bytes < needed_bytes {
+            return Err(SnapshotError::CutShort(file_bytes, needed_bytes));
         }
         let is_read = vec![false; usize::try_from(meta.page_count).unwrap_or(0)];
         Ok(Self {
@@ -129,12 +129,12 @@ impl<F: Read + Seek> Reader<F> {
     /// Calls `visit` for each entry of a bucket, in the order of the keys. `bucket` is a record from `buckets`. A
     /// bucket that has pages of its own can be walked only once.
     pub(super) fn walk(&mut self, bucket: &[u8], visit: &mut Visitor<'_>) -> Result<()> {
-        let mut last = Vec::new();
+        let mut previous_key = Vec::new();
         let visit: &mut Visitor<'_> = &mut |flags, key, value| {
-            if *key <= *last {
+            if *key <= *previous_key {
                 return Err(damaged("the keys of a bucket are out of order"));
             }
-            key.clone_into(&mut last);
+            key.clone_into(&mut previous_key);
             visit(flags, key, value)
         };
         let root = number::<8>(bucket, 0).ok_or_else(|| damaged("a bucket has no root"))?;
@@ -145,11 +145,11 @@ impl<F: Read + Seek> Reader<F> {
                 .into_iter()
                 .try_for_each(|(flags, key, value)| visit(flags, key, value));
         }
-        let mut ahead = vec![root];
-        while let Some(page) = ahead.pop() {
+        let mut pending_pages = vec![root];
+        while let Some(page) = pending_pages.pop() {
             let bytes = self.read_page(page)?;
             if let Some(children) = children(&bytes) {
-                ahead.extend(children.into_iter().rev());
+                pending_pages.extend(children.into_iter().rev());
                 continue;
             }
             let entries =
@@ -170,13 +170,14 @@ impl<F: Read + Seek> Reader<F> {
             .by_ref()
             .take(page_bytes)
             .read_to_end(&mut bytes)?;
-        let further = number::<4>(&bytes, 12).filter(|_| number::<8>(&bytes, 0) == Some(page));
-        let further =
-            further.ok_or_else(|| damaged(format!("page {page} has the number of another")))?;
-        (1..=further).try_for_each(|it| self.mark_as_read(page + it))?;
+        let overflow_pages =
+            number::<4>(&bytes, 12).filter(|_| number::<8>(&bytes, 0) == Some(page));
+        let overflow_pages = overflow_pages
+            .ok_or_else(|| damaged(format!("page {page} has the number of another")))?;
+        (1..=overflow_pages).try_for_each(|it| self.mark_as_read(page + it))?;
         self.file
             .by_ref()
-            .take(further * page_bytes)
+            .take(overflow_pages * page_bytes)
             .read_to_end(&mut bytes)?;
         Ok(bytes)
     }
@@ -200,22 +201,25 @@ impl<F: Read + Seek> Reader<F> {
 
 /// Reads the meta page at `offset`. Returns `None` if bbolt's magic number is not there.
 fn read_meta(file: &mut (impl Read + Seek), offset: u64, file_bytes: u64) -> Result<Option<Meta>> {
-    let (mut page, wanted) = (Vec::new(), (HEADER_BYTES + META_BYTES + 8) as u64);
+    let (mut page, needed_bytes) = (Vec::new(), (HEADER_BYTES + META_BYTES + 8) as u64);
     file.seek(SeekFrom::Start(offset))?;
-    file.take(wanted).read_to_end(&mut page)?;
+    file.take(needed_bytes).read_to_end(&mut page)?;
     let meta = page.get(HEADER_BYTES..).unwrap_or_default();
     let has_magic = number::<4>(meta, 0) == Some(MAGIC.into());
-    if (page.len() as u64) < wanted && (offset > 0 || has_magic) {
-        return Err(SnapshotError::CutShort(file_bytes, offset + wanted));
+    if (page.len() as u64) < needed_bytes && (offset > 0 || has_magic) {
+        return Err(SnapshotError::CutShort(file_bytes, offset + needed_bytes));
     }
     if !has_magic {
         return Ok(None);
     }
     let [page_bytes, version] = [8, 4].map(|at| number::<4>(meta, at).unwrap_or(0));
-    let [root, page_count, transaction, sum] =
+    let [root, page_count, transaction, stored_checksum] =
         [16, 40, 48, META_BYTES].map(|at| number::<8>(meta, at).unwrap_or(0));
-    let is_usual = page_bytes.is_power_of_two() && page_bytes >= 512 && root >= 2;
-    if sum != checksum(&meta[..META_BYTES]) || version != u64::from(VERSION) || !is_usual {
+    let is_plausible = page_bytes.is_power_of_two() && page_bytes >= 512 && root >= 2;
+    if stored_checksum != checksum(&meta[..META_BYTES])
+        || version != u64::from(VERSION)
+        || !is_plausible
+    {
         return Err(damaged("one of its first two pages is damaged"));
     }
     Ok(Some(Meta {
@@ -227,14 +231,14 @@ fn read_meta(file: &mut (impl Read + Seek), offset: u64, file_bytes: u64) -> Res
 }
 
 /// Returns the offsets of a page's elements, or `None` if the page is not of this kind.
-fn elements(page: &[u8], kind: u16) -> Option<impl Iterator<Item = usize> + use<>> {
-    let count = length::<2>(page, 10).filter(|_| number::<2>(page, 8) == Some(kind.into()))?;
+fn element_offsets(page: &[u8], kind: u16) -> Option<impl Iterator<Item = usize> + use<>> {
+    let count = read_usize::<2>(page, 10).filter(|_| number::<2>(page, 8) == Some(kind.into()))?;
     Some((0..count).map(|it| HEADER_BYTES + it * ELEMENT_BYTES))
 }
 
 /// Returns the child pages of a branch page, or `None` if `page` is not a valid branch page.
 fn children(page: &[u8]) -> Option<Vec<u64>> {
-    let children: Option<Vec<u64>> = elements(page, BRANCH)?
+    let children: Option<Vec<u64>> = element_offsets(page, BRANCH)?
         .map(|at| number::<8>(page, at + 8))
         .collect();
     children.filter(|it| !it.is_empty())
@@ -246,27 +250,26 @@ fn leaf_entries(page: &[u8]) -> Option<Vec<Entry<'_>>> {
     let mut end = 0;
     let entry = |at: usize| {
         let [flags, offset, key_bytes, value_bytes] =
-            [0, 4, 8, 12].map(|it| length::<4>(page, at + it));
+            [0, 4, 8, 12].map(|it| read_usize::<4>(page, at + it));
         let start = Some(at + offset?).filter(|it| *it >= end)?;
         end = start + key_bytes? + value_bytes?;
         let (key, value) = page.get(start..end)?.split_at(key_bytes?);
         Some((u32::try_from(flags?).ok()?, key, value))
     };
-    elements(page, LEAF)?.map(entry).collect()
+    element_offsets(page, LEAF)?.map(entry).collect()
 }
 
 /// Reads a little-endian number of `N` bytes at offset `at`.
 fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<u64> {
-    let digits = bytes.get(at..)?.first_chunk::<N>()?;
+    let raw = bytes.get(at..)?.first_chunk::<N>()?;
     Some(
-        digits
-            .iter()
+        raw.iter()
             .rev()
             .fold(0, |number: u64, byte| number << 8 | u64::from(*byte)),
     )
 }
 
 /// Like `number`, but returns a `usize`.
-fn length<const N: usize>(bytes: &[u8], at: usize) -> Option<usize> {
+fn read_usize<const N: usize>(bytes: &[u8], at: usize) -> Option<usize> {
     usize::try_from(number::<N>(bytes, at)?).ok()
 }

@@ -29,7 +29,7 @@ pub(super) const MEMBERS: &str = "members";
 pub(super) const ALARMS: &str = "alarm";
 
 /// The keys in the bucket `meta` that hold the revisions of the last finished and the last scheduled compaction.
-pub(super) const COMPACTIONS: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
+pub(super) const COMPACTION_KEYS: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
 pub(super) const AUTH_ENABLED: &str = "authEnabled";
 pub(super) const AUTH_REVISION: &str = "authRevision";
 
@@ -37,7 +37,7 @@ pub(super) const AUTH_REVISION: &str = "authRevision";
 pub(super) const HASH_BYTES: usize = 32;
 
 /// Returns the revision key of the change at `position`.
-pub(super) fn key_of(position: Position, is_deletion: bool) -> Vec<u8> {
+pub(super) fn revision_key(position: Position, is_deletion: bool) -> Vec<u8> {
     let mark: &[u8] = if is_deletion { b"t" } else { b"" };
     [
         &position.revision.to_be_bytes()[..],
@@ -49,7 +49,7 @@ pub(super) fn key_of(position: Position, is_deletion: bool) -> Vec<u8> {
 }
 
 /// Parses a revision key. Returns the revision, and whether the change is a deletion.
-pub(super) fn parse_key(key: &[u8]) -> Option<(u64, bool)> {
+pub(super) fn parse_revision_key(key: &[u8]) -> Option<(u64, bool)> {
     let (revision, rest) = key.split_first_chunk()?;
     let revision = u64::try_from(i64::from_be_bytes(*revision)).ok()?;
     match rest.strip_prefix(b"_")?.get(8..)? {

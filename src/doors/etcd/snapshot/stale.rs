@@ -11,7 +11,7 @@ use margay_resources::kv::{As, Authorize, Changes, Denial, Keys, Position, Refus
 
 /// Checks that stale snapshots are allowed, and that the caller has root's rights. Returns the replica's revision, and
 /// the position of the oldest change that its history still has.
-pub(super) async fn begin(
+pub(super) async fn begin_export(
     access: StoreAccess<'_>,
     replica: ReadSource<'_>,
 ) -> Result<(u64, Position)> {
@@ -24,17 +24,17 @@ pub(super) async fn begin(
         .ask(&As(access.caller, Authorize::Root))
         .await?
         .value()??;
-    let standing = replica.ask(&Status).await?.value()?;
+    let status = replica.ask(&Status).await?.value()?;
     // Find out where the history starts. A compaction normally keeps the changes of the revision up to which it
     // compacts, but may drop them if there are many. So try to read them, and start after that revision if they are
     // gone.
-    let mut changes = Changes::new(Keys::One(&[]), Position::new(standing.compacted, 0));
-    changes.through = standing.compacted;
+    let mut changes = Changes::new(Keys::One(&[]), Position::new(status.compacted, 0));
+    changes.through = status.compacted;
     let from = match replica.ask(&As(access.caller, changes)).await?.value()? {
-        Err(Refused::Compacted(_)) => Position::after(standing.compacted),
+        Err(Refused::Compacted(_)) => Position::after(status.compacted),
         page => page.map(|_| changes.from)?,
     };
-    let revision = standing.revision;
+    let revision = status.revision;
     tracing::warn!(
         revision,
         "a snapshot without a leader may lack acknowledged writes"

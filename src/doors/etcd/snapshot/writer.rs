@@ -40,7 +40,7 @@ impl Leaf {
             self.entries.len(),
             "a leaf has the entries that were planned"
         );
-        leaf(self.page, 0, entries)
+        encode_leaf(self.page, 0, entries)
     }
 }
 
@@ -53,24 +53,24 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Plans a file. The large bucket is called `name`, and has `count` entries. `entry` returns the key and the value
-    /// size of the entry with a given index.
+    /// Plans a file. The large bucket is called `name`, and has `count` entries. `key_and_size` returns the key and the
+    /// value size of the entry with a given index.
     pub(super) fn plan(
         name: &'static str,
         count: usize,
-        entry: impl Fn(usize) -> (Vec<u8>, usize),
-        small: Buckets,
+        key_and_size: impl Fn(usize) -> (Vec<u8>, usize),
+        small_buckets: Buckets,
     ) -> Self {
         let sizes = (0..count)
-            .map(&entry)
+            .map(&key_and_size)
             .map(|(key, value_bytes)| key.len() + value_bytes);
         let (mut leaves, mut children, mut page) = (Vec::new(), Vec::new(), HEAD_PAGES);
-        for (entries, bytes) in split(sizes) {
+        for (entries, bytes) in split_into_nodes(sizes) {
             children.push((
                 entries
                     .clone()
                     .next()
-                    .map(|it| entry(it).0)
+                    .map(|it| key_and_size(it).0)
                     .unwrap_or_default(),
                 page,
             ));
@@ -82,16 +82,19 @@ impl Layout {
             bytes: Vec::new(),
         };
         let mut roots = BTreeMap::from([(name, tail.add_branches(children))]);
-        for (name, entries) in small {
+        for (name, entries) in small_buckets {
             roots.insert(name, tail.add_tree(0, &Vec::from_iter(entries)));
         }
-        let bucket = |(name, root): (&str, usize)| {
+        let bucket_entry = |(name, root): (&str, usize)| {
             (
                 name.as_bytes().to_vec(),
                 [root as u64, 0].map(u64::to_le_bytes).concat(),
             )
         };
-        let root = tail.add_tree(IS_BUCKET, &Vec::from_iter(roots.into_iter().map(bucket)));
+        let root = tail.add_tree(
+            IS_BUCKET,
+            &Vec::from_iter(roots.into_iter().map(bucket_entry)),
+        );
         let page_count = tail.next_page();
         let head = [
             meta(0, root, page_count),
@@ -122,13 +125,15 @@ impl Tail {
     /// Appends a tree with these entries, and returns the number of its root page. Each leaf element gets `flags`.
     fn add_tree(&mut self, flags: u32, entries: &[Entry]) -> usize {
         let mut children = Vec::new();
-        for (part, _) in split(entries.iter().map(|(key, value)| key.len() + value.len())) {
+        for (part, _) in
+            split_into_nodes(entries.iter().map(|(key, value)| key.len() + value.len()))
+        {
             let (part, page) = (&entries[part], self.next_page());
             children.push((
                 part.first().map(|it| it.0.clone()).unwrap_or_default(),
                 page,
             ));
-            self.bytes.extend(leaf(page, flags, part));
+            self.bytes.extend(encode_leaf(page, flags, part));
         }
         self.add_branches(children)
     }
@@ -137,13 +142,13 @@ impl Tail {
     /// first key and its page number.
     fn add_branches(&mut self, mut children: Vec<(Vec<u8>, usize)>) -> usize {
         while children.len() > 1 {
-            let parts = split(children.iter().map(|(key, _)| key.len()));
-            let parent = |(part, _): (Range<usize>, usize)| {
+            let parts = split_into_nodes(children.iter().map(|(key, _)| key.len()));
+            let add_parent = |(part, _): (Range<usize>, usize)| {
                 let (part, page) = (&children[part], self.next_page());
-                self.bytes.extend(branch(page, part));
+                self.bytes.extend(encode_branch(page, part));
                 (part[0].0.clone(), page)
             };
-            children = parts.into_iter().map(parent).collect();
+            children = parts.into_iter().map(add_parent).collect();
         }
         children[0].1
     }
@@ -154,7 +159,7 @@ impl Tail {
 ///
 /// If there are several nodes, each has at least two entries, even if it then exceeds a page. bbolt requires a branch
 /// to have at least two children.
-fn split(sizes: impl ExactSizeIterator<Item = usize>) -> Vec<(Range<usize>, usize)> {
+fn split_into_nodes(sizes: impl ExactSizeIterator<Item = usize>) -> Vec<(Range<usize>, usize)> {
     let (count, mut nodes, mut node) = (sizes.len(), Vec::new(), (0..0, HEADER_BYTES));
     for (index, bytes) in sizes.map(|it| ELEMENT_BYTES + it).enumerate() {
         if node.0.len() >= 2 && count - index >= 2 && node.1 + bytes > PAGE_BYTES {
@@ -166,7 +171,7 @@ fn split(sizes: impl ExactSizeIterator<Item = usize>) -> Vec<(Range<usize>, usiz
     nodes
 }
 
-fn leaf(page: usize, flags: u32, entries: &[Entry]) -> Vec<u8> {
+fn encode_leaf(page: usize, flags: u32, entries: &[Entry]) -> Vec<u8> {
     let (mut elements, mut data) = (Vec::new(), Vec::new());
     for (index, (key, value)) in entries.iter().enumerate() {
         let offset = (entries.len() - index) * ELEMENT_BYTES + data.len();
@@ -185,7 +190,7 @@ fn leaf(page: usize, flags: u32, entries: &[Entry]) -> Vec<u8> {
     encode_page(page, LEAF, entries.len(), &[&elements, &data])
 }
 
-fn branch(page: usize, children: &[(Vec<u8>, usize)]) -> Vec<u8> {
+fn encode_branch(page: usize, children: &[(Vec<u8>, usize)]) -> Vec<u8> {
     let (mut elements, mut data) = (Vec::new(), Vec::new());
     for (index, (key, child)) in children.iter().enumerate() {
         elements.extend(

@@ -22,7 +22,7 @@ pub(super) struct Event {
     pub(super) value_bytes: usize,
     encoded: EncodedEvent,
     /// The offset in `encoded` of the field `prev_kv`. That field comes last, so truncating at this offset removes it.
-    previous_at: usize,
+    prev_kv_offset: usize,
 }
 
 impl Event {
@@ -42,15 +42,15 @@ impl Event {
             kv: Some(pair),
             prev_kv: None,
         };
-        let previous_at = message.encoded_len();
+        let prev_kv_offset = message.encoded_len();
         message.prev_kv = previous;
         Self {
             kind,
             key,
             revision,
             value_bytes,
-            encoded: EncodedEvent::of(&message),
-            previous_at,
+            encoded: EncodedEvent::from_event(&message),
+            prev_kv_offset,
         }
     }
 
@@ -62,7 +62,7 @@ impl Event {
             revision,
             value_bytes: usize::MAX,
             encoded: EncodedEvent::default(),
-            previous_at: 0,
+            prev_kv_offset: 0,
         }
     }
 
@@ -71,11 +71,11 @@ impl Event {
         size_of::<Self>() + self.key.len() + self.encoded.encoded_len()
     }
 
-    /// Returns the encoded event. It includes the field `prev_kv` only if `has_previous` is true.
-    pub(super) fn into_encoded(self, has_previous: bool) -> EncodedEvent {
-        match has_previous {
+    /// Returns the encoded event. It includes the field `prev_kv` only if `with_previous` is true.
+    pub(super) fn into_encoded(self, with_previous: bool) -> EncodedEvent {
+        match with_previous {
             true => self.encoded,
-            false => self.encoded.cut(self.previous_at),
+            false => self.encoded.truncated(self.prev_kv_offset),
         }
     }
 

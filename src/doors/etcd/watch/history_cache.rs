@@ -18,7 +18,7 @@ const SCAN_OVERHEAD_BYTES: usize = 2 << 10;
 
 #[derive(Default)]
 pub(super) struct HistoryCache {
-    all: VecDeque<CachedScan>,
+    scans: VecDeque<CachedScan>,
     bytes: usize,
 }
 
@@ -35,11 +35,11 @@ struct CachedScan {
 
 impl CachedScan {
     /// Returns whether `request` has the same key range and the same `prev_kv` option as this scan.
-    fn is_for(&self, request: &WatchCreateRequest) -> bool {
-        let own = &self.request;
-        own.key == request.key
-            && own.range_end == request.range_end
-            && own.prev_kv == request.prev_kv
+    fn matches(&self, request: &WatchCreateRequest) -> bool {
+        let cached = &self.request;
+        cached.key == request.key
+            && cached.range_end == request.range_end
+            && cached.prev_kv == request.prev_kv
     }
 }
 
@@ -52,9 +52,9 @@ impl HistoryCache {
         wanted: &RangeInclusive<u64>,
     ) -> Option<(Vec<Event>, u64)> {
         let covering = self
-            .all
+            .scans
             .iter()
-            .filter(|it| it.revisions.contains(wanted.start()) && it.is_for(request));
+            .filter(|it| it.revisions.contains(wanted.start()) && it.matches(request));
         let scan = covering
             .max_by_key(|it| it.revisions.end())
             .filter(|_| !wanted.is_empty())?;
@@ -72,7 +72,7 @@ impl HistoryCache {
     ///
     /// A large result is not cached. That would gain little, because delivering many events costs as much as reading
     /// them again.
-    pub(super) fn note(
+    pub(super) fn insert(
         &mut self,
         request: &WatchCreateRequest,
         revisions: RangeInclusive<u64>,
@@ -80,18 +80,18 @@ impl HistoryCache {
     ) {
         let event_bytes: usize = events.iter().map(Event::bytes).sum();
         let bytes = event_bytes + SCAN_OVERHEAD_BYTES + request.key.len() + request.range_end.len();
-        let is_continued = |it: &&mut CachedScan| {
+        let can_extend = |it: &&mut CachedScan| {
             it.revisions.end() + 1 == *revisions.start()
                 && it.bytes + event_bytes <= SMALL_BYTES_MAX
-                && it.is_for(request)
+                && it.matches(request)
         };
-        if let Some(scan) = self.all.iter_mut().find(is_continued) {
+        if let Some(scan) = self.scans.iter_mut().find(can_extend) {
             scan.revisions = *scan.revisions.start()..=*revisions.end();
             scan.events.extend_from_slice(events);
             scan.bytes += event_bytes;
             self.bytes += event_bytes;
         } else if bytes <= SMALL_BYTES_MAX {
-            self.all.push_back(CachedScan {
+            self.scans.push_back(CachedScan {
                 // Copy the keys, so that the scan does not keep the whole request message in memory.
                 request: WatchCreateRequest {
                     key: Bytes::copy_from_slice(&request.key),
@@ -106,7 +106,7 @@ impl HistoryCache {
             self.bytes += bytes;
         }
         while self.bytes > BYTES_MAX
-            && let Some(oldest) = self.all.pop_front()
+            && let Some(oldest) = self.scans.pop_front()
         {
             self.bytes -= oldest.bytes;
         }
@@ -119,8 +119,8 @@ mod tests {
     use margay_types::Random;
 
     #[test]
-    fn what_is_found_is_what_the_history_has() {
-        let (mut passes, mut random, mut hits) = (HistoryCache::default(), Random::new(1), 0);
+    fn cached_events_match_the_history() {
+        let (mut cache, mut random, mut hits) = (HistoryCache::default(), Random::new(1), 0);
         for _ in 0..5_000 {
             let (key, period) = [("a", 3), ("b", 50)][random.between(0, 1) as usize];
             let request = WatchCreateRequest {
@@ -131,8 +131,8 @@ mod tests {
                 |revisions: RangeInclusive<u64>| revisions.filter(move |it| it % period == 0);
             let from = u64::from(random.between(1, 9_000));
             let wanted = from..=from + u64::from(random.between(0, 99));
-            let mut rest = wanted.clone();
-            if let Some((events, through)) = passes.find(&request, &wanted) {
+            let mut to_cache = wanted.clone();
+            if let Some((events, through)) = cache.find(&request, &wanted) {
                 assert!(wanted.contains(&through));
                 assert!(
                     events
@@ -140,11 +140,12 @@ mod tests {
                         .map(|it| it.revision)
                         .eq(history(from..=through))
                 );
-                (hits, rest) = (hits + 1, through + 1..=through + 40);
+                (hits, to_cache) = (hits + 1, through + 1..=through + 40);
             }
-            let events = history(rest.clone()).map(|it| Event::put(key, vec![0; 1_000].into(), it));
-            passes.note(&request, rest, &Vec::from_iter(events));
-            assert!(passes.all.iter().map(|it| it.bytes).sum::<usize>() <= BYTES_MAX);
+            let events =
+                history(to_cache.clone()).map(|it| Event::put(key, vec![0; 1_000].into(), it));
+            cache.insert(&request, to_cache, &Vec::from_iter(events));
+            assert!(cache.scans.iter().map(|it| it.bytes).sum::<usize>() <= BYTES_MAX);
         }
         assert!(hits > 500, "{hits}");
     }

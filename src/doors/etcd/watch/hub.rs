@@ -30,10 +30,10 @@ use tokio::time::sleep;
 
 /// The pause after a poll that returned at once and found nothing new. It prevents a busy loop with nodes of an older
 /// version, which do not support long polling.
-const POLL: Duration = Duration::from_millis(5);
+const IDLE_POLL_PAUSE: Duration = Duration::from_millis(5);
 
 /// The pause before a failed operation is retried.
-pub(in crate::etcd) const RETRY: Duration = Duration::from_millis(100);
+pub(in crate::etcd) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The number of bytes of each value that the hub requests while most long values belong to watched keys, as with
 /// Kubernetes. This avoids two more round trips for the rest of such a value. With other workloads, the hub requests
@@ -45,14 +45,14 @@ const WATCHED_PREFIX_BYTES: u32 = 32 << 10;
 ///
 /// The hub skips a revision that exceeds the limit, such as a huge deletion. Each watcher then reads only its own keys
 /// of that revision from the store. That is cheaper, and does not delay the watchers of other keys.
-const PULL_BYTES_MIN: usize = 8 << 20;
+const PULL_BASE_BYTES: usize = 8 << 20;
 const PULL_BYTES_PER_WATCHER: usize = 16 << 10;
 
 pub(in crate::etcd) struct Hub {
     /// The memory for the events that watch streams are sending to their clients.
     pub(in crate::etcd) pool: MemoryPool,
     /// Limits how many lagging watchers catch up at once.
-    pub(super) catch_ups: Semaphore,
+    pub(super) catch_up_permits: Semaphore,
     /// The maximum size of one read of changes by the hub. It is a share of the proxy's memory budget.
     pull_bytes_max: usize,
     ring: Mutex<Ring>,
@@ -68,7 +68,7 @@ impl Hub {
         Self {
             pool: MemoryPool::new(budget.bytes() / WATCH_POOL_DIVISOR),
             pull_bytes_max: budget.bytes() / FETCH_DIVISOR,
-            catch_ups: Semaphore::new(CATCH_UPS_MAX),
+            catch_up_permits: Semaphore::new(CATCH_UPS_MAX),
             ring: Mutex::new(Ring::with_limit(budget.bytes() / RING_DIVISOR)),
             history_cache: Mutex::default(),
             situation_reads: SharedRead::new(),
@@ -97,8 +97,8 @@ impl Hub {
         let read = async {
             loop {
                 match store.read_situation().await {
-                    Ok(now) => break now,
-                    Err(_) => sleep(RETRY).await,
+                    Ok(status) => break status,
+                    Err(_) => sleep(RETRY_PAUSE).await,
                 }
             }
         };
@@ -115,7 +115,7 @@ impl Hub {
         reservation: &mut Reservation,
     ) -> Result<std::result::Result<(Vec<Event>, u64), u64>> {
         // Acquire the permit before checking the cache. Another watcher may cache the same events during the wait.
-        let _permit = self.catch_ups.acquire().await;
+        let _permit = self.catch_up_permits.acquire().await;
         let wanted = from..=self.ring().head();
         if let Some(found) = self.history_cache().find(request, &wanted) {
             return Ok(Ok(found));
@@ -130,7 +130,8 @@ impl Hub {
                 PullResult::Events {
                     events, through, ..
                 } => {
-                    self.history_cache().note(request, from..=through, &events);
+                    self.history_cache()
+                        .insert(request, from..=through, &events);
                     Ok((events, through))
                 }
                 PullResult::Compacted(revision) => Err(revision),
@@ -191,7 +192,7 @@ impl Hub {
                 self.watcher_added.notified().await;
             }
             if self.poll_while_watched(store).await.is_err() {
-                sleep(RETRY).await;
+                sleep(RETRY_PAUSE).await;
             }
         }
     }
@@ -200,16 +201,17 @@ impl Hub {
     /// lost a permission (`rights_changes`), so that they check their watchers again.
     async fn poll_while_watched(&self, store: &Store) -> Result<()> {
         let session = store.sessions().reads.open().await?;
-        let (mut value_prefix_bytes, mut seen, mut rights_changes) = (VALUE_PREFIX_BYTES, None, 0);
+        let (mut value_prefix_bytes, mut seen_index, mut rights_changes) =
+            (VALUE_PREFIX_BYTES, None, 0);
         loop {
             let began_ns = now_ns();
             let index = self
-                .catch_up(store, &session, seen, &mut value_prefix_bytes)
+                .fill_ring(store, &session, seen_index, &mut value_prefix_bytes)
                 .await?;
-            if seen.replace(index) == Some(index)
-                && Duration::from_nanos(now_ns() - began_ns) < POLL
+            if seen_index.replace(index) == Some(index)
+                && Duration::from_nanos(now_ns() - began_ns) < IDLE_POLL_PAUSE
             {
-                sleep(POLL).await;
+                sleep(IDLE_POLL_PAUSE).await;
             }
             let mut ring = self.ring();
             let newest = store.rights_changes();
@@ -225,29 +227,29 @@ impl Hub {
 
     /// Adds all new changes to the ring, and returns the log index up to which the ring is complete.
     ///
-    /// If `seen` is set, the first query is a long poll: it waits briefly for a log entry after that index.
+    /// If `seen_index` is set, the first query is a long poll: it waits briefly for a log entry after that index.
     /// `value_prefix_bytes` is the number of bytes to request of each value. This function adjusts it to the workload.
-    async fn catch_up(
+    async fn fill_ring(
         &self,
         store: &Store,
         session: &Session<Kv>,
-        mut seen: Option<Index>,
+        mut seen_index: Option<Index>,
         value_prefix_bytes: &mut u32,
     ) -> Result<Index> {
         // Use a private pool, so that watchers that hold memory cannot block the hub.
         let pool = MemoryPool::new(
             self.pull_bytes_max
-                .min(PULL_BYTES_MIN + self.watcher_count() * PULL_BYTES_PER_WATCHER),
+                .min(PULL_BASE_BYTES + self.watcher_count() * PULL_BYTES_PER_WATCHER),
         );
         loop {
             let head = self.ring().head();
             let mut query = Changes::new(Keys::From(&[]), Position::after(head));
             (query.has_previous, query.value_bytes_max) = (true, *value_prefix_bytes);
             let is_wanted = |key: &[u8]| self.ring().is_watched(key);
-            let waiting = seen.take().map(|it| session.after(it));
+            let long_poll = seen_index.take().map(|it| session.after(it));
             let pulled = pull(
                 store,
-                waiting.as_ref().unwrap_or(session),
+                long_poll.as_ref().unwrap_or(session),
                 query,
                 &mut pool.reserve(),
                 is_wanted,
@@ -306,21 +308,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_values_come_whole_while_most_are_watched() {
-        let after = |puts: &[(&'static str, usize)]| {
+    fn the_prefix_grows_while_most_long_values_are_watched() {
+        let prefix_after = |puts: &[(&'static str, usize)]| {
             let event =
                 |(key, bytes): &(&'static str, usize)| Event::put(key, vec![0; *bytes].into(), 2);
             next_prefix_bytes(&puts.iter().map(event).collect::<Vec<_>>(), |key| {
                 key == b"watched"
             })
         };
-        assert_eq!(after(&[("watched", 512), ("other", 512)]), None);
+        assert_eq!(prefix_after(&[("watched", 512), ("other", 512)]), None);
         assert_eq!(
-            after(&[("watched", 4_096), ("other", 9), ("other", 9)]),
+            prefix_after(&[("watched", 4_096), ("other", 9), ("other", 9)]),
             Some(WATCHED_PREFIX_BYTES)
         );
         assert_eq!(
-            after(&[("watched", 4_096), ("other", 513), ("other", 513)]),
+            prefix_after(&[("watched", 4_096), ("other", 513), ("other", 513)]),
             Some(VALUE_PREFIX_BYTES)
         );
     }

@@ -51,18 +51,18 @@ impl Index {
 /// Returns the anchor of an etcd key range. An empty `range_end` means the single key `key`, and `[0]` means that the
 /// range has no upper bound.
 fn anchor(key: &Bytes, range_end: &[u8]) -> Bytes {
-    let common = key
+    let common_len = key
         .iter()
         .zip(range_end)
         .take_while(|(a, b)| a == b)
         .count();
-    match (key.get(common), &range_end[common..]) {
+    match (key.get(common_len), &range_end[common_len..]) {
         _ if range_end.is_empty() => key.clone(),
         _ if range_end == [0] => Bytes::new(),
         // The end is a prefix of `key` with its last byte incremented, as in `pods/`..`pods0`. All keys in the range
         // then share that last byte too.
-        (Some(byte), [end]) if byte.checked_add(1) == Some(*end) => key.slice(..=common),
-        _ => key.slice(..common),
+        (Some(byte), [end]) if byte.checked_add(1) == Some(*end) => key.slice(..=common_len),
+        _ => key.slice(..common_len),
     }
 }
 
@@ -72,18 +72,18 @@ mod tests {
     use margay_resources::kv::Keys;
 
     #[test]
-    fn no_watcher_of_a_key_is_missed_and_none_is_left_behind() {
+    fn lookups_find_every_watcher_and_removal_empties_the_index() {
         let letters = [0, 1, 2, 255];
-        let mut all = vec![vec![]];
-        all.extend(letters.map(|a| vec![a]));
-        all.extend(letters.iter().flat_map(|a| letters.map(|b| vec![*a, b])));
+        let mut keys = vec![vec![]];
+        keys.extend(letters.map(|a| vec![a]));
+        keys.extend(letters.iter().flat_map(|a| letters.map(|b| vec![*a, b])));
         let mut index = Index::default();
-        for (start, end) in all
+        for (start, end) in keys
             .iter()
-            .flat_map(|a| all.iter().map(move |b| (Bytes::from(a.clone()), b)))
+            .flat_map(|a| keys.iter().map(move |b| (Bytes::from(a.clone()), b)))
         {
             index.insert(&start, end, (1, 1));
-            for key in all
+            for key in keys
                 .iter()
                 .filter(|key| Keys::of_range(&start, end).contains(key))
             {

@@ -27,6 +27,6 @@ mod shared_read;
 mod stream;
 mod wait;
 
-pub(super) use hub::{Hub, RETRY};
+pub(super) use hub::{Hub, RETRY_PAUSE};
 pub(super) use stream::serve;
 pub(super) use wait::next_change;

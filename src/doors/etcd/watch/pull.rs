@@ -4,7 +4,7 @@
 use super::event::Event;
 use crate::etcd::failure::Result;
 use crate::etcd::protocol::messages::KeyValue;
-use crate::etcd::range::{with_bytes, with_full_value};
+use crate::etcd::range::{key_value_from_parts, with_full_value};
 use crate::etcd::store::Store;
 use crate::etcd::store_access::{QueryAnswer, ReadSource};
 use crate::memory_pool::Reservation;
@@ -52,7 +52,7 @@ enum ChangesAnswer<'a> {
 
 impl<'a> ChangesAnswer<'a> {
     /// Queries a page. Returns it with the log index of the state from which it was read.
-    async fn of(
+    async fn fetch(
         store: &Store,
         session: &Session<Kv>,
         query: Changes<'a>,
@@ -87,8 +87,12 @@ impl<'a> ChangesAnswer<'a> {
 
     /// Returns the event for a change whose values are completely contained in the page.
     fn event(&self, change: &Change<'_>) -> Event {
-        let shared = |it: &Pair<'_>| with_bytes(it, self.slice(it.key), self.slice(it.value));
-        Event::new(shared(&change.pair), change.previous.as_ref().map(shared))
+        let zero_copy =
+            |it: &Pair<'_>| key_value_from_parts(it, self.slice(it.key), self.slice(it.value));
+        Event::new(
+            zero_copy(&change.pair),
+            change.previous.as_ref().map(zero_copy),
+        )
     }
 }
 
@@ -106,13 +110,13 @@ pub(super) async fn pull(
     reservation: &mut Reservation,
     is_wanted: impl Fn(&[u8]) -> bool,
 ) -> Result<PullResult> {
-    let (mut events, first) = (Vec::new(), query.from.revision);
+    let (mut events, first_revision) = (Vec::new(), query.from.revision);
     let mut level = QueryLevel::Sequential;
     loop {
-        let (answer, index) = ChangesAnswer::of(store, session, query, level).await?;
+        let (answer, index) = ChangesAnswer::fetch(store, session, query, level).await?;
         let (rights_epoch, page) = answer.read()?;
-        let was = std::mem::replace(&mut level, QueryLevel::Sequential);
-        if was == QueryLevel::Sequential && matches!(page, Err(Refused::FutureRevision)) {
+        let level_used = std::mem::replace(&mut level, QueryLevel::Sequential);
+        if level_used == QueryLevel::Sequential && matches!(page, Err(Refused::FutureRevision)) {
             level = QueryLevel::Linearizable;
             continue;
         }
@@ -121,7 +125,7 @@ pub(super) async fn pull(
             Err(Refused::Compacted(revision)) => return Ok(PullResult::Compacted(revision)),
             page => page?,
         };
-        let (mut next, mut taken) = (page.next.revision, Vec::new());
+        let (mut next_revision, mut deferred) = (page.next.revision, Vec::new());
         for changes in page
             .changes
             .chunk_by(|one, other| one.pair.position.revision == other.pair.position.revision)
@@ -134,12 +138,12 @@ pub(super) async fn pull(
                 changes.iter().map(|it| (it, is_omitted(it))).collect();
             let revision = changes[0].0.pair.position.revision;
             let bytes = changes.iter().map(memory_bytes).sum();
-            if revision > first
-                && (revision == next
-                    || (!taken.is_empty() || !events.is_empty())
+            if revision > first_revision
+                && (revision == next_revision
+                    || (!deferred.is_empty() || !events.is_empty())
                         && reservation.bytes() + bytes > PULL_BYTES_MAX)
             {
-                next = revision;
+                next_revision = revision;
                 break;
             }
             reservation.grow(bytes)?;
@@ -149,10 +153,10 @@ pub(super) async fn pull(
                     // value.
                     query.value_bytes_max = VALUE_PREFIX_BYTES;
                 }
-                let is_whole = pairs(change).all(|it| it.value.len() as u64 == it.value_bytes);
-                match is_whole && !is_omitted && taken.is_empty() {
+                let is_complete = pairs(change).all(|it| it.value.len() as u64 == it.value_bytes);
+                match is_complete && !is_omitted && deferred.is_empty() {
                     true => events.push(answer.event(change)),
-                    false => taken.push(event(
+                    false => deferred.push(event(
                         store,
                         ReadSource::Session(session),
                         change,
@@ -161,14 +165,14 @@ pub(super) async fn pull(
                 }
             }
         }
-        let mut taken = stream::iter(taken).buffered(VALUES_AT_ONCE);
-        while let Some(event) = taken.try_next().await? {
+        let mut deferred = stream::iter(deferred).buffered(VALUES_AT_ONCE);
+        while let Some(event) = deferred.try_next().await? {
             events.push(event);
         }
-        if next > first || page.next.change == 0 {
+        if next_revision > first_revision || page.next.change == 0 {
             return Ok(PullResult::Events {
                 events,
-                through: next - 1,
+                through: next_revision - 1,
                 revision: page.revision,
                 index,
             });

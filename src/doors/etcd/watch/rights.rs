@@ -1,6 +1,6 @@
 //! Checks whether an etcd user may watch a range of keys.
 
-use super::hub::RETRY;
+use super::hub::RETRY_PAUSE;
 use crate::etcd::credential::Credential;
 use crate::etcd::failure::{Code, Failure};
 use crate::etcd::store_access::StoreAccess;
@@ -34,7 +34,7 @@ pub(super) async fn authorize(
             Err(Failure {
                 code: Code::Unavailable | Code::ResourceExhausted,
                 ..
-            }) => sleep(RETRY).await,
+            }) => sleep(RETRY_PAUSE).await,
             Err(Failure { code, message, .. }) => {
                 return Err(format!("rpc error: code = {code:?} desc = {message}"));
             }
@@ -42,16 +42,16 @@ pub(super) async fn authorize(
     }
 }
 
-/// Checks whether the caller may read the keys of each watcher in `all`. A watcher is given as `(id, key, range_end)`.
-/// Returns the id and the cancel reason of each watcher that is denied.
+/// Checks whether the caller may read the keys of each watcher in `watchers`. A watcher is given as
+/// `(id, key, range_end)`. Returns the id and the cancel reason of each watcher that is denied.
 pub(super) async fn find_denied(
     access: StoreAccess<'_>,
-    all: Vec<(i64, Bytes, Bytes)>,
+    watchers: Vec<(i64, Bytes, Bytes)>,
 ) -> Vec<(i64, String)> {
     let check = |(id, key, end): (i64, Bytes, Bytes)| async move {
         Some((id, authorize(access, &key, &end).await.err()?))
     };
-    let denied = stream::iter(all)
+    let denied = stream::iter(watchers)
         .map(check)
         .buffered(CHECKS_AT_ONCE)
         .filter_map(std::future::ready);

@@ -27,7 +27,7 @@ const SCANNED_MAX: usize = 8_192;
 ///
 /// The numbers save that search in the common case. Otherwise a revision that concerns thousands of watchers would be
 /// scanned once for each of them.
-const NOTED_MAX: usize = 8;
+const RECORDED_MAX: usize = 8;
 
 pub(super) struct Watcher {
     pub(super) request: WatchCreateRequest,
@@ -57,20 +57,23 @@ struct PendingEvents {
     /// The first revision that may contain a pending event.
     from: u64,
     /// The sequence numbers of all pending events, or `None` if the ring must be searched for them.
-    noted: Option<Vec<usize>>,
+    recorded: Option<Vec<usize>>,
 }
 
 impl PendingEvents {
     /// Creates an entry without sequence numbers, so that the ring is searched from revision `from` on.
-    const fn unknown(from: u64) -> Self {
-        Self { from, noted: None }
+    const fn unrecorded(from: u64) -> Self {
+        Self {
+            from,
+            recorded: None,
+        }
     }
 
-    /// Records the sequence number of another pending event. Beyond `NOTED_MAX` numbers, discards them all. Returns
+    /// Records the sequence number of another pending event. Beyond `RECORDED_MAX` numbers, discards them all. Returns
     /// whether the numbers are still recorded.
-    fn note(&mut self, number: usize) -> bool {
-        self.noted.take_if(|it| it.len() == NOTED_MAX);
-        self.noted.as_mut().map(|it| it.push(number)).is_some()
+    fn record(&mut self, number: usize) -> bool {
+        self.recorded.take_if(|it| it.len() == RECORDED_MAX);
+        self.recorded.as_mut().map(|it| it.push(number)).is_some()
     }
 }
 
@@ -100,17 +103,17 @@ pub(super) struct Ring {
     oldest_number: usize,
     bytes: usize,
     /// The oldest revision that the ring has completely. The ring has all events from this revision through `head`.
-    first: u64,
+    first_revision: u64,
     head: u64,
     streams: BTreeMap<u64, Stream>,
     /// The number of streams opened so far, which is also the number of the newest stream.
-    opened: u64,
+    streams_opened: u64,
     /// All watchers, indexed by their keys.
     all: Index,
     /// The watchers against which new events are matched. A watcher is removed when a new event finds it without
-    /// recorded sequence numbers, or exceeds `NOTED_MAX`. It must search the ring anyway, so further matching would be
-    /// wasted. `mark_delivered` adds it back once it has caught up.
-    matchable: Index,
+    /// recorded sequence numbers, or exceeds `RECORDED_MAX`. It must search the ring anyway, so further matching would
+    /// be wasted. `mark_delivered` adds it back once it has caught up.
+    match_index: Index,
     watcher_count: usize,
     /// The total size of the keys and range ends of all watchers.
     watched_bytes: usize,
@@ -126,9 +129,9 @@ impl Ring {
         }
     }
 
-    /// Returns `usual_bytes`, capped by `bytes_max`.
-    fn limit(&self, usual_bytes: usize) -> usize {
-        self.bytes_max.map_or(usual_bytes, |it| it.min(usual_bytes))
+    /// Returns `default_max`, capped by `bytes_max`.
+    fn limit(&self, default_max: usize) -> usize {
+        self.bytes_max.map_or(default_max, |it| it.min(default_max))
     }
 
     pub(super) const fn head(&self) -> u64 {
@@ -142,7 +145,7 @@ impl Ring {
     /// Returns whether a new watcher that starts at `revision` would have to read from the store. Returns `false` while
     /// there are no watchers, because the ring is not kept up to date then.
     pub(super) const fn is_behind(&self, revision: u64) -> bool {
-        self.watcher_count > 0 && revision < self.first
+        self.watcher_count > 0 && revision < self.first_revision
     }
 
     /// Returns whether some watcher may want the events of this key.
@@ -153,10 +156,10 @@ impl Ring {
     /// Registers a new stream. Returns its number, and a `Notify` that is signalled when the stream may have work, such
     /// as pending events.
     pub(super) fn open(&mut self) -> (u64, Arc<Notify>) {
-        self.opened += 1;
+        self.streams_opened += 1;
         (
-            self.opened,
-            Arc::clone(&self.streams.entry(self.opened).or_default().wake),
+            self.streams_opened,
+            Arc::clone(&self.streams.entry(self.streams_opened).or_default().wake),
         )
     }
 
@@ -204,8 +207,8 @@ impl Ring {
         }
         self.watcher_count += 1;
         self.watched_bytes += watcher.bytes();
-        for matchable in [&mut self.all, &mut self.matchable] {
-            matchable.insert(
+        for match_index in [&mut self.all, &mut self.match_index] {
+            match_index.insert(
                 &watcher.request.key,
                 &watcher.request.range_end,
                 (stream, id),
@@ -215,7 +218,7 @@ impl Ring {
         if watcher.start <= self.head {
             stream
                 .pending
-                .insert(id, PendingEvents::unknown(watcher.start));
+                .insert(id, PendingEvents::unrecorded(watcher.start));
         }
         stream.watchers.insert(id, Arc::new(watcher));
         true
@@ -228,8 +231,8 @@ impl Ring {
             it.watchers.remove(&id)
         });
         let Some(watcher) = found else { return false };
-        for matchable in [&mut self.all, &mut self.matchable] {
-            matchable.remove(
+        for match_index in [&mut self.all, &mut self.match_index] {
+            match_index.remove(
                 &watcher.request.key,
                 &watcher.request.range_end,
                 (stream, id),
@@ -244,18 +247,18 @@ impl Ring {
     /// that want them, and evicts the oldest events if the ring is too large.
     pub(super) fn extend(&mut self, events: Vec<Event>, through: u64) {
         for event in events {
-            let near: Vec<WatcherId> = self.matchable.candidates(&event.key).collect();
-            for (number, id) in near {
+            let candidate_ids: Vec<WatcherId> = self.match_index.candidates(&event.key).collect();
+            for (number, id) in candidate_ids {
                 if let Some(stream) = self.streams.get_mut(&number)
                     && let Some(watcher) = stream.watchers.get(&id).filter(|it| it.wants(&event))
                 {
                     let pending = stream.pending.entry(id).or_insert(PendingEvents {
                         from: event.revision,
-                        noted: Some(Vec::new()),
+                        recorded: Some(Vec::new()),
                     });
-                    if !pending.note(self.oldest_number + self.events.len()) {
+                    if !pending.record(self.oldest_number + self.events.len()) {
                         let request = &watcher.request;
-                        self.matchable
+                        self.match_index
                             .remove(&request.key, &request.range_end, (number, id));
                     }
                     stream.wake.notify_one();
@@ -270,7 +273,7 @@ impl Ring {
         {
             self.bytes -= oldest.bytes();
             self.oldest_number += 1;
-            self.first = oldest.revision + 1;
+            self.first_revision = oldest.revision + 1;
         }
     }
 
@@ -289,34 +292,38 @@ impl Ring {
                 stream
                     .pending
                     .entry(*id)
-                    .or_insert(PendingEvents::unknown(watcher.start.max(self.head + 1)));
+                    .or_insert(PendingEvents::unrecorded(watcher.start.max(self.head + 1)));
             }
-            stream.pending.values_mut().for_each(|it| it.noted = None);
+            stream
+                .pending
+                .values_mut()
+                .for_each(|it| it.recorded = None);
             stream.wake.notify_one();
         }
         (self.events, self.bytes) = (VecDeque::new(), 0);
-        (self.first, self.head) = (revision + 1, revision);
+        (self.first_revision, self.head) = (revision + 1, revision);
     }
 
     /// Picks a watcher of the stream that has pending events, and returns its id, the watcher, and its next step.
-    /// Returns `None` if there is no such watcher. Watchers are picked round-robin, starting after the id `last`.
+    /// Returns `None` if there is no such watcher. Watchers are picked round-robin, starting after the id
+    /// `last_served`.
     ///
     /// If the step is `Delivery::Events`, the events are marked as delivered, and `reservation` is resized to cover
     /// them. To keep a delivery small, it may stop at a revision before the head.
-    pub(super) fn take_due(
+    pub(super) fn take_delivery(
         &mut self,
         stream: u64,
-        last: i64,
+        last_served: i64,
         reservation: &mut Reservation,
     ) -> Option<(i64, Arc<Watcher>, Delivery)> {
         let found = self.streams.get(&stream)?;
         let (&id, pending) = found
             .pending
-            .range((Excluded(last), Unbounded))
+            .range((Excluded(last_served), Unbounded))
             .chain(&found.pending)
             .next()?;
         let (watcher, from) = (Arc::clone(found.watchers.get(&id)?), pending.from);
-        if from < self.first {
+        if from < self.first_revision {
             return Some((id, watcher, Delivery::Behind(from)));
         }
 
@@ -349,13 +356,13 @@ impl Ring {
     /// Returns the events to examine for a watcher: the recorded ones if there is a record, and otherwise all events
     /// from `pending.from` on. The ring must still contain that revision.
     fn candidates(&self, pending: &PendingEvents) -> impl Iterator<Item = &Event> + use<'_> {
-        let start = match pending.noted {
+        let start = match pending.recorded {
             Some(_) => self.events.len(),
             None => self.events.partition_point(|it| it.revision < pending.from),
         };
-        let noted = pending.noted.clone().into_iter().flatten();
-        let noted = noted.map(|number| &self.events[number - self.oldest_number]);
-        noted.chain(self.events.range(start..))
+        let recorded = pending.recorded.clone().into_iter().flatten();
+        let recorded = recorded.map(|number| &self.events[number - self.oldest_number]);
+        recorded.chain(self.events.range(start..))
     }
 
     /// Records that a watcher has received its events up to the revision `through`, which must not be after the head.
@@ -366,10 +373,10 @@ impl Ring {
         if through < self.head {
             stream
                 .pending
-                .insert(id, PendingEvents::unknown(through + 1));
+                .insert(id, PendingEvents::unrecorded(through + 1));
         } else if let Some(watcher) = stream.watchers.get(&id) {
             stream.pending.remove(&id);
-            self.matchable.insert(
+            self.match_index.insert(
                 &watcher.request.key,
                 &watcher.request.range_end,
                 (number, id),
@@ -398,7 +405,7 @@ mod tests {
     }
 
     fn take(ring: &mut Ring, stream: u64) -> Option<(i64, Arc<Watcher>, Delivery)> {
-        ring.take_due(stream, 0, &mut MemoryPool::new(usize::MAX).reserve())
+        ring.take_delivery(stream, 0, &mut MemoryPool::new(usize::MAX).reserve())
     }
 
     fn put(ring: &mut Ring, key: &'static str, value: &Bytes) {
@@ -409,21 +416,21 @@ mod tests {
     #[test]
     fn a_watcher_that_is_never_served_costs_nothing_and_falls_behind_the_ring() {
         let (mut ring, value) = (Ring::default(), Bytes::from(vec![0; 1 << 20]));
-        let [deaf, reader, other] = [(); 3].map(|()| ring.open().0);
-        for (stream, key) in [(deaf, "a"), (reader, "a"), (other, "b")] {
+        let [stalled, reader, other] = [(); 3].map(|()| ring.open().0);
+        for (stream, key) in [(stalled, "a"), (reader, "a"), (other, "b")] {
             assert!(ring.add((stream, 0), watcher(key, 2), 1));
         }
         for revision in 2..100 {
             put(&mut ring, "a", &value);
-            let due = take(&mut ring, reader);
-            let Some((0, _, Delivery::Events(all, through))) = due else {
+            let delivery = take(&mut ring, reader);
+            let Some((0, _, Delivery::Events(all, through))) = delivery else {
                 panic!("no events are due")
             };
             assert_eq!((all.len(), through), (1, revision));
             assert!(ring.bytes <= RING_BYTES_MAX && !ring.has_pending((reader, 0)));
         }
         assert!(matches!(
-            take(&mut ring, deaf),
+            take(&mut ring, stalled),
             Some((0, _, Delivery::Behind(2)))
         ));
         assert!(take(&mut ring, other).is_none());
@@ -435,26 +442,28 @@ mod tests {
     }
 
     #[test]
-    fn a_watcher_that_is_owed_much_is_not_looked_at_until_it_is_served() {
+    fn a_watcher_with_many_pending_events_is_not_matched_until_served() {
         let (mut ring, value) = (Ring::default(), Bytes::new());
         let stream = ring.open().0;
         assert!(ring.add((stream, 0), watcher("a", 2), 1));
-        for count in [NOTED_MAX + 2, NOTED_MAX, 1, NOTED_MAX + 1] {
+        for count in [RECORDED_MAX + 2, RECORDED_MAX, 1, RECORDED_MAX + 1] {
             for _ in 0..count {
                 put(&mut ring, "a", &value);
                 put(&mut ring, "b", &value);
             }
             assert_eq!(
-                ring.matchable.candidates(b"a").count(),
-                usize::from(count <= NOTED_MAX)
+                ring.match_index.candidates(b"a").count(),
+                usize::from(count <= RECORDED_MAX)
             );
-            let due = take(&mut ring, stream);
-            assert!(matches!(due, Some((0, _, Delivery::Events(all, _))) if all.len() == count));
+            let delivery = take(&mut ring, stream);
+            assert!(
+                matches!(delivery, Some((0, _, Delivery::Events(all, _))) if all.len() == count)
+            );
         }
     }
 
     #[test]
-    fn a_watcher_with_few_events_looks_at_no_others_also_after_older_ones_were_dropped() {
+    fn only_recorded_events_are_examined_even_after_evictions() {
         let (mut ring, value) = (Ring::with_limit(10_000), Bytes::from(vec![0; 100]));
         let stream = ring.open().0;
         assert!(ring.add((stream, 0), watcher("a", 2), 1));
@@ -471,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn events_stay_owed_while_they_lack_room_or_their_values() {
+    fn events_stay_pending_while_memory_or_values_are_missing() {
         let mut ring = Ring::default();
         let stream = ring.open().0;
         assert!(ring.add((stream, 0), watcher("a", 2), 1));
@@ -479,8 +488,8 @@ mod tests {
         assert!(ring.is_watched(b"a") && !ring.is_watched(b"b"));
         let mut other = MemoryPool::new(2 << 20).reserve();
         other.grow(2 << 20).unwrap();
-        let due = ring.take_due(stream, 0, &mut other.pool().reserve());
-        assert!(matches!(due, Some((0, _, Delivery::NoMemory(bytes))) if bytes > 1 << 20));
+        let delivery = ring.take_delivery(stream, 0, &mut other.pool().reserve());
+        assert!(matches!(delivery, Some((0, _, Delivery::NoMemory(bytes))) if bytes > 1 << 20));
         ring.events[0].kind = OMITTED;
         assert!(matches!(
             take(&mut ring, stream),

@@ -8,14 +8,14 @@ pub(super) struct SharedRead<T> {
     /// The number of reads that were started.
     started: AtomicU64,
     /// The latest result, and the sequence number of the read that produced it. Reads are numbered from 0.
-    last: Mutex<Option<(T, u64)>>,
+    latest: Mutex<Option<(T, u64)>>,
 }
 
 impl<T: Copy> SharedRead<T> {
     pub(super) const fn new() -> Self {
         Self {
             started: AtomicU64::new(0),
-            last: Mutex::const_new(None),
+            latest: Mutex::const_new(None),
         }
     }
 
@@ -23,13 +23,13 @@ impl<T: Copy> SharedRead<T> {
     /// this one gets the lock, `read` is dropped without being polled. `read` must therefore do nothing before it is
     /// polled.
     pub(super) async fn get(&self, read: impl Future<Output = T>) -> T {
-        let too_early = self.started.load(SeqCst);
-        let mut last = self.last.lock().await;
-        if let Some((answer, _)) = last.filter(|(_, number)| *number >= too_early) {
+        let first_fresh_number = self.started.load(SeqCst);
+        let mut latest = self.latest.lock().await;
+        if let Some((answer, _)) = latest.filter(|(_, number)| *number >= first_fresh_number) {
             return answer;
         }
         let number = self.started.fetch_add(1, SeqCst);
-        last.insert((read.await, number)).0
+        latest.insert((read.await, number)).0
     }
 }
 
@@ -40,20 +40,20 @@ mod tests {
     use tokio::time::sleep;
 
     #[tokio::test(start_paused = true)]
-    async fn those_who_come_during_a_read_share_the_next_one() {
-        let (shared, last_came) = (SharedRead::new(), std::cell::Cell::new(0));
-        let seen_by = async |came| {
-            sleep(Duration::from_secs(came)).await;
-            last_came.set(came);
+    async fn callers_that_arrive_during_a_read_share_the_next_read() {
+        let (shared, last_arrival) = (SharedRead::new(), std::cell::Cell::new(0));
+        let result_for = async |arrival| {
+            sleep(Duration::from_secs(arrival)).await;
+            last_arrival.set(arrival);
             let read = async {
-                let started = last_came.get();
+                let started = last_arrival.get();
                 sleep(Duration::from_secs(10)).await;
                 started
             };
             shared.get(read).await
         };
         assert_eq!(
-            futures_util::future::join_all([0, 1, 9, 11, 50].map(seen_by)).await,
+            futures_util::future::join_all([0, 1, 9, 11, 50].map(result_for)).await,
             [0, 9, 9, 11, 50]
         );
     }

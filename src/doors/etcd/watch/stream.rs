@@ -10,7 +10,7 @@
 //! them in order.
 
 use super::event::Event;
-use super::hub::{Hub, RETRY};
+use super::hub::{Hub, RETRY_PAUSE};
 use super::rights::{authorize, find_denied};
 use super::ring::{Delivery, Watcher};
 use crate::etcd::credential::Credential;
@@ -54,13 +54,13 @@ pub(in crate::etcd) async fn serve(
         rights_changes: store.rights_changes(),
         hub,
         writer,
-        is_open: true,
+        expects_requests: true,
         number,
         next_id: 0,
         last_served: 0,
         revision: 0,
-        progress_wanted: VecDeque::new(),
-        busy: BTreeSet::new(),
+        progress_requests: VecDeque::new(),
+        recently_served: BTreeSet::new(),
     };
     stream.run(reader, &wake).await
 }
@@ -80,7 +80,7 @@ struct Stream<'a> {
     hub: &'a Hub,
     writer: &'a mut ResponseWriter,
     /// Whether the client may send more requests. The watchers continue after the client has finished sending.
-    is_open: bool,
+    expects_requests: bool,
     /// The number that identifies this stream in the ring.
     number: u64,
     /// The first id to try when the client creates a watcher without choosing an id.
@@ -95,9 +95,9 @@ struct Stream<'a> {
     ///
     /// Only the oldest and the newest request are kept. If only the newest were kept, frequent requests could delay the
     /// response forever.
-    progress_wanted: VecDeque<u64>,
+    progress_requests: VecDeque<u64>,
     /// The watchers that have received events since the last periodic progress notification.
-    busy: BTreeSet<i64>,
+    recently_served: BTreeSet<i64>,
 }
 
 impl Drop for Stream<'_> {
@@ -118,23 +118,23 @@ impl Stream<'_> {
         period.reset();
         loop {
             self.recheck_rights().await?;
-            let moved = self.hub.head_moved();
+            let head_moved = self.hub.head_moved();
             let has_served = self.serve_next().await?;
             if !has_served {
                 self.send_progress().await?;
                 self.writer.flush().await?;
             }
-            let awaits_progress = !self.progress_wanted.is_empty();
+            let awaits_progress = !self.progress_requests.is_empty();
             tokio::select! {
                 biased;
-                requests = reader.next_batch::<WatchRequest>(REQUESTS_AT_ONCE), if self.is_open => {
+                requests = reader.next_batch::<WatchRequest>(REQUESTS_AT_ONCE), if self.expects_requests => {
                     let requests = requests?;
-                    self.is_open = !requests.is_empty();
+                    self.expects_requests = !requests.is_empty();
                     self.on_requests(requests).await?;
                 }
                 _ = period.tick() => self.notify_quiet_watchers().await?,
                 () = tokio::task::consume_budget(), if has_served => {}
-                () = moved, if awaits_progress => {}
+                () = head_moved, if awaits_progress => {}
                 () = wake.notified() => {}
             }
         }
@@ -142,7 +142,7 @@ impl Stream<'_> {
 
     async fn on_requests(&mut self, requests: Vec<WatchRequest>) -> Result<()> {
         let (hub, store) = (self.hub, self.store);
-        let now = match &requests[..] {
+        let status = match &requests[..] {
             [] => return Ok(()),
             // After a reconnect, etcd's client recreates its watchers one at a time. Read this watcher's old events
             // into the cache while the status is being read. That saves a round trip for each watcher.
@@ -154,7 +154,7 @@ impl Stream<'_> {
             ] if create.start_revision > 0 => {
                 tokio::select! {
                     biased;
-                    now = self.refresh_situation() => now?,
+                    status = self.refresh_situation() => status?,
                     never = Box::pin(hub.read_ahead(store, create)) => match never {},
                 }
             }
@@ -162,16 +162,16 @@ impl Stream<'_> {
         };
         for request in requests {
             if let Some(create) = request.create_request {
-                self.create(create, now).await?;
+                self.create(create, status).await?;
             } else if let Some(cancel) = request.cancel_request {
                 self.cancel(
                     cancel.watch_id,
-                    self.response(cancel.watch_id, now.standing.revision),
+                    self.response(cancel.watch_id, status.standing.revision),
                 )
                 .await?;
             } else if request.progress_request.is_some() {
-                self.progress_wanted.truncate(1);
-                self.progress_wanted.push_back(now.standing.revision);
+                self.progress_requests.truncate(1);
+                self.progress_requests.push_back(status.standing.revision);
             }
         }
 
@@ -181,14 +181,14 @@ impl Stream<'_> {
     /// Reads the store's current status, and cancels the watchers whose user has lost the right to read their keys.
     async fn refresh_situation(&mut self) -> Result<Situation> {
         self.writer.flush().await?;
-        let now = self.hub.read_situation(self.store).await;
-        self.revision = now.standing.revision;
-        if std::mem::replace(&mut self.rights_epoch, now.rights_epoch) != now.rights_epoch
-            && now.has_users
+        let status = self.hub.read_situation(self.store).await;
+        self.revision = status.standing.revision;
+        if std::mem::replace(&mut self.rights_epoch, status.rights_epoch) != status.rights_epoch
+            && status.has_users
         {
             Box::pin(self.cancel_denied()).await?;
         }
-        Ok(now)
+        Ok(status)
     }
 
     /// Checks the watchers' rights again if the rights epoch has changed since the last call.
@@ -216,7 +216,7 @@ impl Stream<'_> {
             self.cancel(id, response).await?;
             // Some clients of the JSON API ignore a cancellation, and would wait forever. So end the stream with an
             // error if it has no watchers left and can get no more requests.
-            if !self.is_open && self.hub.ring().watchers(self.number).next().is_none() {
+            if !self.expects_requests && self.hub.ring().watchers(self.number).next().is_none() {
                 return Err(Failure::new(Code::PermissionDenied, reason));
             }
         }
@@ -225,7 +225,7 @@ impl Stream<'_> {
 
     /// Handles a request to create a watcher, and sends the response. An empty key stands for `[0]`, the smallest key.
     /// Filters other than 0 (`NOPUT`) and 1 (`NODELETE`) are dropped.
-    async fn create(&mut self, mut request: WatchCreateRequest, now: Situation) -> Result<()> {
+    async fn create(&mut self, mut request: WatchCreateRequest, status: Situation) -> Result<()> {
         // Copy the keys, so that the watcher does not keep the whole request message in memory.
         request.key = Bytes::copy_from_slice(if request.key.is_empty() {
             &[0]
@@ -238,7 +238,7 @@ impl Stream<'_> {
             .filter(|it| request.filters.contains(it))
             .collect();
         let mut allowed = Ok(());
-        if now.has_users {
+        if status.has_users {
             let access = StoreAccess {
                 store: self.store,
                 caller: self.caller,
@@ -247,10 +247,10 @@ impl Stream<'_> {
                 .await
                 .map(|it| self.user = it);
         }
-        let now = now.standing;
+        let status = status.standing;
         let (start, compacted) = (
-            positive(request.start_revision).unwrap_or(now.revision + 1),
-            now.compacted,
+            positive(request.start_revision).unwrap_or(status.revision + 1),
+            status.compacted,
         );
         let added = allowed.and_then(|()| {
             self.add(
@@ -259,17 +259,20 @@ impl Stream<'_> {
                     start,
                     compacted,
                 },
-                now.revision,
+                status.revision,
             )
         });
-        let mut response = self.response(added.as_ref().map_or(NO_WATCHER, |id| *id), now.revision);
+        let mut response =
+            self.response(added.as_ref().map_or(NO_WATCHER, |id| *id), status.revision);
         response.created = true;
         if let Err(reason) = &added {
             (response.canceled, response.cancel_reason) = (true, reason.clone());
         }
         self.writer.send(response).await?;
         match added {
-            Ok(id) if start < now.compacted => self.cancel_as_compacted(id, now.compacted).await,
+            Ok(id) if start < status.compacted => {
+                self.cancel_as_compacted(id, status.compacted).await
+            }
             _ => Ok(()),
         }
     }
@@ -315,7 +318,7 @@ impl Stream<'_> {
         if !self.hub.ring().remove((self.number, id)) {
             return Ok(());
         }
-        self.busy.remove(&id);
+        self.recently_served.remove(&id);
         response.canceled = true;
         self.writer.queue(response).await
     }
@@ -331,34 +334,34 @@ impl Stream<'_> {
     /// A search of the ring may stop before the head without finding an event. The stream then waits for a catch-up
     /// permit and yields, so that long searches do not monopolize the thread.
     async fn serve_next(&mut self) -> Result<bool> {
-        let (hub, mut reservation) = (self.hub, self.hub.pool.reserve_copies(EVENT_COPIES));
+        let (hub, mut reservation) = (self.hub, self.hub.pool.reserve_with_copies(EVENT_COPIES));
         loop {
-            let due = hub
-                .ring()
-                .take_due(self.number, self.last_served, &mut reservation);
-            let Some((id, watcher, due)) = due else {
+            let delivery =
+                hub.ring()
+                    .take_delivery(self.number, self.last_served, &mut reservation);
+            let Some((id, watcher, delivery)) = delivery else {
                 return Ok(false);
             };
-            match due {
+            match delivery {
                 Delivery::NoMemory(bytes) => {
                     reservation.resize(0)?;
                     self.writer.flush().await?;
                     while reservation.resize(bytes).is_err() {
-                        sleep(RETRY).await;
+                        sleep(RETRY_PAUSE).await;
                     }
                     continue;
                 }
                 Delivery::Events(events, through) => {
-                    let is_far = events.is_empty() && through < hub.ring().head();
+                    let is_still_searching = events.is_empty() && through < hub.ring().head();
                     self.deliver(id, &watcher, events, through).await?;
-                    if is_far {
+                    if is_still_searching {
                         self.writer.flush().await?;
-                        let _permit = hub.catch_ups.acquire().await;
+                        let _permit = hub.catch_up_permits.acquire().await;
                         yield_now().await;
                     }
                 }
                 Delivery::Behind(from) => {
-                    Box::pin(self.fetch(id, &watcher, from, reservation)).await?
+                    Box::pin(self.deliver_from_history(id, &watcher, from, reservation)).await?
                 }
             }
             self.last_served = id;
@@ -367,7 +370,7 @@ impl Stream<'_> {
     }
 
     /// Reads a watcher's events from the store's history, starting at revision `from`, and sends them.
-    async fn fetch(
+    async fn deliver_from_history(
         &mut self,
         id: i64,
         watcher: &Watcher,
@@ -395,7 +398,7 @@ impl Stream<'_> {
             }
             Err(_) => {
                 drop(reservation);
-                sleep(RETRY).await;
+                sleep(RETRY_PAUSE).await;
                 Ok(())
             }
         }
@@ -436,7 +439,7 @@ impl Stream<'_> {
             return Ok(());
         }
         if watcher.request.progress_notify {
-            self.busy.insert(id);
+            self.recently_served.insert(id);
         }
         self.writer.queue(response).await
     }
@@ -446,13 +449,15 @@ impl Stream<'_> {
     async fn send_progress(&mut self) -> Result<()> {
         let head = {
             let ring = self.hub.ring();
-            let (head, wanted) = (ring.head(), self.progress_wanted.len());
-            self.progress_wanted.retain(|revision| *revision > head);
-            if self.progress_wanted.len() == wanted {
+            let (head, count_before) = (ring.head(), self.progress_requests.len());
+            self.progress_requests.retain(|revision| *revision > head);
+            if self.progress_requests.len() == count_before {
                 return Ok(());
             }
-            let last_start = ring.watchers(self.number).map(|(_, it)| it.start).max();
-            last_start.filter(|start| *start <= head + 1).map(|_| head)
+            let latest_start = ring.watchers(self.number).map(|(_, it)| it.start).max();
+            latest_start
+                .filter(|start| *start <= head + 1)
+                .map(|_| head)
         };
         match head {
             Some(head) => self.writer.send(self.response(NO_WATCHER, head)).await,
@@ -463,13 +468,13 @@ impl Stream<'_> {
     /// Sends the periodic progress notification to each watcher that has asked for it, is up to date, and has received
     /// no events in this period.
     async fn notify_quiet_watchers(&mut self) -> Result<()> {
-        let busy = std::mem::take(&mut self.busy);
+        let recently_served = std::mem::take(&mut self.recently_served);
         let (head, quiet): (u64, Vec<i64>) = {
             let ring = self.hub.ring();
             let quiet = ring.watchers(self.number).filter(|(id, it)| {
                 let is_current =
                     it.start <= ring.head() + 1 && !ring.has_pending((self.number, *id));
-                it.request.progress_notify && is_current && !busy.contains(id)
+                it.request.progress_notify && is_current && !recently_served.contains(id)
             });
             (ring.head(), quiet.map(|(id, _)| id).collect())
         };

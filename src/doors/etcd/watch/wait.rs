@@ -33,8 +33,8 @@ pub(in crate::etcd) async fn next_change(
     ranges: Vec<(Bytes, Bytes)>,
     after: u64,
 ) -> Result<u64> {
-    let (number, wake) = hub.ring().open();
-    let _guard = StreamGuard(hub, number);
+    let (stream, wake) = hub.ring().open();
+    let _guard = StreamGuard(hub, stream);
     for (id, (key, range_end)) in (0..).zip(ranges) {
         let request = WatchCreateRequest {
             key,
@@ -46,7 +46,7 @@ pub(in crate::etcd) async fn next_change(
             start: after + 1,
             compacted: 0,
         };
-        if !hub.ring().add((number, id), watcher, after) {
+        if !hub.ring().add((stream, id), watcher, after) {
             return Err(TOO_MANY);
         }
     }
@@ -54,8 +54,8 @@ pub(in crate::etcd) async fn next_change(
     // The events are dropped immediately, so they need not count against the memory budget.
     let mut reservation = MemoryPool::new(usize::MAX).reserve();
     loop {
-        let due = hub.ring().take_due(number, 0, &mut reservation);
-        match due {
+        let delivery = hub.ring().take_delivery(stream, 0, &mut reservation);
+        match delivery {
             None => wake.notified().await,
             Some((_, _, Delivery::Events(events, _))) => match events.first() {
                 Some(first) => return Ok(first.revision),
@@ -68,13 +68,13 @@ pub(in crate::etcd) async fn next_change(
                     Position::new(from, 0),
                 );
                 (query.through, query.value_bytes_max) = (hub.ring().head(), 0);
-                let (_permit, sessions) = (hub.catch_ups.acquire().await, store.sessions());
+                let (_permit, sessions) = (hub.catch_up_permits.acquire().await, store.sessions());
                 match pull(store, &sessions.reads, query, &mut reservation, |_| false).await {
                     Ok(PullResult::Events {
                         events, through, ..
                     }) => match events.first() {
                         Some(first) => return Ok(first.revision),
-                        None => hub.ring().mark_delivered((number, id), through),
+                        None => hub.ring().mark_delivered((stream, id), through),
                     },
                     Ok(PullResult::Compacted(_)) | Err(_) => return Ok(from),
                 }

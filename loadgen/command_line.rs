@@ -56,7 +56,7 @@ const HELP_COLUMNS: usize = 90;
 /// Returns the subcommand with its validated options. Exits the process if the user asks for help, or if clap cannot
 /// parse the arguments.
 pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<LoadgenCommand, Failure> {
-    let command = Arguments::command().mut_subcommands(|verb| verb.mut_args(wrap_help));
+    let command = Arguments::command().mut_subcommands(|subcommand| subcommand.mut_args(wrap_help));
     let matches = command.get_matches_from(&arguments);
     let mut workload = None;
     // `typed` holds the options of the subcommand as the user typed them, without those of the workload.
@@ -77,8 +77,8 @@ pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<LoadgenCommand, Fail
         }
         workload = Some(path);
     }
-    let verb = Arguments::parse_from(arguments).verb;
-    let validity = match &verb {
+    let subcommand = Arguments::parse_from(arguments).verb;
+    let validity = match &subcommand {
         LoadgenCommand::Run(run) => run.validate(),
         LoadgenCommand::Sweep(Sweep { steps, run }) => run
             .require_no_run_only_options()
@@ -98,7 +98,7 @@ pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<LoadgenCommand, Fail
         validity.map_err(|text| Failure::new(Exit::Usage, text)),
         workload,
     ) {
-        (Ok(()), _) => Ok(verb),
+        (Ok(()), _) => Ok(subcommand),
         (Err(failure), Some(path)) => Err(failure.with("with options from", path.display())),
         (Err(failure), None) => Err(failure),
     }
@@ -128,15 +128,15 @@ fn read_workload(path: &Path) -> Result<String, String> {
     let names = BUILT_IN.map(|(name, _)| name).join(", ");
     let bytes = std::fs::read(path).map_err(|error| format!("{error}\nbuilt in are {names}"))?;
     // Some Windows editors save text as UTF-16, which then begins with a byte order mark.
-    let wide = |units: &[u8], unit: fn([u8; 2]) -> u16| {
+    let decode_utf16 = |units: &[u8], unit: fn([u8; 2]) -> u16| {
         String::from_utf16(&Vec::from_iter(
             units.as_chunks().0.iter().copied().map(unit),
         ))
         .ok()
     };
     let text = match &bytes[..] {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
         _ => String::from_utf8(bytes).ok(),
     };
     text.ok_or_else(|| "it is not UTF-8 text: save it as UTF-8".to_owned())
@@ -216,8 +216,8 @@ mod tests {
             ("fault = ['kill-leader']", "at="),
             ("\nrate = 5k", "line 2"),
         ] {
-            let told = parse_workload(text).expect_err(text);
-            assert!(told.contains(cause), "{told}");
+            let error = parse_workload(text).expect_err(text);
+            assert!(error.contains(cause), "{error}");
         }
     }
 
@@ -229,8 +229,8 @@ mod tests {
             ("sweep --workload failover", "belong to `run`"),
             ("sweep --workload read-mostly --to 5k", "--to must not"),
         ] {
-            let told = typed(&format!("loadgen {line}")).expect_err(line);
-            assert!(told.title().contains(cause), "{told}");
+            let error = typed(&format!("loadgen {line}")).expect_err(line);
+            assert!(error.title().contains(cause), "{error}");
         }
     }
 }

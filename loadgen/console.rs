@@ -19,7 +19,7 @@ const CLEAR: &str = "\r\x1b[K";
 pub(crate) struct Console {
     output: Output,
     is_terminal: bool,
-    has_stages: bool,
+    shows_status: bool,
 }
 
 impl Console {
@@ -31,14 +31,14 @@ impl Console {
         Self {
             output,
             is_terminal,
-            has_stages: true,
+            shows_status: true,
         }
     }
 
     /// Returns a console that prints no status text. Used for a series of runs, which would all print much the same.
-    pub(crate) const fn without_stages(self) -> Self {
+    pub(crate) const fn without_status(self) -> Self {
         Self {
-            has_stages: false,
+            shows_status: false,
             ..self
         }
     }
@@ -48,8 +48,8 @@ impl Console {
     }
 
     /// Prints status text, unless it is turned off. Write errors, such as a closed pipe, are ignored.
-    pub(crate) fn print_stage(self, line: &str) {
-        if self.has_stages {
+    pub(crate) fn print_status(self, line: &str) {
+        if self.shows_status {
             self.print(&format!("{line}\n"));
         }
     }

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn facts_stand_in_one_column_below_the_title() {
+    fn facts_are_aligned_below_the_title() {
         let failure = Failure::new(Exit::Refused, "no")
             .with("session", 7)
             .remedy("this\nor that");

@@ -57,8 +57,8 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let verb = command_line::parse(std::env::args_os().collect());
-    let done = verb.and_then(|verb| match &verb {
+    let subcommand = command_line::parse(std::env::args_os().collect());
+    let result = subcommand.and_then(|subcommand| match &subcommand {
         LoadgenCommand::Run(options) => match options.sides() {
             Some(sides) => studies::pair::execute(options, &sides),
             None => run::run(options),
@@ -73,7 +73,7 @@ fn main() -> ExitCode {
         }
         LoadgenCommand::Etcd(options) => etcd::execute(options),
     });
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => report_failure(&failure),
     }

@@ -13,7 +13,7 @@ use crate::plan::etcd::{self, Etcd};
 use crate::plan::fault::Fault;
 use crate::plan::nodes::{Nodes, Setting, setting};
 use crate::plan::rate::{Arrival, Rate};
-use crate::plan::reads::{Level, Readers};
+use crate::plan::reads::{Level, ReadTarget};
 use crate::plan::steps::Steps;
 use crate::plan::target::Target;
 use crate::plan::tls::TlsOptions;
@@ -189,7 +189,7 @@ pub(crate) struct Run {
 
     /// Members that reads are sent to [default: leader]
     #[arg(long, value_enum)]
-    read_from: Option<Readers>,
+    read_from: Option<ReadTarget>,
 
     /// Time before the measurement starts
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = time)]
@@ -332,8 +332,8 @@ impl Run {
     /// Returns the name that the cluster at `--endpoints` must have, from `--cluster` or else `MARGAY_CLUSTER`. Returns
     /// `None` if the name is missing or empty, or if there are no endpoints.
     pub(crate) fn cluster_name(&self) -> Option<String> {
-        let variable = || std::env::var("MARGAY_CLUSTER").ok();
-        let name = self.cluster.clone().or_else(variable)?.trim().to_owned();
+        let from_env = || std::env::var("MARGAY_CLUSTER").ok();
+        let name = self.cluster.clone().or_else(from_env)?.trim().to_owned();
         (!name.is_empty() && !self.endpoints.is_empty()).then_some(name)
     }
 
@@ -343,7 +343,7 @@ impl Run {
         if let Some(servers) = self.pair.clone() {
             [a.server, b.server] = servers.map(Some);
         }
-        b.nodes = self.nodes.with(&self.b_set);
+        b.nodes = self.nodes.with_settings(&self.b_set);
         b.nodes.profile = self.b_profile.clone().or(b.nodes.profile);
         (self.pair.is_some() || self.b_profile.is_some() || !self.b_set.is_empty())
             .then_some([a, b])
@@ -358,11 +358,11 @@ impl Run {
 
     /// Returns the number of groups with which the keyspace is created if it does not exist.
     pub(crate) fn groups(&self) -> u32 {
-        self.groups.unwrap_or(self.target.groups_default())
+        self.groups.unwrap_or(self.target.default_group_count())
     }
 
     /// Returns whether `--groups` was given with a value other than `count`.
-    pub(crate) fn is_other_group_count(&self, count: usize) -> bool {
+    pub(crate) fn contradicts_group_count(&self, count: usize) -> bool {
         let wanted = self.groups.map(usize::try_from);
         wanted.is_some_and(|wanted| wanted != Ok(count))
     }
@@ -385,8 +385,8 @@ impl Run {
     }
 
     /// Returns which members of a group receive the reads.
-    pub(crate) fn readers(&self) -> Readers {
-        self.read_from.unwrap_or(Readers::Leader)
+    pub(crate) fn read_target(&self) -> ReadTarget {
+        self.read_from.unwrap_or(ReadTarget::Leader)
     }
 
     /// Returns how the operations of `--rate` are distributed over time.
@@ -395,19 +395,23 @@ impl Run {
     }
 
     /// Returns the maximum number of operations in flight, summed over all clients.
-    pub(crate) fn outstanding(&self) -> usize {
+    pub(crate) fn total_in_flight(&self) -> usize {
         usize::from(self.in_flight) * usize::try_from(self.clients).unwrap_or(usize::MAX >> 16)
     }
 
     /// Returns the options for one generator thread, with its share of the clients, the connections and the rate. The
     /// shares of all threads add up to the totals.
-    pub(crate) fn part(&self, thread: u16) -> Self {
+    pub(crate) fn thread_share(&self, thread: u16) -> Self {
         let (thread, threads) = (u64::from(thread), u64::from(self.threads));
         let part = |total: u64| total / threads + u64::from(thread < total % threads);
-        let fits = "a part is no greater than the whole";
+        let why_it_fits = "a part is no greater than the whole";
         Self {
-            clients: part(self.clients.into()).try_into().expect(fits),
-            connections: Some(part(self.connections().into()).try_into().expect(fits)),
+            clients: part(self.clients.into()).try_into().expect(why_it_fits),
+            connections: Some(
+                part(self.connections().into())
+                    .try_into()
+                    .expect(why_it_fits),
+            ),
             rate: self.rate.map(|rate| Rate::new(part(rate.per_s()))),
             ..self.clone()
         }
@@ -415,9 +419,9 @@ impl Run {
 
     /// Fails if one of [`RUN_ONLY_OPTIONS`] is set.
     pub(crate) fn require_no_run_only_options(&self) -> Result<(), &'static str> {
-        let is_plain = self.sides().is_none() && self.fault.is_empty() && self.fail_if.is_empty();
+        let are_unset = self.sides().is_none() && self.fault.is_empty() && self.fail_if.is_empty();
         let text = "pairs, --fault and --fail-if belong to `run`; this verb is judged by --slo";
-        is_plain.then_some(()).ok_or(text)
+        are_unset.then_some(()).ok_or(text)
     }
 
     /// Fails if options contradict each other.
@@ -431,7 +435,7 @@ impl Run {
         if self.read_from.is_some() && self.reads == 0.0 {
             return Err("--read-from applies to reads: it needs --reads above 0");
         }
-        if self.readers() != Readers::Leader && self.level() == Level::Sequential {
+        if self.read_target() != ReadTarget::Leader && self.level() == Level::Sequential {
             return Err(
                 "--level sequential needs --read-from leader: only the leader knows all commands of a session",
             );
@@ -544,17 +548,17 @@ mod tests {
     }
 
     #[test]
-    fn the_line_that_measures_the_bars_parses() {
+    fn the_benchmark_command_line_parses() {
         let line = "--size 256 --clients 64 --in-flight 16 --groups 1 --warmup 1s --duration 5s \
                     --check --out somewhere -o json";
         let run = parse(line).expect("it is an interface");
-        assert_eq!((run.outstanding(), run.groups()), (1_024, 1));
+        assert_eq!((run.total_in_flight(), run.groups()), (1_024, 1));
         assert_eq!(run.duration, Duration::from_secs(5));
         assert_eq!((run.output, run.validate()), (Output::Json, Ok(())));
     }
 
     #[test]
-    fn addresses_sizes_and_times_are_read_as_everywhere() {
+    fn addresses_sizes_and_times_use_the_common_syntax() {
         let run = parse("-e n1,[::1] --size 4KiB --duration 1m30s --warmup 0s");
         let run = run.expect("it makes sense");
         assert_eq!(run.endpoints, ["n1:7400", "[::1]:7400"]);
@@ -570,7 +574,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_unknown_or_out_of_range_is_a_usage_error() {
+    fn unknown_or_out_of_range_options_are_a_usage_error() {
         assert_eq!(parse("--sise 3"), Err(ErrorKind::UnknownArgument));
         assert_eq!(parse("--size 7"), Err(ErrorKind::ValueValidation));
         assert_eq!(parse("--in-flight 1025"), Err(ErrorKind::ValueValidation));
@@ -589,15 +593,15 @@ mod tests {
     }
 
     #[test]
-    fn threads_divide_the_load_without_a_rest() {
+    fn thread_shares_add_up_to_the_whole_load() {
         let run = parse("--threads 3 --clients 10 --rate 1001").expect("it makes sense");
-        let parts = [0, 1, 2].map(|thread| run.part(thread));
+        let parts = [0, 1, 2].map(|thread| run.thread_share(thread));
         let parts = parts.map(|it| (it.clients, it.connections(), it.rate.unwrap().per_s()));
         assert_eq!(parts, [(4, 3, 334), (3, 3, 334), (3, 2, 333)]);
     }
 
     #[test]
-    fn the_help_tells_every_exit_code() {
+    fn the_help_lists_every_exit_code() {
         let help = Arguments::command().render_help().to_string();
         let all = [
             Exit::Configuration,
@@ -656,7 +660,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_side_b_make_a_pair_and_come_last() {
+    fn b_settings_make_a_pair_and_follow_the_common_settings() {
         let run = parse("--server m --rounds 2 --profile vm --set a=1 --b-set a=2").unwrap();
         let words = run
             .sides()

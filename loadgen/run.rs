@@ -68,16 +68,16 @@ pub(crate) fn run(options: &Run) -> Result<(), Failure> {
     let stop = StopFlag::on_signals()?;
     let out = ReportDirectory::for_one_run(options.out.as_deref(), options.output)?;
     let mut testbed = prepare(options, console, &stop)?;
-    let (report, ended) = testbed.measure(options, out.as_ref(), console, &stop)?;
+    let (report, outcome) = testbed.measure(options, out.as_ref(), console, &stop)?;
     print_report(console, &report);
-    console.print_stage(&report_text::durable(
+    console.print_status(&report_text::durability_line(
         &report,
         out.as_ref().map(ReportDirectory::path),
     ));
     if console.output() == Output::Json {
         console.print_result(&report.json())?;
     }
-    ended?;
+    outcome?;
     Failure::first_of(
         require_valid(&report),
         require_within_limits(options, &report),
@@ -105,20 +105,21 @@ impl Testbed {
     ) -> Result<(Report, Result<(), Failure>), Failure> {
         let before = query_totals(&self.cluster, options)?;
         let (load, tally) = coordinator::drive(&mut self.cluster, options, console, stop)?;
-        let newest = tally.as_ref().ok().and_then(|it| it.map.as_ref());
-        if let Some(newest) = newest.filter(|_| self.cluster.processes().is_none()) {
-            self.cluster.refresh_map(newest);
+        let newest_map = tally.as_ref().ok().and_then(|it| it.map.as_ref());
+        if let Some(newest_map) = newest_map.filter(|_| self.cluster.processes().is_none()) {
+            self.cluster.refresh_map(newest_map);
         }
-        let verified = tally.and_then(|it| verify(&self.cluster, options, it, &before, stop));
+        let verified =
+            tally.and_then(|it| run_final_checks(&self.cluster, options, it, &before, stop));
         let mut report = report(options, self, &load, verified.clone().unwrap_or_default());
-        let ended = load.conclude(&mut report, verified.map(drop), out);
-        Ok((report, ended))
+        let outcome = load.finish_report(&mut report, verified.map(drop), out);
+        Ok((report, outcome))
     }
 }
 
 /// Fails if a condition of `--fail-if` is true.
 pub(crate) fn require_within_limits(options: &Run, report: &Report) -> Result<(), Failure> {
-    let missed = verdict::missed(&options.fail_if, &report.operations);
+    let missed = verdict::missed_limits(&options.fail_if, &report.operations);
     if missed.is_empty() {
         return Ok(());
     }
@@ -128,7 +129,7 @@ pub(crate) fn require_within_limits(options: &Run, report: &Report) -> Result<()
 
 /// Runs the final checks after the load has ended. `before` has the totals from before the load. Returns `None` if
 /// checking is turned off.
-fn verify(
+fn run_final_checks(
     cluster: &Cluster,
     options: &Run,
     mut tally: RunTally,
@@ -141,7 +142,7 @@ fn verify(
     // If the nodes were started for the run, some may still be recovering from an injected fault or a disk stall. Wait
     // until they have caught up.
     if cluster.directory().is_some() {
-        await_catch_up(cluster, &tally.seen, stop)?;
+        await_catch_up(cluster, &tally.highest_indexes, stop)?;
     }
     let after = query_totals(cluster, options)?;
     check_final_state(cluster, &mut tally, (before, &after), stop).map(Some)
@@ -155,14 +156,14 @@ pub(crate) fn prepare(
 ) -> Result<Testbed, Failure> {
     let Some(nodes) = options.nodes_to_spawn() else {
         let started_ns = now_ns();
-        let cluster = Cluster::join(options, stop)?;
+        let cluster = Cluster::connect(options, stop)?;
         let facts = cluster.node_facts();
         let host = Host::of(None);
         print_header(console, &facts.version, &host);
         cluster::print_ready(console, &cluster, &facts, elapsed_since(started_ns));
-        if options.is_other_group_count(cluster.groups().len()) {
+        if options.contradicts_group_count(cluster.groups().len()) {
             let line = "note    the keyspace exists already, so --groups has no effect";
-            console.print_stage(line);
+            console.print_status(line);
         }
         let (groups, shards) = (cluster.groups().len(), facts.shards);
         if groups < shards * cluster.map().nodes.len() && shards > 1 && !options.target.is_kv() {
@@ -170,7 +171,7 @@ pub(crate) fn prepare(
                 "take a new --keyspace, --groups {} and as many --clients",
                 8 * shards
             );
-            console.print_stage(&format!(
+            console.print_status(&format!(
                 "note    with {groups} groups, some shards lead none: {remedy}"
             ));
         }
@@ -187,8 +188,8 @@ pub(crate) fn prepare(
     print_header(console, &version, &host);
     // Measure the floor before the nodes start, so that they do not use the disk at the same time. `nodes.parent` is
     // set only by the subcommand `tune`, which skips the floor to save time.
-    let has_floor = options.nodes.parent.is_none();
-    let floor = has_floor
+    let measures_floor = options.nodes.parent.is_none();
+    let floor = measures_floor
         .then(|| measure_summary(processes.directory()))
         .transpose()?;
     let started_ns = now_ns();
@@ -196,8 +197,8 @@ pub(crate) fn prepare(
     let facts = cluster.node_facts();
     cluster::print_ready(console, &cluster, &facts, elapsed_since(started_ns));
     if let Some(floor) = floor {
-        console.print_stage(&report_text::floor(floor));
-        console.print_stage(&report_text::note(&host));
+        console.print_status(&report_text::floor(floor));
+        console.print_status(&report_text::caveat(&host));
     }
     Ok(Testbed {
         cluster,
@@ -210,12 +211,12 @@ pub(crate) fn prepare(
 /// Prints the server's version and the host. Also warns about unoptimised builds, so that the user learns at once that
 /// the run is useless as a measurement.
 fn print_header(console: Console, version: &str, host: &Host) {
-    console.print_stage(&report_text::header_line(
+    console.print_status(&report_text::header_line(
         &ServerVersion::parse(version),
         host,
     ));
-    if let Some(warning) = build::warning(&build::unoptimised(version)) {
-        console.print_stage(&format!(
+    if let Some(warning) = build::warning(&build::unoptimised_programs(version)) {
+        console.print_status(&format!(
             "note    this is not a valid measurement: {warning}"
         ));
     }
@@ -232,12 +233,12 @@ fn query_totals(cluster: &Cluster, options: &Run) -> Result<BTreeMap<GroupId, u6
     if !options.is_checked() || !options.target.is_bench() {
         return Ok(totals);
     }
-    let failed = |error| Failure::of_client("read the totals", &error);
+    let to_failure = |error| Failure::of_client("read the totals", &error);
     let options = margay_client::Options::default();
     let mut client =
-        Client::connect(cluster.endpoints(), options, REQUEST_TIMEOUT).map_err(failed)?;
-    let mut question = Vec::new();
-    Total {}.encode(&mut question);
+        Client::connect(cluster.endpoints(), options, REQUEST_TIMEOUT).map_err(to_failure)?;
+    let mut query_bytes = Vec::new();
+    Total {}.encode(&mut query_bytes);
     for group in cluster.groups() {
         let operation = <Total as Query<Bench>>::OPERATION;
         let reply = client
@@ -245,11 +246,12 @@ fn query_totals(cluster: &Cluster, options: &Run) -> Result<BTreeMap<GroupId, u6
                 (*group, None),
                 operation,
                 QueryLevel::Linearizable,
-                &question,
+                &query_bytes,
             )
-            .map_err(failed)?;
-        let total = GrandTotal::decode(&reply.bytes)
-            .map_err(|error| failed(margay_client::ClientError::BadAnswer(error.to_string())))?;
+            .map_err(to_failure)?;
+        let total = GrandTotal::decode(&reply.bytes).map_err(|error| {
+            to_failure(margay_client::ClientError::BadAnswer(error.to_string()))
+        })?;
         totals.insert(*group, total.total.get());
     }
     Ok(totals)
@@ -265,31 +267,34 @@ fn check_final_state(
 ) -> Result<CheckReport, Failure> {
     for (group, total) in after {
         let before = before.get(group).copied().unwrap_or_default();
-        let counted = tally.counted.get(group).copied().unwrap_or_default();
-        tally.check.on_sum(*group, (before, *total), counted);
+        let counted = tally.applied_counts.get(group).copied().unwrap_or_default();
+        tally
+            .checker
+            .check_total_growth(*group, (before, *total), counted);
     }
-    tally.check.verdict()?;
-    let agreement: Agreement = check_all_groups(cluster, &tally.seen, stop).map_err(|failure| {
-        // If a node's process has exited, that is the most likely reason why its replica does not answer.
-        let ended = cluster.processes().map(Processes::check_alive);
-        match ended {
-            Some(Err(ended)) => {
-                let ended = ended.to_string();
-                failure.with("because", ended.trim_start_matches("loadgen: "))
+    tally.checker.verdict()?;
+    let agreement: Agreement =
+        check_all_groups(cluster, &tally.highest_indexes, stop).map_err(|failure| {
+            // If a node's process has exited, that is the most likely reason why its replica does not answer.
+            let outcome = cluster.processes().map(Processes::check_alive);
+            match outcome {
+                Some(Err(outcome)) => {
+                    let outcome = outcome.to_string();
+                    failure.with("because", outcome.trim_start_matches("loadgen: "))
+                }
+                Some(Ok(())) | None => failure,
             }
-            Some(Ok(())) | None => failure,
-        }
-    })?;
+        })?;
     Ok(CheckReport {
-        commands: tally.counted.values().sum(),
-        items: tally.items,
+        commands: tally.applied_counts.values().sum(),
+        items: tally.acknowledged_items,
         applied_exactly_once: true,
         replicas_agree: true,
         index: agreement.index.number(),
         replicas: agreement.replicas,
         members: agreement.members,
         effect_chain: hex(&agreement.hash),
-        repeated: tally.check.repeats_compared(),
+        repeated: tally.checker.repeats_compared(),
     })
 }
 
@@ -301,15 +306,15 @@ fn report(
     check: Option<CheckReport>,
 ) -> Report {
     let (cluster, facts) = (&testbed.cluster, &testbed.facts);
-    let given = options.nodes.set.iter().cloned();
-    let settings = given.chain(facts.settings.clone()).collect();
+    let set_by_user = options.nodes.set.iter().cloned();
+    let settings = set_by_user.chain(facts.settings.clone()).collect();
     let program = cluster
         .processes()
         .map(|it| it.program().display().to_string());
     Report {
         server: program.or_else(|| Some(options.endpoints.join(","))),
         profile: options.nodes.profile.clone(),
-        write_time: WriteTime::new(load.times, &settings),
+        write_time: WriteTime::new(load.stage_times, &settings),
         settings,
         margay: ServerVersion::parse(&facts.version),
         host: Host::of(cluster.directory()),
@@ -321,7 +326,7 @@ fn report(
         durable: facts.durable,
         driver: facts.driver.clone(),
         check,
-        unoptimised: build::unoptimised(&facts.version),
+        unoptimised: build::unoptimised_programs(&facts.version),
         round: testbed.round.clone(),
         ..load.report(workload_shape(options))
     }
@@ -335,8 +340,8 @@ fn topology(cluster: &Cluster, facts: &NodeFacts, options: &Run) -> Topology {
         groups: cluster.groups().len(),
         machine: cluster.machine(),
         tls: match cluster.processes() {
-            Some(_) => options.tls.is_for_started_nodes(),
-            None => options.tls.is_chosen(),
+            Some(_) => options.tls.is_required_by_started_nodes(),
+            None => options.tls.is_enabled(),
         },
     }
 }
@@ -355,7 +360,7 @@ fn workload_shape(options: &Run) -> WorkloadShape {
         size_bytes: options.size,
         reads: options.reads,
         level: options.level().name(),
-        read_from: options.readers().name(),
+        read_from: options.read_target().name(),
         rate_per_s: options.rate.map(Rate::per_s),
         arrival: options.rate.map(|_| options.arrival().name()),
         warmup_s: options.warmup.as_secs_f64(),
@@ -370,30 +375,30 @@ fn workload_shape(options: &Run) -> WorkloadShape {
 
 /// Prints the results of a run, its warnings and its verdict.
 pub(crate) fn print_report(console: Console, report: &Report) {
-    console.print_stage(&report_text::table(report));
+    console.print_status(&report_text::table(report));
     if report.cluster.machine == "bench" {
-        console.print_stage("note     the machine `bench` stores nothing; --machine map --keys 1M loads one that does");
+        console.print_status("note     the machine `bench` stores nothing; --machine map --keys 1M loads one that does");
     }
     for fault in &report.faults {
-        console.print_stage(&format!("fault    {fault}"));
+        console.print_status(&format!("fault    {fault}"));
     }
-    for remark in report_text::remarks(report) {
-        console.print_stage(&remark);
+    for remark in report_text::warnings(report) {
+        console.print_status(&remark);
     }
     if let Some(write) = &report.write_time {
-        console.print_stage(&report_text::write_time(write));
+        console.print_status(&report_text::write_time(write));
     }
     if let Some(generator) = &report.generator {
-        console.print_stage(&report_text::generator(generator, &report.workload));
+        console.print_status(&report_text::generator(generator, &report.workload));
     }
-    if let Some(line) = report_text::cores(report) {
-        console.print_stage(&line);
+    if let Some(line) = report_text::cpu_usage_line(report) {
+        console.print_status(&line);
     }
     if let Some(verdict) = &report.verdict {
-        console.print_stage(&format!("verdict  {}", verdict.text));
+        console.print_status(&format!("verdict  {}", verdict.text));
     }
     if let Some(check) = &report.check {
-        console.print_stage(&report_text::checked(check));
+        console.print_status(&report_text::check_line(check));
     }
 }
 
@@ -403,7 +408,7 @@ mod tests {
     use crate::reports::report::GeneratorReport;
     use crate::reports::report::tests::report;
 
-    fn late(valid: bool) -> Report {
+    fn open_loop_report(valid: bool) -> Report {
         let generator = GeneratorReport {
             late_us_p99: 812.4,
             late_us_max: 900.0,
@@ -420,11 +425,12 @@ mod tests {
     }
 
     #[test]
-    fn a_run_whose_generator_was_late_ends_with_a_code_of_its_own() {
-        let failure = require_valid(&late(false)).expect_err("its numbers are the generator's too");
+    fn a_late_generator_causes_exit_code_11() {
+        let failure = require_valid(&open_loop_report(false))
+            .expect_err("its numbers are the generator's too");
         assert_eq!(failure.exit().number(), 11);
         assert!(failure.to_string().contains("by 812 us"), "{failure}");
-        assert_eq!(require_valid(&late(true)), Ok(()));
+        assert_eq!(require_valid(&open_loop_report(true)), Ok(()));
         assert_eq!(
             require_valid(&report()),
             Ok(()),
@@ -435,7 +441,8 @@ mod tests {
     #[test]
     fn an_invalid_run_names_a_missed_limit_too() {
         let missed = Failure::new(Exit::ConditionFalse, "missed").with("found", "p99 is 12 ms");
-        let both = Failure::first_of(require_valid(&late(false)), Err(missed)).unwrap_err();
+        let both =
+            Failure::first_of(require_valid(&open_loop_report(false)), Err(missed)).unwrap_err();
         assert_eq!(both.exit(), Exit::Invalid);
         assert!(both.to_string().contains("p99 is 12 ms"), "{both}");
     }
@@ -450,7 +457,7 @@ mod tests {
 
     /// A busy generator is tolerated if the nodes share its host, because such a run is no real measurement anyway.
     #[test]
-    fn a_closed_loop_that_the_generator_limits_is_invalid_where_it_measures() {
+    fn a_busy_generator_invalidates_only_a_run_on_an_existing_cluster() {
         let mut report = report();
         report.client_busy = Some(0.96);
         assert_eq!(require_valid(&report), Ok(()));
@@ -461,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_through_which_the_generator_slept_is_invalid() {
+    fn a_run_whose_generator_was_suspended_is_invalid() {
         let mut report = report();
         report.cluster.spawned = false;
         assert_eq!(require_valid(&report), Ok(()));

@@ -12,9 +12,9 @@ use std::time::Duration;
 /// Tells a run to stop, because a signal has arrived or an optional deadline has passed. Clones share the signal flag.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StopFlag {
-    is_raised: Arc<AtomicBool>,
+    is_signalled: Arc<AtomicBool>,
     /// The deadline, on the clock of `now_ns`.
-    end: Option<Duration>,
+    deadline: Option<Duration>,
 }
 
 impl StopFlag {
@@ -22,25 +22,25 @@ impl StopFlag {
     pub(crate) fn on_signals() -> Result<Self, Failure> {
         let stop = Self::default();
         for signal in [SIGINT, SIGTERM, SIGHUP] {
-            flag::register(signal, Arc::clone(&stop.is_raised))
+            flag::register(signal, Arc::clone(&stop.is_signalled))
                 .map_err(|error| Failure::of_io("watch for signals", &error))?;
         }
         Ok(stop)
     }
 
-    /// Returns a flag that reacts to the same signals, and also expires after `time`. An earlier deadline of `self`
+    /// Returns a flag that reacts to the same signals, and also expires after `duration`. An earlier deadline of `self`
     /// still applies.
-    pub(crate) fn with_timeout(&self, time: Duration) -> Self {
-        let end = Some(Duration::from_nanos(now_ns()) + time.min(self.time_left()));
+    pub(crate) fn with_timeout(&self, duration: Duration) -> Self {
+        let deadline = Some(Duration::from_nanos(now_ns()) + duration.min(self.time_left()));
         Self {
-            end,
+            deadline,
             ..self.clone()
         }
     }
 
     /// Returns the time until the deadline, or `Duration::MAX` if there is no deadline.
     pub(crate) fn time_left(&self) -> Duration {
-        self.end.map_or(Duration::MAX, |it| {
+        self.deadline.map_or(Duration::MAX, |it| {
             it.saturating_sub(Duration::from_nanos(now_ns()))
         })
     }
@@ -58,7 +58,7 @@ impl StopFlag {
     }
 
     pub(crate) fn require_no_signal(&self) -> Result<(), Failure> {
-        if self.is_raised.load(Ordering::Relaxed) {
+        if self.is_signalled.load(Ordering::Relaxed) {
             return Err(Failure::new(
                 Exit::NotReached,
                 "stopped by a signal, before the end",
@@ -67,11 +67,11 @@ impl StopFlag {
         Ok(())
     }
 
-    /// Sleeps for `time`, for example between two polls. Fails if the run must stop, which is checked before and after
-    /// the sleep.
-    pub(crate) fn pause(&self, time: Duration) -> Result<(), Failure> {
+    /// Sleeps for `duration`, for example between two polls. Fails if the run must stop, which is checked before and
+    /// after the sleep.
+    pub(crate) fn pause(&self, duration: Duration) -> Result<(), Failure> {
         self.check()?;
-        std::thread::sleep(time);
+        std::thread::sleep(duration);
         self.check()
     }
 }
@@ -96,7 +96,7 @@ mod tests {
     fn a_raised_flag_ends_every_wait() {
         let stop = StopFlag::default();
         assert_eq!(stop.check(), Ok(()));
-        stop.is_raised.store(true, Ordering::Relaxed);
+        stop.is_signalled.store(true, Ordering::Relaxed);
         let ended = stop.pause(Duration::from_secs(3600));
         assert_eq!(
             ended.map_err(|failure| failure.exit()),

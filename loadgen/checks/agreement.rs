@@ -56,19 +56,20 @@ enum ChainComparison {
     Diverged(Index, [NodeId; 2]),
 }
 
-/// Waits until the members of each group have applied the group's index in `reached`. This lets nodes that were down
-/// catch up. A member that does not catch up in time causes no error here. Judging it is left to [`check_all_groups`].
+/// Waits until the members of each group have applied the group's index in `highest_seen`. This lets nodes that were
+/// down catch up. A member that does not catch up in time causes no error here. Judging it is left to
+/// [`check_all_groups`].
 pub(crate) fn await_catch_up(
     cluster: &Cluster,
-    reached: &BTreeMap<GroupId, Index>,
+    highest_seen: &BTreeMap<GroupId, Index>,
     stop: &StopFlag,
 ) -> Result<(), Failure> {
-    let mut polls = 0..CATCH_UP_POLLS_MAX;
-    for (group, index) in reached {
+    let mut retries = 0..CATCH_UP_POLLS_MAX;
+    for (group, index) in highest_seen {
         for (_, address) in cluster.members(*group) {
             let has_caught_up = |chain: Chain| chain.applied.index >= *index;
             while !operator::chain(&address, *group, REQUEST_TIMEOUT).is_ok_and(has_caught_up)
-                && polls.next().is_some()
+                && retries.next().is_some()
             {
                 cluster.check_alive()?;
                 stop.pause(POLL_INTERVAL)?;
@@ -78,7 +79,7 @@ pub(crate) fn await_catch_up(
     Ok(())
 }
 
-/// Compares the replicas of all groups. `reached` holds the highest index that the load has seen in each group.
+/// Compares the replicas of all groups. `highest_seen` holds the highest index that the load has seen in each group.
 ///
 /// The result summarises the groups:
 ///
@@ -86,56 +87,56 @@ pub(crate) fn await_catch_up(
 /// * `replicas` and `members` come from the group in which the fewest replicas answered.
 pub(crate) fn check_all_groups(
     cluster: &Cluster,
-    reached: &BTreeMap<GroupId, Index>,
+    highest_seen: &BTreeMap<GroupId, Index>,
     stop: &StopFlag,
 ) -> Result<Agreement, Failure> {
-    let mut greatest: Option<Agreement> = None;
-    let mut fewest = (usize::MAX, 0);
-    let mut silent = BTreeSet::new();
+    let mut furthest: Option<Agreement> = None;
+    let mut fewest_replicas = (usize::MAX, 0);
+    let mut skipped = BTreeSet::new();
     for group in cluster.groups() {
-        let reached = reached.get(group).copied().unwrap_or_default();
-        let agreement = check_group(cluster, *group, reached, &mut silent, stop)?;
-        fewest = fewest.min((agreement.replicas, agreement.members));
-        let is_greater = greatest.is_none_or(|known| known.index < agreement.index);
-        if is_greater {
-            greatest = Some(agreement);
+        let highest_seen = highest_seen.get(group).copied().unwrap_or_default();
+        let agreement = check_group(cluster, *group, highest_seen, &mut skipped, stop)?;
+        fewest_replicas = fewest_replicas.min((agreement.replicas, agreement.members));
+        let is_further = furthest.is_none_or(|known| known.index < agreement.index);
+        if is_further {
+            furthest = Some(agreement);
         }
     }
-    let (replicas, members) = fewest;
-    let result = greatest.map(|greatest| Agreement {
+    let (replicas, members) = fewest_replicas;
+    let result = furthest.map(|furthest| Agreement {
         replicas,
         members,
-        ..greatest
+        ..furthest
     });
     result.ok_or_else(|| Failure::new(Exit::Refused, "the keyspace has no group"))
 }
 
 /// Compares the replicas of one group.
 ///
-/// `silent` holds the nodes that are no longer asked, so that a node that is down does not delay the check of every
+/// `skipped` holds the nodes that are no longer asked, so that a node that is down does not delay the check of every
 /// group. A node is added if it does not answer the last of the initial polls (`POLLS_AWAITING_ALL`), while a majority
 /// does. If loadgen started the cluster, no node is ever added.
 fn check_group(
     cluster: &Cluster,
     group: GroupId,
-    reached: Index,
-    silent: &mut BTreeSet<NodeId>,
+    highest_seen: Index,
+    skipped: &mut BTreeSet<NodeId>,
     stop: &StopFlag,
 ) -> Result<Agreement, Failure> {
     let members = cluster.members(group);
     // If loadgen started the nodes, all of them must answer. In any other cluster, a minority may be down.
-    let quorum = match cluster.processes() {
+    let required = match cluster.processes() {
         Some(_) => members.len(),
         None => members.len() / 2 + 1,
     };
     let mut chains = Vec::new();
     for poll in 0..POLLS_MAX {
-        let asked = members.iter().filter(|(node, _)| !silent.contains(node));
+        let asked = members.iter().filter(|(node, _)| !skipped.contains(node));
         let asked: Vec<&(NodeId, String)> = asked.collect();
-        let wanted = if poll < POLLS_AWAITING_ALL {
-            asked.len().max(quorum)
+        let chains_min = if poll < POLLS_AWAITING_ALL {
+            asked.len().max(required)
         } else {
-            quorum
+            required
         };
         chains.clear();
         let mut unanswered = Vec::new();
@@ -147,11 +148,11 @@ fn check_group(
                 Err(_) => unanswered.push(*node),
             }
         }
-        if poll + 1 == POLLS_AWAITING_ALL && asked.len() - unanswered.len() >= quorum {
-            silent.extend(unanswered);
+        if poll + 1 == POLLS_AWAITING_ALL && asked.len() - unanswered.len() >= required {
+            skipped.extend(unanswered);
         }
-        match compare_chains(&chains, wanted) {
-            ChainComparison::Equal(link) if link.index >= reached => {
+        match compare_chains(&chains, chains_min) {
+            ChainComparison::Equal(link) if link.index >= highest_seen => {
                 return Ok(Agreement {
                     index: link.index,
                     hash: link.hash,
@@ -168,12 +169,12 @@ fn check_group(
         }
     }
     Err(no_common_index_failure(group, members.len(), &chains)
-        .with("wanted", format!("index {reached}")))
+        .with("wanted", format!("index {highest_seen}")))
 }
 
-/// Finds the highest index for which every chain has a hash. There must be at least `wanted` chains. If two chains
+/// Finds the highest index for which every chain has a hash. There must be at least `chains_min` chains. If two chains
 /// differ at any index, returns that divergence instead, however few chains there are.
-fn compare_chains(chains: &[(NodeId, Chain)], wanted: usize) -> ChainComparison {
+fn compare_chains(chains: &[(NodeId, Chain)], chains_min: usize) -> ChainComparison {
     let mut reported: BTreeMap<Index, BTreeMap<NodeId, [u8; 16]>> = BTreeMap::new();
     for (node, chain) in chains {
         for link in chain.samples.iter().chain([&chain.applied]) {
@@ -191,7 +192,7 @@ fn compare_chains(chains: &[(NodeId, Chain)], wanted: usize) -> ChainComparison 
         if let Some((other, _)) = hashes.iter().find(|(_, other)| *other != hash) {
             return ChainComparison::Diverged(index, [*first, *other]);
         }
-        if hashes.len() == chains.len() && hashes.len() >= wanted {
+        if hashes.len() == chains.len() && hashes.len() >= chains_min {
             common = ChainComparison::Equal(ChainLink { index, hash: *hash });
         }
     }
@@ -224,8 +225,8 @@ fn no_common_index_failure(group: GroupId, members: usize, chains: &[(NodeId, Ch
             format!("{} of {members} replicas", chains.len()),
         );
     for (node, chain) in chains {
-        let at = format!("index {} on node {node}", chain.applied.index);
-        failure = failure.with("applied", at);
+        let progress = format!("index {} on node {node}", chain.applied.index);
+        failure = failure.with("applied", progress);
     }
     failure
 }
@@ -255,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_at_one_index_agree_when_they_have_one_value() {
+    fn equal_hashes_at_the_same_index_agree() {
         let chains = [chain(1, link(9, 5), &[]), chain(2, link(9, 5), &[])];
         assert_eq!(
             compare_chains(&chains, 2),
@@ -264,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn the_greatest_index_in_common_counts() {
+    fn the_highest_common_index_is_chosen() {
         let samples = [link(4_096, 1), link(8_192, 2)];
         let chains = [
             chain(1, link(9_000, 5), &samples),
@@ -278,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_does_not_answer_or_is_elsewhere_leaves_it_open() {
+    fn a_missing_or_lagging_replica_gives_no_common_index() {
         let one = [chain(1, link(9, 5), &[])];
         assert_eq!(compare_chains(&one, 2), ChainComparison::NoCommonIndex);
         let apart = [chain(1, link(9, 5), &[]), chain(2, link(8, 4), &[])];
@@ -296,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn two_values_at_one_index_are_a_contradiction_even_among_few() {
+    fn different_hashes_diverge_even_with_too_few_chains() {
         let chains = [
             chain(1, link(9_000, 5), &[link(4_096, 1)]),
             chain(3, link(9_001, 7), &[link(4_096, 2)]),

@@ -36,18 +36,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_chain_tells_the_order_of_what_was_applied() {
-        let (mut forth, mut back) = (Chain::default(), Chain::default());
-        forth.advance(b"one");
-        forth.advance(b"two");
-        back.advance(b"two");
-        back.advance(b"one");
-        assert_eq!((forth.count(), back.count()), (2, 2));
-        assert_ne!(forth.hash(), back.hash());
+    fn the_hash_depends_on_the_order_of_commands() {
+        let (mut forward, mut reversed) = (Chain::default(), Chain::default());
+        forward.advance(b"one");
+        forward.advance(b"two");
+        reversed.advance(b"two");
+        reversed.advance(b"one");
+        assert_eq!((forward.count(), reversed.count()), (2, 2));
+        assert_ne!(forward.hash(), reversed.hash());
     }
 
     #[test]
-    fn it_is_the_chain_of_the_machine() {
+    fn the_hash_matches_that_of_the_state_machine() {
         let mut chain = Chain::default();
         chain.advance(b"payload one");
         chain.advance(b"payload two");

@@ -50,12 +50,12 @@ pub(crate) struct ObservedTotal {
 }
 
 /// Which of the two outputs of a repeated command has arrived, with its log index. They may arrive in either order.
-/// `First` holds the output of the original, and `Second` holds the output of the repeat.
+/// `Original` holds the output of the original, and `Repeat` holds the output of the repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RepeatState {
     NoOutput,
-    First(Index, Appended),
-    Second(Index, Appended),
+    Original(Index, Appended),
+    Repeat(Index, Appended),
 }
 
 /// Applies the rules to the answers of one thread, and keeps the first violation.
@@ -84,7 +84,7 @@ fn violation_at(rule: &str, position: CommandPosition) -> Failure {
         .with("index", position.index)
 }
 
-fn shown(count: u64, hash: u64) -> String {
+fn describe(count: u64, hash: u64) -> String {
     format!("count {count}, hash {hash:016x}")
 }
 
@@ -121,13 +121,13 @@ impl Checker {
     /// Checks the output of a command. `chain` holds the count and the hash that the output must have.
     pub(crate) fn on_output(&mut self, position: CommandPosition, chain: Chain, output: &[u8]) {
         if self.first_violation.is_none()
-            && let Err(failure) = self.try_output(position, chain, output)
+            && let Err(failure) = self.check_output(position, chain, output)
         {
             self.first_violation = Some(failure);
         }
     }
 
-    fn try_output(
+    fn check_output(
         &mut self,
         position: CommandPosition,
         chain: Chain,
@@ -144,11 +144,11 @@ impl Checker {
         };
         if let Some(rule) = rule {
             return Err(violation_at(rule, position)
-                .with("expected", shown(chain.count(), chain.hash()))
-                .with("got", shown(count, hash)));
+                .with("expected", describe(chain.count(), chain.hash()))
+                .with("got", describe(count, hash)));
         }
         self.check_total(position, appended.total.get())?;
-        self.compare(position, RepeatState::First(position.index, appended))
+        self.compare_repeat(position, RepeatState::Original(position.index, appended))
     }
 
     fn check_total(&mut self, position: CommandPosition, total: u64) -> Result<(), Failure> {
@@ -157,8 +157,8 @@ impl Checker {
         };
         totals
             .on_total(total, position.index.number())
-            .map_err(|fault| match fault {
-                TotalsViolation::Doubled {
+            .map_err(|violation| match violation {
+                TotalsViolation::Duplicate {
                     total, other_index, ..
                 } => violation_at("two commands have the same total", position)
                     .with("total", total)
@@ -176,13 +176,14 @@ impl Checker {
 
     /// Records that a command will be repeated, so that its two outputs are compared when they arrive.
     pub(crate) fn expect_repeat(&mut self, position: CommandPosition) {
-        self.repeats.insert(key(position), RepeatState::NoOutput);
+        self.repeats
+            .insert(repeat_key(position), RepeatState::NoOutput);
     }
 
     /// Cancels the comparison for a repeat that produced no output, for example because it was refused or its
     /// connection was lost.
     pub(crate) fn forget_repeat(&mut self, position: CommandPosition) {
-        self.repeats.remove(&key(position));
+        self.repeats.remove(&repeat_key(position));
     }
 
     /// Checks the output of a repeat against that of the original command.
@@ -191,7 +192,7 @@ impl Checker {
             return;
         }
         let compared = decode(position, output).and_then(|appended| {
-            self.compare(position, RepeatState::Second(position.index, appended))
+            self.compare_repeat(position, RepeatState::Repeat(position.index, appended))
         });
         if let Err(failure) = compared {
             self.first_violation = Some(failure);
@@ -200,31 +201,39 @@ impl Checker {
 
     /// Stores one output of a repeated command, or compares the two outputs if the other has already arrived. Does
     /// nothing for a command that is not repeated.
-    fn compare(&mut self, position: CommandPosition, arrived: RepeatState) -> Result<(), Failure> {
+    fn compare_repeat(
+        &mut self,
+        position: CommandPosition,
+        arrived: RepeatState,
+    ) -> Result<(), Failure> {
         // Fast path: most commands are sent only once, so usually no repeat is in flight.
         if self.repeats.is_empty() {
             return Ok(());
         }
-        let Some(known) = self.repeats.get_mut(&key(position)) else {
+        let Some(known) = self.repeats.get_mut(&repeat_key(position)) else {
             return Ok(());
         };
         let ((first_index, first), (second_index, second)) = match (*known, arrived) {
-            (RepeatState::First(index, output), RepeatState::Second(later, again))
-            | (RepeatState::Second(later, again), RepeatState::First(index, output)) => {
-                ((index, output), (later, again))
-            }
+            (
+                RepeatState::Original(index, output),
+                RepeatState::Repeat(repeat_index, repeat_output),
+            )
+            | (
+                RepeatState::Repeat(repeat_index, repeat_output),
+                RepeatState::Original(index, output),
+            ) => ((index, output), (repeat_index, repeat_output)),
             (_, arrived) => {
                 *known = arrived;
                 return Ok(());
             }
         };
-        self.repeats.remove(&key(position));
+        self.repeats.remove(&repeat_key(position));
         self.repeats_compared += 1;
         if (first_index, first) == (second_index, second) {
             return Ok(());
         }
         let shown = |index: Index, output: Appended| {
-            let tally = shown(output.count.get(), output.hash.get());
+            let tally = describe(output.count.get(), output.hash.get());
             format!("{tally}, total {} at index {index}", output.total)
         };
         Err(violation_at(
@@ -297,7 +306,12 @@ impl Checker {
 
     /// Checks that a group's total grew by exactly `counted`, the sum of the command counts of its sessions. `before`
     /// and `after` are the totals at the start and at the end of the run.
-    pub(crate) fn on_sum(&mut self, group: GroupId, (before, after): (u64, u64), counted: u64) {
+    pub(crate) fn check_total_growth(
+        &mut self,
+        group: GroupId,
+        (before, after): (u64, u64),
+        counted: u64,
+    ) {
         if before.checked_add(counted) == Some(after) {
             return;
         }
@@ -311,7 +325,7 @@ impl Checker {
     }
 }
 
-fn key(position: CommandPosition) -> (GroupId, SessionId, SequenceNumber) {
+fn repeat_key(position: CommandPosition) -> (GroupId, SessionId, SequenceNumber) {
     (position.group, position.session, position.sequence)
 }
 

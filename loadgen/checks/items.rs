@@ -37,7 +37,7 @@ pub(crate) struct ItemTracker {
     /// The unacknowledged items, by number.
     open: BTreeMap<u64, Stage>,
     /// The number that the next pushed item gets.
-    next: u64,
+    next_number: u64,
     acknowledged_count: u64,
 }
 
@@ -52,13 +52,13 @@ impl ItemTracker {
 
     /// Returns the item numbers for the next push of `count` items.
     pub(crate) const fn next_numbers(&self, count: u64) -> Range<u64> {
-        self.next..self.next + count
+        self.next_number..self.next_number + count
     }
 
     /// Starts to track the items of a push. Called when the push is issued, because another session may take the items
     /// before the push is answered.
     pub(crate) fn on_push(&mut self, numbers: Range<u64>) {
-        self.next = numbers.end;
+        self.next_number = numbers.end;
         self.open.extend(numbers.map(|it| (it, Stage::Pushed)));
     }
 
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     /// Returns a tracker in which item 0 is acknowledged, item 1 is taken, and item 2 is only pushed.
-    fn three() -> ItemTracker {
+    fn three_items() -> ItemTracker {
         let mut items = ItemTracker::default();
         items.on_push(items.next_numbers(3));
         items.on_taken(0).unwrap();
@@ -130,17 +130,20 @@ mod tests {
     }
 
     #[test]
-    fn an_item_comes_only_once() {
+    fn an_item_is_taken_and_acknowledged_only_once() {
         for number in [0, 1, 3] {
-            assert_eq!(three().on_taken(number).unwrap_err().item, Some(number));
+            assert_eq!(
+                three_items().on_taken(number).unwrap_err().item,
+                Some(number)
+            );
         }
-        assert!(three().on_acknowledged(0, true).is_err());
-        assert!(three().on_acknowledged(1, false).is_err());
+        assert!(three_items().on_acknowledged(0, true).is_err());
+        assert!(three_items().on_acknowledged(1, false).is_err());
     }
 
     #[test]
-    fn at_the_end_no_item_is_left_on_either_side() {
-        let mut items = three();
+    fn neither_tracker_nor_queue_may_have_items_left() {
+        let mut items = three_items();
         items.on_acknowledged(1, true).unwrap();
         assert_eq!(items.on_end(0).unwrap_err().item, Some(2));
         items.on_taken(2).unwrap();

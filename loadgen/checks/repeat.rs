@@ -36,7 +36,7 @@ const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const SILENT_POLLS_MAX: u32 = 2_000;
 
 /// The pause after a failed attempt to connect.
-const RETRY_NS: u64 = 200_000_000;
+const RETRY_DELAY_NS: u64 = 200_000_000;
 
 /// A job from the worker.
 #[derive(Debug)]
@@ -83,14 +83,14 @@ pub(crate) struct Repeater {
 impl Repeater {
     /// Starts the repeater thread.
     pub(crate) fn start(groups: BTreeMap<GroupId, Members>) -> io::Result<Self> {
-        let (jobs, taken) = channel();
+        let (jobs, job_receiver) = channel();
         let (results, repeated) = channel();
         let repeaters = groups
             .into_iter()
             .map(|(group, members)| (group, GroupRepeater::new(members)));
         let mut thread = RepeaterThread {
             groups: repeaters.collect(),
-            jobs: taken,
+            jobs: job_receiver,
             results,
         };
         let thread = std::thread::Builder::new()
@@ -130,7 +130,7 @@ impl Repeater {
     }
 
     /// Takes the result of a repeat, if one has arrived.
-    pub(crate) fn next(&mut self) -> Option<RepeatResult> {
+    pub(crate) fn take_result(&mut self) -> Option<RepeatResult> {
         if self.pending == 0 {
             return None;
         }
@@ -178,7 +178,7 @@ struct RepeaterThread {
 impl RepeaterThread {
     fn run(&mut self) {
         let mut repeated = Vec::new();
-        while self.take_jobs(&mut repeated) {
+        while self.handle_jobs(&mut repeated) {
             for repeater in self.groups.values_mut() {
                 repeater.poll(&mut repeated);
             }
@@ -191,27 +191,27 @@ impl RepeaterThread {
 
     /// Waits briefly for a job, and then handles all queued jobs. Appends the repeats that are given up to `repeated`.
     /// Returns `false` if the worker has closed the channel.
-    fn take_jobs(&mut self, repeated: &mut Vec<RepeatResult>) -> bool {
+    fn handle_jobs(&mut self, repeated: &mut Vec<RepeatResult>) -> bool {
         let is_waiting = self.groups.values().any(GroupRepeater::is_waiting);
         match self.jobs.recv_timeout(if is_waiting {
             BUSY_POLL_INTERVAL
         } else {
             IDLE_POLL_INTERVAL
         }) {
-            Ok(job) => self.take(job, repeated),
+            Ok(job) => self.handle_job(job, repeated),
             Err(RecvTimeoutError::Timeout) => return true,
             Err(RecvTimeoutError::Disconnected) => return false,
         }
         loop {
             match self.jobs.try_recv() {
-                Ok(job) => self.take(job, repeated),
+                Ok(job) => self.handle_job(job, repeated),
                 Err(TryRecvError::Empty) => return true,
                 Err(TryRecvError::Disconnected) => return false,
             }
         }
     }
 
-    fn take(&mut self, job: Job, repeated: &mut Vec<RepeatResult>) {
+    fn handle_job(&mut self, job: Job, repeated: &mut Vec<RepeatResult>) {
         match job {
             Job::Session(attach) => {
                 if let Some(repeater) = self.groups.get_mut(&attach.group) {
@@ -289,16 +289,16 @@ impl GroupRepeater {
         let leader = self.members.leader.take();
         let addresses = &self.members.addresses;
         let known = addresses.iter().find(|(node, _)| Some(*node) == leader);
-        let any = self
+        let fallback = self
             .next_member
             .checked_rem(addresses.len())
             .and_then(|at| addresses.get(at));
-        let Some((_, address)) = known.or(any) else {
+        let Some((_, address)) = known.or(fallback) else {
             return;
         };
         self.next_member += 1;
         let Ok(mut link) = RepeatLink::connect(address) else {
-            self.retry_at_ns = now_ns() + RETRY_NS;
+            self.retry_at_ns = now_ns() + RETRY_DELAY_NS;
             return;
         };
         let attached = self

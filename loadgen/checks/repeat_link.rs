@@ -54,9 +54,9 @@ pub(crate) struct RepeatLink {
     attachments: BTreeMap<SessionId, Attachment>,
     in_flight: BTreeMap<u64, PendingRequest>,
     /// The id of the request that was sent last.
-    last_request: u64,
+    request: u64,
     out: Vec<u8>,
-    received: Vec<u8>,
+    read_buffer: Vec<u8>,
 }
 
 impl RepeatLink {
@@ -83,18 +83,18 @@ impl RepeatLink {
             splitter: Splitter::default(),
             attachments: BTreeMap::new(),
             in_flight: BTreeMap::new(),
-            last_request: 0,
+            request: 0,
             out: Vec::new(),
-            received: vec![0; RECEIVE_BYTES],
+            read_buffer: vec![0; RECEIVE_BYTES],
         })
     }
 
     /// Asks the node to attach a session to this connection, so that the session's commands can be sent on it.
     pub(crate) fn attach(&mut self, attach: &Attach) -> io::Result<()> {
-        self.last_request += 1;
+        self.request += 1;
         self.in_flight
-            .insert(self.last_request, PendingRequest::Attach(attach.session));
-        attach.write(&mut self.out, self.last_request);
+            .insert(self.request, PendingRequest::Attach(attach.session));
+        attach.write(&mut self.out, self.request);
         self.send()
     }
 
@@ -107,14 +107,14 @@ impl RepeatLink {
         let Some(attachment) = self.attachments.get(&position.session).copied() else {
             return Ok(false);
         };
-        self.last_request += 1;
+        self.request += 1;
         self.in_flight
-            .insert(self.last_request, PendingRequest::Command(position));
+            .insert(self.request, PendingRequest::Command(position));
         Command {
             attachment,
             payload,
         }
-        .write(&mut self.out, self.last_request);
+        .write(&mut self.out, self.request);
         self.send()?;
         Ok(true)
     }
@@ -126,12 +126,10 @@ impl RepeatLink {
 
     /// Returns the commands that were sent and are not yet answered.
     pub(crate) fn unanswered_commands(&self) -> impl Iterator<Item = CommandPosition> + '_ {
-        self.in_flight
-            .values()
-            .filter_map(|last_request| match last_request {
-                PendingRequest::Command(position) => Some(*position),
-                PendingRequest::Attach(_) => None,
-            })
+        self.in_flight.values().filter_map(|request| match request {
+            PendingRequest::Command(position) => Some(*position),
+            PendingRequest::Attach(_) => None,
+        })
     }
 
     /// Writes the buffered bytes to the socket. A full socket buffer counts as an error. This connection carries very
@@ -142,20 +140,20 @@ impl RepeatLink {
         Ok(())
     }
 
-    /// Reads from the socket once, and appends the results of repeats to `repeated`. Returns `Elsewhere` if one of the
+    /// Reads from the socket once, and appends the results of repeats to `finished`. Returns `Elsewhere` if one of the
     /// answers says that the node is not the leader.
-    pub(crate) fn receive(&mut self, repeated: &mut Vec<RepeatResult>) -> io::Result<Leadership> {
-        let count = match self.stream.read(&mut self.received) {
+    pub(crate) fn receive(&mut self, finished: &mut Vec<RepeatResult>) -> io::Result<Leadership> {
+        let count = match self.stream.read(&mut self.read_buffer) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(count) => count,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Leadership::Here),
             Err(error) => return Err(error),
         };
         let mut leadership = Leadership::Here;
-        let bytes = self.received.get(..count).unwrap_or_default();
+        let bytes = self.read_buffer.get(..count).unwrap_or_default();
         for frame in self.splitter.split(bytes) {
             let frame = frame.map_err(io::Error::other)?;
-            let Some(last_request) = self.in_flight.remove(&frame.request) else {
+            let Some(request) = self.in_flight.remove(&frame.request) else {
                 continue;
             };
             let response = response(frame.body).map_err(io::Error::other)?;
@@ -164,21 +162,23 @@ impl RepeatLink {
             {
                 leadership = Leadership::Elsewhere(leader);
             }
-            match last_request {
+            match request {
                 PendingRequest::Attach(session) => {
                     if let Answer::Done(output) = response.answer {
                         let attached = attached(output).map_err(io::Error::other)?;
                         self.attachments.insert(session, attached.attachment);
                     }
                 }
-                PendingRequest::Command(position) => repeated.push(outcome(position, &response)),
+                PendingRequest::Command(position) => {
+                    finished.push(repeat_result(position, &response))
+                }
             }
         }
         Ok(leadership)
     }
 }
 
-fn outcome(position: CommandPosition, response: &Response<'_>) -> RepeatResult {
+fn repeat_result(position: CommandPosition, response: &Response<'_>) -> RepeatResult {
     match response.answer {
         Answer::Done(output) => {
             let index = response.head.index;

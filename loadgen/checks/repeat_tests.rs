@@ -90,7 +90,7 @@ fn first_result(
             sequence += 1;
             repeater.repeat(position(sequence), vec![7; 32]);
         }
-        match repeater.next() {
+        match repeater.take_result() {
             Some(found) if wanted(&found) => break found,
             Some(_) | None => std::thread::yield_now(),
         }

@@ -14,7 +14,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TotalsViolation {
     /// Two commands were answered with the same total.
-    Doubled {
+    Duplicate {
         total: u64,
         index: u64,
         other_index: u64,
@@ -56,7 +56,7 @@ impl Totals {
     /// Checks the total in a command's answer against its neighbours, and stores it.
     pub(crate) fn on_total(&mut self, total: u64, index: u64) -> Result<(), TotalsViolation> {
         if let Some(duplicate) = self.find(total) {
-            return Err(TotalsViolation::Doubled {
+            return Err(TotalsViolation::Duplicate {
                 total,
                 index,
                 other_index: duplicate.index,
@@ -104,11 +104,11 @@ mod tests {
     }
 
     #[test]
-    fn a_total_that_comes_twice_is_doubled() {
+    fn a_total_that_comes_twice_is_a_duplicate() {
         let mut totals = Totals::new(4);
         totals.on_total(9, 31).expect("the first one");
         let fault = totals.on_total(9, 32);
-        let doubled = TotalsViolation::Doubled {
+        let doubled = TotalsViolation::Duplicate {
             total: 9,
             index: 32,
             other_index: 31,

@@ -13,7 +13,7 @@
 //! version. A put that was lost or applied twice leaves terms that do not cancel.
 
 /// Hashes a version, so that two errors are unlikely to cancel out in the balance.
-const fn mix(version: u64) -> u64 {
+const fn hash_version(version: u64) -> u64 {
     const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
     version.wrapping_mul(ODD).rotate_left(32).wrapping_mul(ODD)
 }
@@ -60,10 +60,11 @@ impl KeyVersions {
         let (version, change) = match put {
             // The first put may replace a version from an earlier run. That version's hash was never added to the
             // balance, so it is not subtracted.
-            PutResult::Map(version, _) if self.newest == 0 => (version, mix(version)),
-            PutResult::Map(version, old) => {
-                (version, mix(version).wrapping_sub(mix(old.unwrap_or(0))))
-            }
+            PutResult::Map(version, _) if self.newest == 0 => (version, hash_version(version)),
+            PutResult::Map(version, old) => (
+                version,
+                hash_version(version).wrapping_sub(hash_version(old.unwrap_or(0))),
+            ),
             PutResult::Kv(revision) => (revision, 1),
         };
         self.balance = self.balance.wrapping_add(change);
@@ -72,9 +73,13 @@ impl KeyVersions {
         }
     }
 
-    /// Checks the answer to a read. `least` is the oldest version that the read may return.
-    pub(crate) const fn on_read(&self, least: u64, found: ReadResult) -> Result<(), &'static str> {
-        if found.version < least {
+    /// Checks the answer to a read. `min_version` is the oldest version that the read may return.
+    pub(crate) const fn on_read(
+        &self,
+        min_version: u64,
+        found: ReadResult,
+    ) -> Result<(), &'static str> {
+        if found.version < min_version {
             return Err("a read missed a put that was acknowledged before it");
         }
         if found.version == self.newest && found.stamp != self.stamp {
@@ -91,7 +96,9 @@ impl KeyVersions {
     /// Checks the final read of the key, after all puts have been answered.
     pub(crate) fn on_end(&self, found: ReadResult) -> Result<(), &'static str> {
         self.on_read(self.newest, found)?;
-        if found.version > self.newest || self.balance != found.puts.unwrap_or(mix(self.newest)) {
+        if found.version > self.newest
+            || self.balance != found.puts.unwrap_or(hash_version(self.newest))
+        {
             return Err("a put was lost or applied twice, or another program writes the keys");
         }
         Ok(())
@@ -112,7 +119,7 @@ mod tests {
 
     /// Records a first put with version 2, and then `puts` as pairs of the new and the replaced version. Returns the
     /// verdict on a final read that finds the version `last`.
-    fn end(puts: &[(u64, u64)], last: u64) -> Result<(), &'static str> {
+    fn final_verdict(puts: &[(u64, u64)], last: u64) -> Result<(), &'static str> {
         let mut key = KeyVersions::default();
         for (version, replaced) in [(2, 1)].iter().chain(puts) {
             key.on_put(*version, PutResult::Map(*version, Some(*replaced)));
@@ -122,11 +129,17 @@ mod tests {
 
     #[test]
     fn puts_to_a_map_may_be_answered_in_any_order_but_count_once() {
-        assert_eq!(end(&[(9, 5), (3, 2), (5, 3)], 9), Ok(()));
-        assert!(end(&[(3, 2), (9, 5)], 9).is_err(), "5 was a repetition");
-        assert!(end(&[(3, 2), (5, 2)], 5).is_err(), "3 was lost");
-        assert!(end(&[(3, 2)], 2).is_err(), "the last was lost");
-        assert!(end(&[(3, 2)], 4).is_err(), "the last was repeated");
+        assert_eq!(final_verdict(&[(9, 5), (3, 2), (5, 3)], 9), Ok(()));
+        assert!(
+            final_verdict(&[(3, 2), (9, 5)], 9).is_err(),
+            "5 was a repetition"
+        );
+        assert!(final_verdict(&[(3, 2), (5, 2)], 5).is_err(), "3 was lost");
+        assert!(final_verdict(&[(3, 2)], 2).is_err(), "the last was lost");
+        assert!(
+            final_verdict(&[(3, 2)], 4).is_err(),
+            "the last was repeated"
+        );
     }
 
     #[test]
@@ -140,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_may_be_ahead_but_neither_behind_nor_of_another_put() {
+    fn a_read_may_be_newer_but_not_stale_or_with_a_wrong_value() {
         let mut key = KeyVersions::default();
         key.on_put(7, PutResult::Kv(5));
         let reads = [4, 5, 6].map(|version| key.on_read(5, found(version, None)).is_ok());

@@ -23,8 +23,8 @@ use std::collections::VecDeque;
 
 /// How long `drop` waits at most for operations that are still in flight. It waits only with `--remove-keys`, so that a
 /// late write does not recreate a key after the generator has removed its keys.
-const SETTLE_NS: u64 = 3_000_000_000;
-const READ_BYTES: usize = 256 << 10;
+const DROP_WAIT_NS: u64 = 3_000_000_000;
+const READ_BUFFER_BYTES: usize = 256 << 10;
 /// The TTL of the leases. It is long enough for an operation to revoke its lease in time. It is also short enough that
 /// the lease of a failed operation soon expires.
 const LEASE_SECONDS: i64 = 60;
@@ -36,7 +36,7 @@ pub(super) struct CallDriver<'a> {
     links: Vec<Link>,
     /// The free slots for operations: one entry for each further operation that may begin. An entry is the index in
     /// `links` of the connection to use.
-    free: VecDeque<usize>,
+    free_slots: VecDeque<usize>,
     keys: Keys,
     quota_guard: &'a mut QuotaGuard,
     answers: AnswerChecker<'a>,
@@ -62,7 +62,7 @@ impl<'a> CallDriver<'a> {
             options,
             stop,
             links: links.collect::<Result<_, _>>()?,
-            free: (0..count)
+            free_slots: (0..count)
                 .cycle()
                 .take(count * usize::from(options.in_flight))
                 .collect(),
@@ -75,13 +75,13 @@ impl<'a> CallDriver<'a> {
                 violation: None,
                 ended: None,
             },
-            buffer: vec![0; READ_BYTES],
+            buffer: vec![0; READ_BUFFER_BYTES],
             last_progress_ns: now_ns(),
         })
     }
 
     pub(super) fn has_capacity(&self) -> bool {
-        !self.free.is_empty()
+        !self.free_slots.is_empty()
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -89,7 +89,7 @@ impl<'a> CallDriver<'a> {
     }
 
     fn in_flight_count(&self) -> usize {
-        self.links.len() * usize::from(self.options.in_flight) - self.free.len()
+        self.links.len() * usize::from(self.options.in_flight) - self.free_slots.len()
     }
 
     /// Begins an operation. The caller must check `has_capacity` first, or the job is dropped. Fails if the operation
@@ -97,13 +97,13 @@ impl<'a> CallDriver<'a> {
     pub(super) fn begin(&mut self, job: Job, began_ns: u64) -> Result<(), Failure> {
         if !matches!(job, Job::Get(_) | Job::ReadBack(_)) {
             self.quota_guard
-                .try_write()
+                .admit_write()
                 .map_err(|it| it.with("endpoint", self.links[0].address()))?;
         }
         if self.is_idle() {
             self.last_progress_ns = now_ns();
         }
-        if let Some(link) = self.free.pop_front() {
+        if let Some(link) = self.free_slots.pop_front() {
             self.send(link, job, began_ns);
         }
         Ok(())
@@ -117,26 +117,29 @@ impl<'a> CallDriver<'a> {
             &mut self.keys,
             &self.answers.ledger,
         );
-        let floors = |of_key| (ledger.newest(), of_key);
-        let call = |of_key| {
+        let floors = |key_floor| (ledger.newest(), key_floor);
+        let call = |key_floor| {
             Some(Call {
                 job,
                 began_ns,
-                floors: floors(of_key),
+                floors: floors(key_floor),
             })
         };
         match job {
-            Job::Put(key) => {
-                connection.call(messages::PUT, &keys.put(key, began_ns, 0), call(0), false)
-            }
+            Job::Put(key) => connection.call(
+                messages::PUT,
+                &keys.put_request(key, began_ns, 0),
+                call(0),
+                false,
+            ),
             Job::Get(key) | Job::ReadBack(key) => connection.call(
                 messages::RANGE,
-                &keys.get(key),
+                &keys.get_request(key),
                 call(ledger.revision_of(key)),
                 false,
             ),
             Job::Txn(key) => {
-                let (get, known) = (keys.get(key), ledger.revision_of(key));
+                let (get, known) = (keys.get_request(key), ledger.revision_of(key));
                 let txn = TxnRequest {
                     compare: Some(Compare {
                         target: messages::MOD_REVISION,
@@ -145,7 +148,7 @@ impl<'a> CallDriver<'a> {
                     }),
                     success: Some(RequestOp {
                         range: None,
-                        put: Some(keys.put(key, began_ns, 0)),
+                        put: Some(keys.put_request(key, began_ns, 0)),
                     }),
                     failure: Some(RequestOp {
                         range: Some(get),
@@ -160,7 +163,7 @@ impl<'a> CallDriver<'a> {
             }
             Job::PutLeased(key, lease) => connection.call(
                 messages::PUT,
-                &keys.put(key, began_ns, lease),
+                &keys.put_request(key, began_ns, lease),
                 call(0),
                 false,
             ),
@@ -171,7 +174,7 @@ impl<'a> CallDriver<'a> {
                 connection.call(messages::REVOKE, &LeaseRequest { number }, call(0), false)
             }
             Job::Watch(_) => {
-                let create = Some(Keys::all());
+                let create = Some(Keys::full_range());
                 connection.call(messages::WATCH, &WatchRequest { create }, call(0), true);
             }
         }
@@ -237,9 +240,9 @@ impl<'a> CallDriver<'a> {
                 .connection
                 .call(messages::STATUS, &(), None, false);
         }
-        self.exchange(until_ns)?;
-        if let Some(wrong) = self.answers.violation.take().filter(|_| self.options.check) {
-            return Err(self.failed_check(wrong));
+        self.poll_links(until_ns)?;
+        if let Some(violation) = self.answers.violation.take().filter(|_| self.options.check) {
+            return Err(self.check_failure(violation));
         }
         if let Some(reason) = self.answers.ended.take() {
             return Err(Failure::new(Exit::Refused, "a watcher has ended").with("reason", reason));
@@ -253,7 +256,7 @@ impl<'a> CallDriver<'a> {
     }
 
     /// Builds the failure that reports a violation of `--check`. `found` describes the violation.
-    pub(super) fn failed_check(&self, found: String) -> Failure {
+    pub(super) fn check_failure(&self, found: String) -> Failure {
         let failure = Failure::new(Exit::ConditionFalse, "the check failed");
         failure
             .with("endpoint", self.links[0].address())
@@ -261,7 +264,7 @@ impl<'a> CallDriver<'a> {
     }
 
     /// Flushes all connections, waits for a socket until `until_ns` at the latest, and reads from those that are ready.
-    fn exchange(&mut self, until_ns: u64) -> Result<(), Failure> {
+    fn poll_links(&mut self, until_ns: u64) -> Result<(), Failure> {
         self.links.iter_mut().try_for_each(Link::flush)?;
         let mut polled = Vec::from_iter(self.links.iter().map(Link::poll_fd));
         let wait_ns = until_ns.saturating_sub(now_ns()).min(TURN_NS_MAX);
@@ -284,7 +287,7 @@ impl<'a> CallDriver<'a> {
     fn receive(&mut self, at: usize) -> Result<(), Failure> {
         let deliver = |call, event: CallEvent<'_>| match call {
             Some(call) => self
-                .free
+                .free_slots
                 .extend(self.answers.on_event(call, event).then_some(at)),
             None => self
                 .quota_guard
@@ -300,9 +303,9 @@ impl<'a> CallDriver<'a> {
 
 impl Drop for CallDriver<'_> {
     fn drop(&mut self) {
-        let end_ns = now_ns() + SETTLE_NS;
+        let end_ns = now_ns() + DROP_WAIT_NS;
         while self.options.remove_keys && !self.is_idle() && now_ns() < end_ns {
-            if self.exchange(end_ns).is_err() {
+            if self.poll_links(end_ns).is_err() {
                 break;
             }
         }

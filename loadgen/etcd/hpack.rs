@@ -7,12 +7,12 @@ const POST_HTTP: [u8; 2] = [0x83, 0x86];
 /// is `https`.
 const POST_HTTPS: [u8; 2] = [0x83, 0x87];
 /// The HPACK index of the newest field in the dynamic table. The static table has the indexes 1 to 61.
-const NEWEST: usize = 62;
+const NEWEST_INDEX: usize = 62;
 
 /// The characters of HPACK's Huffman code: one string for each code length from 5 to 12 bits. The code is canonical,
 /// which means that the characters have consecutive codes in this order. The rare characters with longer codes are
 /// omitted.
-const CHARACTERS: [&str; 8] = [
+const HUFFMAN_CHARACTERS: [&str; 8] = [
     "012aceiost",
     " %-./3456789=A_bdfghlmnpru",
     ":BCDEFGHIJKLMNOPQRSTUVWYjkqvwxyz",
@@ -46,7 +46,7 @@ impl Encoder {
         let token = self.token.as_deref().map(|it| ("token", it));
         for (name, value) in fields.into_iter().chain(token) {
             if let Some(age) = self.values.iter().rev().position(|it| it == value) {
-                put_number(0x80, NEWEST + age, out);
+                put_number(0x80, NEWEST_INDEX + age, out);
                 continue;
             }
             self.values.push(value.to_owned());
@@ -119,26 +119,26 @@ fn take_number(bytes: &mut &[u8], bits: u32) -> Option<usize> {
 
 /// Consumes an HPACK string, which may be Huffman-coded.
 fn take_text(bytes: &mut &[u8]) -> Option<String> {
-    let is_coded = bytes.first()? & 0x80 != 0;
+    let is_huffman = bytes.first()? & 0x80 != 0;
     let len = take_number(bytes, 7)?;
     let text = bytes.split_off(..len)?;
-    Some(if is_coded {
+    Some(if is_huffman {
         decode_huffman(text)
     } else {
         String::from_utf8_lossy(text).into_owned()
     })
 }
 
-/// Decodes a Huffman-coded string. Stops at the padding, or at the first character that is not in `CHARACTERS`.
+/// Decodes a Huffman-coded string. Stops at the padding, or at the first character that is not in `HUFFMAN_CHARACTERS`.
 fn decode_huffman(bytes: &[u8]) -> String {
     let mut bits = bytes
         .iter()
         .flat_map(|byte| (0..8).rev().map(move |at| usize::from(byte >> at & 1)));
-    let character = || {
+    let next_character = || {
         // `offset` is the position of the bits read so far among the codes of that length. If it is beyond the last
         // character of that length, the code is longer.
         let mut offset = (0..4).try_fold(0, |offset, _| Some(2 * offset + bits.next()?))?;
-        for characters in CHARACTERS {
+        for characters in HUFFMAN_CHARACTERS {
             offset = 2 * offset + bits.next()?;
             match characters.as_bytes().get(offset) {
                 Some(found) => return Some(char::from(*found)),
@@ -147,7 +147,7 @@ fn decode_huffman(bytes: &[u8]) -> String {
         }
         None
     };
-    std::iter::from_fn(character).collect()
+    std::iter::from_fn(next_character).collect()
 }
 
 #[cfg(test)]
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_length_of_a_long_token_is_read_back() {
+    fn integers_round_trip() {
         for number in [0, 126, 127, 128, 254, 255, 1_337, 20_000] {
             let mut out = Vec::new();
             put_number(0x80, number, &mut out);
@@ -165,14 +165,14 @@ mod tests {
 
     /// The block is the first request of RFC 7541, C.4.
     #[test]
-    fn a_coded_value_is_read_and_a_cut_one_is_not() {
+    fn a_huffman_value_is_decoded_unless_truncated() {
         let block = b"\x82\x86\x84\x41\x8c\xf1\xe3\xc2\xe5\xf2\x3a\x6b\xa0\xab\x90\xf4\xff";
         assert_eq!(literal_values(block).as_deref(), Some("www.example.com"));
         assert!((0..block.len()).all(|len| literal_values(&block[..len]).is_none()));
     }
 
     #[test]
-    fn a_field_is_spelt_out_once() {
+    fn a_field_is_sent_as_a_literal_only_once() {
         let (mut encoder, mut first, mut later) = (Encoder::default(), Vec::new(), Vec::new());
         encoder.write_request("/etcdserverpb.KV/Put", &mut first);
         encoder.write_request("/etcdserverpb.KV/Put", &mut later);

@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The size of a frame header.
-const HEAD_BYTES: usize = 9;
+const HEADER_BYTES: usize = 9;
 /// The default maximum size of a frame's payload, which both sides accept without negotiation.
 const FRAME_BYTES_MAX: usize = 1 << 14;
 /// The size that each flow-control window has when a connection starts.
-const FIRST_WINDOW_BYTES: u32 = 65_535;
+const DEFAULT_WINDOW_BYTES: u32 = 65_535;
 /// The receive window of the connection and of each stream. It is replenished whenever more than half has been used.
 const WINDOW_BYTES: u32 = 1 << 30;
 /// The size of the prefix of each gRPC message: a compression flag and a length.
@@ -39,7 +39,7 @@ const PADDED: u8 = 8;
 const INITIAL_WINDOW_SIZE: [u8; 2] = [0, 4];
 
 /// The fields of a frame header: the type, the flags and the stream id.
-type Head = (u8, u8, u32);
+type FrameHeader = (u8, u8, u32);
 
 /// A response or a failure of one call.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,7 +78,7 @@ pub(super) struct Connection<Tag> {
     /// The frames that are held back, in order, until the server enlarges the connection's send window.
     held: VecDeque<Vec<u8>>,
     /// The remaining send window of the connection.
-    window_bytes: usize,
+    send_window_bytes: usize,
     /// The bytes of `DATA` frames that were received since the connection's receive window was last replenished.
     consumed_window_bytes: u32,
     /// The received bytes of a frame that is not complete yet.
@@ -90,7 +90,7 @@ pub(super) struct Connection<Tag> {
     scratch: Vec<u8>,
 }
 
-fn write_frame(out: &mut Vec<u8>, (kind, flags, id): Head, payload: &[u8]) {
+fn write_frame(out: &mut Vec<u8>, (kind, flags, id): FrameHeader, payload: &[u8]) {
     let len = u32::try_from(payload.len()).expect("a frame is small");
     out.extend(&len.to_be_bytes()[1..]);
     out.extend([kind, flags]);
@@ -128,12 +128,12 @@ impl<Tag: Copy> Connection<Tag> {
         write_frame(
             &mut out,
             (WINDOW_UPDATE, 0, 0),
-            &(WINDOW_BYTES - FIRST_WINDOW_BYTES).to_be_bytes(),
+            &(WINDOW_BYTES - DEFAULT_WINDOW_BYTES).to_be_bytes(),
         );
         Self {
             out,
             held: VecDeque::new(),
-            window_bytes: FIRST_WINDOW_BYTES as usize,
+            send_window_bytes: DEFAULT_WINDOW_BYTES as usize,
             consumed_window_bytes: 0,
             partial: Vec::new(),
             has_server_preface: false,
@@ -199,35 +199,35 @@ impl<Tag: Copy> Connection<Tag> {
 
     /// Appends a frame to `out`. Appends it to `held` instead if it exceeds the send window, or if earlier frames are
     /// held.
-    fn send(&mut self, head: Head, payload: &[u8]) {
+    fn send(&mut self, head: FrameHeader, payload: &[u8]) {
         let cost_bytes = if head.0 == DATA { payload.len() } else { 0 };
-        if self.held.is_empty() && cost_bytes <= self.window_bytes {
-            self.window_bytes -= cost_bytes;
+        if self.held.is_empty() && cost_bytes <= self.send_window_bytes {
+            self.send_window_bytes -= cost_bytes;
             return write_frame(&mut self.out, head, payload);
         }
         write_frame(
             self.held
-                .push_back_mut(Vec::with_capacity(HEAD_BYTES + payload.len())),
+                .push_back_mut(Vec::with_capacity(HEADER_BYTES + payload.len())),
             head,
             payload,
         );
     }
 
     /// Enlarges the connection's send window by `bytes`, and releases the held frames that then fit.
-    fn on_window(&mut self, bytes: u32) {
-        self.window_bytes += bytes as usize;
+    fn on_window_update(&mut self, bytes: u32) {
+        self.send_window_bytes += bytes as usize;
         let cost_bytes = |frame: &[u8]| {
             if frame[3] == DATA {
-                frame.len() - HEAD_BYTES
+                frame.len() - HEADER_BYTES
             } else {
                 0
             }
         };
         while let Some(frame) = self
             .held
-            .pop_front_if(|it| cost_bytes(it) <= self.window_bytes)
+            .pop_front_if(|it| cost_bytes(it) <= self.send_window_bytes)
         {
-            self.window_bytes -= cost_bytes(&frame);
+            self.send_window_bytes -= cost_bytes(&frame);
             self.out.extend(frame);
         }
     }
@@ -242,17 +242,17 @@ impl<Tag: Copy> Connection<Tag> {
         let mut all = std::mem::take(&mut self.partial);
         all.extend(bytes);
         let mut rest = &all[..];
-        while let Some((&[a, b, c, kind, flags, ref id @ ..], behind)) =
-            rest.split_first_chunk::<HEAD_BYTES>()
+        while let Some((&[a, b, c, kind, flags, ref id @ ..], tail)) =
+            rest.split_first_chunk::<HEADER_BYTES>()
         {
             let len = u32::from_be_bytes([0, a, b, c]);
             if len as usize > FRAME_BYTES_MAX || (!self.has_server_preface && kind != SETTINGS) {
                 return Err("it does not speak gRPC".to_owned());
             }
-            let Some((payload, behind)) = behind.split_at_checked(len as usize) else {
+            let Some((payload, tail)) = tail.split_at_checked(len as usize) else {
                 break;
             };
-            (rest, self.has_server_preface) = (behind, true);
+            (rest, self.has_server_preface) = (tail, true);
             match u32::from_be_bytes(*id) {
                 0 => self.on_connection_frame(kind, flags, payload)?,
                 id => self.on_stream_frame((kind, flags, id), payload, &mut deliver),
@@ -279,7 +279,7 @@ impl<Tag: Copy> Connection<Tag> {
         match kind {
             SETTINGS if flags & ACK == 0 => write_frame(&mut self.out, (SETTINGS, ACK, 0), &[]),
             PING if flags & ACK == 0 => write_frame(&mut self.out, (PING, ACK, 0), payload),
-            WINDOW_UPDATE => self.on_window(
+            WINDOW_UPDATE => self.on_window_update(
                 payload
                     .first_chunk()
                     .map_or(0, |it| u32::from_be_bytes(*it)),
@@ -297,7 +297,7 @@ impl<Tag: Copy> Connection<Tag> {
 
     fn on_stream_frame(
         &mut self,
-        (kind, flags, id): Head,
+        (kind, flags, id): FrameHeader,
         mut payload: &[u8],
         deliver: &mut impl FnMut(Tag, CallEvent<'_>),
     ) {
@@ -339,7 +339,7 @@ impl<Tag: Copy> Connection<Tag> {
 mod tests {
     use super::*;
 
-    fn frames(all: &[(Head, &[u8])]) -> Vec<u8> {
+    fn frames(all: &[(FrameHeader, &[u8])]) -> Vec<u8> {
         let mut out = Vec::new();
         for (head, payload) in all {
             write_frame(&mut out, *head, payload);
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_and_failures_arrive_however_the_bytes_are_cut() {
+    fn events_arrive_however_the_bytes_are_split() {
         let bytes = frames(&[
             ((SETTINGS, 0, 0), b""),
             ((DATA, 0, 1), b"\0\0\0\0\x02a"),
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn another_protocol_is_named() {
+    fn a_server_that_is_not_grpc_is_reported() {
         let debug_text = Connection::<()>::new().receive(b"HTTP/1.1 400 Bad Request", |(), _| {});
         assert!(debug_text.unwrap_err().contains("does not speak gRPC"));
     }

@@ -51,7 +51,7 @@ pub(super) enum Outcome {
     /// The operation failed. Holds the reason, if it is known.
     Failed(Option<String>),
     /// A watcher received an event. Holds the time at which the put that caused the event began.
-    Seen(u64),
+    WatchEvent(u64),
 }
 
 /// Checks responses, and turns them into outcomes and into the follow-up calls of lease operations.
@@ -107,16 +107,18 @@ impl AnswerChecker<'_> {
     /// Decodes a response, checks it, and queues the next call if the response belongs to a lease operation. The outer
     /// error means that the response is malformed. The inner error is a broken rule.
     fn validate(&mut self, call: Call, bytes: &[u8]) -> Result<CheckResult, prost::DecodeError> {
-        let (ledger, (of_store, of_key)) = (&mut *self.ledger, call.floors);
+        let (ledger, (store_floor, key_floor)) = (&mut *self.ledger, call.floors);
         let mut follow_up = |job| self.follow_ups.push(Call { job, ..call });
         let revision = |header: Option<messages::Header>| header.map_or(0, |it| it.revision);
         Ok(match call.job {
             Job::Put(key) => ledger.on_write(
                 (key, call.began_ns),
-                of_store,
+                store_floor,
                 revision(PutResponse::decode(bytes)?.header),
             ),
-            Job::Get(key) => ledger.on_read(key, of_key, RangeResponse::decode(bytes)?.kvs.first()),
+            Job::Get(key) => {
+                ledger.on_read(key, key_floor, RangeResponse::decode(bytes)?.kvs.first())
+            }
             Job::ReadBack(key) => {
                 ledger.on_read_back(key, RangeResponse::decode(bytes)?.kvs.first())
             }
@@ -126,15 +128,16 @@ impl AnswerChecker<'_> {
                     header,
                     ..
                 } => {
-                    let written = ledger.on_write((key, call.began_ns), of_store, revision(header));
-                    written.and(ledger.on_replaced(of_key))
+                    let written =
+                        ledger.on_write((key, call.began_ns), store_floor, revision(header));
+                    written.and(ledger.on_replaced(key_floor))
                 }
-                // The transaction expected the key at revision `of_key`. The comparison failed, so the key's revision
-                // must be higher.
-                TxnResponse { step, .. } => ledger.on_read(
+                // The transaction expected the key at revision `key_floor`. The comparison failed, so the key's
+                // revision must be higher.
+                TxnResponse { response, .. } => ledger.on_read(
                     key,
-                    of_key + 1,
-                    step.and_then(|it| it.range?.kvs.pop()).as_ref(),
+                    key_floor + 1,
+                    response.and_then(|it| it.range?.kvs.pop()).as_ref(),
                 ),
             },
             Job::Grant(key) => {
@@ -144,7 +147,7 @@ impl AnswerChecker<'_> {
             Job::PutLeased(key, lease) => {
                 let revision = revision(PutResponse::decode(bytes)?.header);
                 follow_up(Job::Renew(key, lease));
-                ledger.on_write((key, call.began_ns), of_store, revision)
+                ledger.on_write((key, call.began_ns), store_floor, revision)
             }
             Job::Renew(key, lease) => {
                 let is_alive = LeaseResponse::decode(bytes)?.ttl > 0;
@@ -159,20 +162,21 @@ impl AnswerChecker<'_> {
     }
 
     /// Checks that the revisions of a watcher's events rise, and records an outcome for each event.
-    fn on_watch_response(&mut self, watcher: u16, watched: &WatchResponse) -> CheckResult {
-        if watched.canceled {
+    fn on_watch_response(&mut self, watcher: u16, response: &WatchResponse) -> CheckResult {
+        if response.canceled {
             self.ended = Some("it was cancelled".to_owned());
         }
-        let (last, mut verdict) = (self.watchers[usize::from(watcher)].get_or_insert(0), Ok(()));
-        for pair in watched.events.iter().flat_map(|it| &it.kv) {
-            if std::mem::replace(last, pair.mod_revision) >= pair.mod_revision {
+        let (last_revision, mut verdict) =
+            (self.watchers[usize::from(watcher)].get_or_insert(0), Ok(()));
+        for pair in response.events.iter().flat_map(|it| &it.kv) {
+            if std::mem::replace(last_revision, pair.mod_revision) >= pair.mod_revision {
                 verdict = Err(format!(
                     "a watcher got revision {} twice, or out of order",
                     pair.mod_revision
                 ));
             }
             self.outcomes.extend(
-                decode_value_header(&pair.value).map(|(_, began_ns)| Outcome::Seen(began_ns)),
+                decode_value_header(&pair.value).map(|(_, began_ns)| Outcome::WatchEvent(began_ns)),
             );
         }
         verdict

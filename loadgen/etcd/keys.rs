@@ -9,7 +9,7 @@
 
 use super::messages::{PutRequest, RangeRequest};
 use crate::plan::etcd::{Etcd, VALUE_BYTES_MIN};
-use crate::plan::keys::KeyNames;
+use crate::plan::keys::KeyFormatter;
 use crate::plan::workload::mix;
 
 const PREFIX: &str = "loadgen/";
@@ -35,7 +35,7 @@ const NAMESPACES: u64 = 50;
 #[derive(Debug)]
 pub(super) struct Keys {
     /// The generator of key names. `None` with `--kubernetes`, where the names are built from `KINDS`.
-    names: Option<KeyNames>,
+    names: Option<KeyFormatter>,
     /// The bytes that pad a value to its size. They are pseudo-random, so that no disk or network can compress them.
     filler: Vec<u8>,
 }
@@ -48,7 +48,7 @@ impl Keys {
             options.size as usize
         };
         Self {
-            names: (!options.kubernetes).then(|| KeyNames::new(options.key_size)),
+            names: (!options.kubernetes).then(|| KeyFormatter::new(options.key_size)),
             filler: (0..)
                 .flat_map(|it| mix(it).to_le_bytes())
                 .take(bytes)
@@ -62,9 +62,9 @@ impl Keys {
             return (names.of(key).to_vec(), self.filler.len());
         }
         let ((kind, bytes), hash) = (KINDS[key as usize % KINDS.len()], mix(key.into()));
-        let (team, set) = (hash % NAMESPACES, hash >> 24);
+        let (namespace, service_id) = (hash % NAMESPACES, hash >> 24);
         (
-            format!("{PREFIX}registry/{kind}/team-{team}/service-{set:010x}-{key:05x}")
+            format!("{PREFIX}registry/{kind}/team-{namespace}/service-{service_id:010x}-{key:05x}")
                 .into_bytes(),
             bytes,
         )
@@ -76,7 +76,7 @@ impl Keys {
         (kinds.map(|(key, bytes)| key.len() + bytes).sum::<usize>() / KINDS.len()) as u64
     }
 
-    pub(super) fn get(&mut self, key: u32) -> RangeRequest {
+    pub(super) fn get_request(&mut self, key: u32) -> RangeRequest {
         RangeRequest {
             key: self.name_and_size(key).0,
             range_end: Vec::new(),
@@ -84,7 +84,7 @@ impl Keys {
     }
 
     /// Builds a put whose value records `began_ns`. `lease` is the id of the key's lease, or 0 for none.
-    pub(super) fn put(&mut self, key: u32, began_ns: u64, lease: i64) -> PutRequest {
+    pub(super) fn put_request(&mut self, key: u32, began_ns: u64, lease: i64) -> PutRequest {
         let (name, bytes) = self.name_and_size(key);
         let filler = &self.filler[VALUE_BYTES_MIN as usize..bytes];
         let value = [&key.to_le_bytes()[..], &began_ns.to_le_bytes(), filler].concat();
@@ -96,7 +96,7 @@ impl Keys {
     }
 
     /// Returns the range that covers all keys of the generator.
-    pub(super) fn all() -> RangeRequest {
+    pub(super) fn full_range() -> RangeRequest {
         RangeRequest {
             key: PREFIX.into(),
             range_end: PREFIX_END.into(),

@@ -29,7 +29,7 @@ struct Version {
     began_ns: u64,
     /// Whether a write to the key has failed. Such a write may still have been applied, so the final value is
     /// uncertain.
-    is_unsure: bool,
+    has_failed_write: bool,
 }
 
 /// A set of revisions. They are mostly consecutive, so the set maps `revision / 64` to a bitmap of 64 revisions.
@@ -96,7 +96,7 @@ impl Ledger {
     }
 
     /// Stores a version of `key` if it is newer than the known one, and counts the response as checked.
-    fn learn(&mut self, key: u32, revision: u64, began_ns: u64) {
+    fn record_version(&mut self, key: u32, revision: u64, began_ns: u64) {
         let known = &mut self.keys[key as usize];
         if revision > known.revision {
             (known.revision, known.began_ns) = (revision, began_ns);
@@ -112,7 +112,7 @@ impl Ledger {
         floor: u64,
         revision: u64,
     ) -> CheckResult {
-        self.learn(key, revision, began_ns);
+        self.record_version(key, revision, began_ns);
         self.newest = self.newest.max(revision);
         if revision <= floor {
             return Err(format!(
@@ -126,7 +126,7 @@ impl Ledger {
     }
 
     pub(super) fn on_failed_write(&mut self, key: u32) {
-        self.keys[key as usize].is_unsure = true;
+        self.keys[key as usize].has_failed_write = true;
     }
 
     /// Records that a transaction has replaced the version with this revision. Fails if another transaction has
@@ -141,10 +141,11 @@ impl Ledger {
     /// Checks the response to a read. `floor` is the lowest revision that the key may have.
     pub(super) fn on_read(&mut self, key: u32, floor: u64, pair: Option<&KeyValue>) -> CheckResult {
         let found = pair.and_then(|it| Some((it.mod_revision, decode_value_header(&it.value)?)));
-        let Some((revision, (_, began_ns))) = found.filter(|(_, (own, _))| *own == key) else {
+        let Some((revision, (_, began_ns))) = found.filter(|(_, (value_key, _))| *value_key == key)
+        else {
             return Err(format!("key {key} is missing, or has the value of another"));
         };
-        self.learn(key, revision, began_ns);
+        self.record_version(key, revision, began_ns);
         (revision >= floor).then_some(()).ok_or_else(|| {
             format!("a read got revision {revision} of key {key}, after {floor} was acknowledged")
         })
@@ -155,7 +156,7 @@ impl Ledger {
         let known = self.keys[key as usize];
         let found = pair.map(|it| (it.mod_revision, decode_value_header(&it.value)));
         let expected = (!self.are_leased).then_some((known.revision, Some((key, known.began_ns))));
-        match (known.is_unsure, self.are_leased) {
+        match (known.has_failed_write, self.are_leased) {
             (true, true) => Ok(()),
             (true, false) => self.on_read(key, known.revision, pair),
             (false, _) if found == expected => Ok(()),
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn each_wrong_answer_is_named() {
+    fn each_violation_is_reported_with_its_cause() {
         let mut ledger = Ledger::of(2, false);
         assert_eq!(
             (ledger.on_write((0, 7), 0, 6), ledger.on_write((0, 8), 0, 5)),
@@ -193,7 +194,7 @@ mod tests {
             ),
             (Ok(()), Ok(()))
         );
-        for (judged, cause) in [
+        for (result, cause) in [
             (ledger.on_write((1, 9), 0, 5), "two writes"),
             (ledger.on_write((1, 9), 6, 4), "after 6"),
             (ledger.on_replaced(5), "two transactions"),
@@ -210,8 +211,8 @@ mod tests {
             ),
         ] {
             assert!(
-                judged.as_ref().is_err_and(|it| it.contains(cause)),
-                "{judged:?}"
+                result.as_ref().is_err_and(|it| it.contains(cause)),
+                "{result:?}"
             );
         }
     }

@@ -50,7 +50,7 @@ impl Link {
     /// Fetches the page `/metrics` from the first endpoint, and returns the value of the metric `name`. Returns `None`
     /// if the page or the metric is not available.
     pub(super) fn metric(route: &Route, name: &str) -> Option<f64> {
-        fn find(mut stream: impl Read + Write, name: &str) -> Option<f64> {
+        fn fetch_metric(mut stream: impl Read + Write, name: &str) -> Option<f64> {
             stream
                 .write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")
                 .ok()?;
@@ -61,8 +61,8 @@ impl Link {
         }
         let link = Self::open(route, &route.addresses[0], "http/1.1").ok()?;
         match link.tls {
-            Some(tls) => find(rustls::StreamOwned::new(tls, link.socket), name),
-            None => find(link.socket, name),
+            Some(tls) => fetch_metric(rustls::StreamOwned::new(tls, link.socket), name),
+            None => fetch_metric(link.socket, name),
         }
     }
 
@@ -165,13 +165,13 @@ impl Link {
         buffer: &mut [u8],
         deliver: impl FnMut(Option<Call>, CallEvent<'_>),
     ) -> Result<bool, Failure> {
-        let taken = match self.socket.read(buffer) {
+        let processed = match self.socket.read(buffer) {
             Ok(0) => Err("it has closed the connection".to_owned()),
             Ok(count) => self.process_bytes(&buffer[..count], deliver),
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
             Err(error) => Err(error.to_string()),
         };
-        taken.map(|()| true).map_err(|it| self.failure(it))
+        processed.map(|()| true).map_err(|it| self.failure(it))
     }
 
     fn process_bytes(

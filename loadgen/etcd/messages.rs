@@ -121,7 +121,7 @@ pub(super) struct TxnResponse {
     pub(super) succeeded: bool,
     /// The response of the one operation that the transaction executed.
     #[prost(message, optional, tag = "3")]
-    pub(super) step: Option<ResponseOp>,
+    pub(super) response: Option<ResponseOp>,
 }
 
 /// A request to grant, renew or revoke a lease. etcd's three messages have the same encoding.

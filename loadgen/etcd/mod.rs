@@ -35,7 +35,7 @@ use crate::failure::Failure;
 use crate::options::{Compare, EtcdRun, Output};
 use crate::plan::etcd::Etcd;
 use crate::reports::directory::{ReportDirectory, wall_time};
-use crate::reports::report_text::brief;
+use crate::reports::report_text::summary_line;
 use crate::reports::saved_run::SavedRun;
 use crate::reports::verdict::require_valid;
 use crate::run::print_report;
@@ -46,10 +46,10 @@ use crate::studies::sweep;
 use route::Route;
 use side::Side;
 
-pub(crate) fn execute(verb: &EtcdRun) -> Result<(), Failure> {
+pub(crate) fn execute(command: &EtcdRun) -> Result<(), Failure> {
     let (options, console, stop) = (
-        &verb.load,
-        Console::new(verb.output),
+        &command.load,
+        Console::new(command.output),
         StopFlag::on_signals()?,
     );
     let mut sides = Vec::new();
@@ -57,33 +57,37 @@ pub(crate) fn execute(verb: &EtcdRun) -> Result<(), Failure> {
         let route = Route::new(endpoints, files, options.user.clone())?;
         sides.push(Side::connect(route, options, console, &stop)?);
     }
-    let path = verb.out.as_deref();
-    let ended = if verb.sweep {
-        sweep(verb, &mut sides[0], &ReportDirectory::for_several(path)?)
+    let path = command.out.as_deref();
+    let run_result = if command.sweep {
+        sweep(command, &mut sides[0], &ReportDirectory::for_series(path)?)
     } else {
-        let out = match options.is_one_run() || (path.is_none() && verb.output == Output::Json) {
-            true => ReportDirectory::for_one_run(path, verb.output)?,
-            false => Some(ReportDirectory::for_several(path)?),
+        let out = match options.is_single_measurement()
+            || (path.is_none() && command.output == Output::Json)
+        {
+            true => ReportDirectory::for_one_run(path, command.output)?,
+            false => Some(ReportDirectory::for_series(path)?),
         };
-        let ended = run_rounds(options, &mut sides, out.as_ref(), console);
-        print_results(verb, &sides, out.as_ref(), ended)
+        let run_result = run_rounds(options, &mut sides, out.as_ref(), console);
+        print_results(command, &sides, out.as_ref(), run_result)
     };
     sides
         .iter()
         .map(|it| it.clean_up(options))
-        .fold(ended, Failure::first_of)
+        .fold(run_result, Failure::first_of)
 }
 
 /// Measures one side at a series of request rates (`--sweep`).
-fn sweep(verb: &EtcdRun, side: &mut Side<'_>, out: &ReportDirectory) -> Result<(), Failure> {
-    let mut options = verb.load.clone();
-    options.patience.get_or_insert(verb.steps.queue_timeout());
+fn sweep(command: &EtcdRun, side: &mut Side<'_>, out: &ReportDirectory) -> Result<(), Failure> {
+    let mut options = command.load.clone();
+    options
+        .patience
+        .get_or_insert(command.steps.queue_timeout());
     side.fill(&options)?;
     sweep::run_steps(
-        &verb.steps,
+        &command.steps,
         options.rate,
         out,
-        Console::new(verb.output),
+        Console::new(command.output),
         |rate, directory| {
             options.rate = Some(rate);
             side.measure(&options, Some(directory), None)
@@ -99,7 +103,7 @@ fn run_rounds(
     console: Console,
 ) -> Result<(), Failure> {
     sides.iter_mut().try_for_each(|it| it.fill(options))?;
-    if options.is_one_run() {
+    if options.is_single_measurement() {
         sides[0].measure(options, out, None)?;
         return sides[0].check(options);
     }
@@ -116,46 +120,46 @@ fn run_rounds(
                 directory.as_ref(),
                 Some(format!("{started_us}-{round}")),
             )?;
-            console.print_stage(&format!(
+            console.print_status(&format!(
                 "round {round:<2} {:<21} {}",
                 sides[at].name(),
-                brief(&report)
+                summary_line(&report)
             ));
         }
     }
     sides.iter_mut().try_for_each(|it| it.check(options))
 }
 
-/// Prints the results that were measured, even if the run has failed. `ended` is the run's result. Fails if the run
-/// did, or if a measurement is invalid.
+/// Prints the results that were measured, even if the run has failed. `run_result` is the run's result. Fails if the
+/// run did, or if a measurement is invalid.
 fn print_results(
-    verb: &EtcdRun,
+    command: &EtcdRun,
     sides: &[Side<'_>],
     out: Option<&ReportDirectory>,
-    ended: Result<(), Failure>,
+    run_result: Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let (console, comparison) = (Console::new(verb.output), comparison(sides));
+    let (console, comparison) = (Console::new(command.output), comparison(sides));
     let mut reports = sides.iter().flat_map(|it| &it.reports);
     let Some(first) = reports.clone().next() else {
-        return ended;
+        return run_result;
     };
-    if verb.load.is_one_run() {
+    if command.load.is_single_measurement() {
         print_report(console, first);
     } else if let Some(comparison) = &comparison {
-        console.print_stage(&format!("\n{}", comparison.table()));
+        console.print_status(&format!("\n{}", comparison.table()));
     } else {
         let verdicts = reports.clone().flat_map(|it| &it.verdict);
-        verdicts.for_each(|it| console.print_stage(&format!("verdict  {}", it.text)));
+        verdicts.for_each(|it| console.print_status(&format!("verdict  {}", it.text)));
     }
     if let Some(out) = out {
-        console.print_stage(&format!("report   {}/", out.path().display()));
+        console.print_status(&format!("report   {}/", out.path().display()));
     }
-    if verb.output == Output::Json {
-        let incomplete = ended.as_ref().err().map(Failure::title);
-        let json = report::json(&verb.load, sides, comparison.as_ref(), incomplete);
+    if command.output == Output::Json {
+        let incomplete = run_result.as_ref().err().map(Failure::title);
+        let json = report::json(&command.load, sides, comparison.as_ref(), incomplete);
         console.print_result(&format!("{json:#}"))?;
     }
-    ended.and(reports.try_for_each(require_valid))
+    run_result.and(reports.try_for_each(require_valid))
 }
 
 /// Compares the two sides. Returns `None` unless there are two sides, and both have completed at least two rounds.

@@ -44,7 +44,7 @@ impl QuotaGuard {
     /// reports a quota too, the lower one applies.
     pub(super) fn new(status: &StatusResponse, quota_bytes: Option<u64>, put_bytes: u64) -> Self {
         let reported = Some(status.quota_bytes).filter(|it| *it > 0);
-        let mut space = Self {
+        let mut guard = Self {
             quota_bytes: reported
                 .into_iter()
                 .chain(quota_bytes)
@@ -53,18 +53,18 @@ impl QuotaGuard {
             write_bytes: 2 * (put_bytes + OVERHEAD_BYTES),
             ..Self::default()
         };
-        space.on_status(Some(status), 0);
-        space
+        guard.on_status(Some(status), 0);
+        guard
     }
 
     /// Counts a write that is about to begin. Fails instead if the write might take the store beyond `FULL_PERCENT` of
     /// its quota.
-    pub(super) fn try_write(&mut self) -> Result<(), Failure> {
+    pub(super) fn admit_write(&mut self) -> Result<(), Failure> {
         let added_bytes = (self.begun_count + 1 - self.included_count) * self.write_bytes;
         if self.size_bytes + added_bytes > self.quota_bytes / 100 * FULL_PERCENT {
             return Err(
                 Failure::new(Exit::Refused, "stopped before the store is full")
-                    .with("used", self.text())
+                    .with("used", self.usage_text())
                     .with("to come", format!("up to {}", mebibytes(added_bytes)))
                     .remedy("lower --keys, --size, --rate or --duration, or compact the store"),
             );
@@ -99,7 +99,7 @@ impl QuotaGuard {
     }
 
     /// Describes the store's size, its quota and the limit of the load, for the user.
-    pub(super) fn text(&self) -> String {
+    pub(super) fn usage_text(&self) -> String {
         let [size, quota] = [self.size_bytes, self.quota_bytes].map(mebibytes);
         format!("{size} of {quota}; the load stops before {FULL_PERCENT} %")
     }
@@ -114,8 +114,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_store_is_never_filled_however_late_or_little_it_tells() {
-        for (writes_per_look, tells, least_bytes) in [
+    fn the_store_never_fills_even_if_its_size_is_late_or_unknown() {
+        for (writes_per_poll, reports_size, least_bytes) in [
             (10, true, 700_000),
             (5_000, true, 400_000),
             (10, false, 400_000),
@@ -124,12 +124,12 @@ mod tests {
                 quota_bytes: 1_000_000,
                 ..StatusResponse::default()
             };
-            let (mut space, mut count) = (QuotaGuard::new(&status, None, 1_000), 0);
-            while space.try_write().is_ok() {
+            let (mut guard, mut count) = (QuotaGuard::new(&status, None, 1_000), 0);
+            while guard.admit_write().is_ok() {
                 count += 1;
-                let now_ns = count / writes_per_look * POLL_INTERVAL_NS;
-                if space.try_begin_poll(now_ns, 0) {
-                    space.on_status(tells.then_some(&status), now_ns);
+                let now_ns = count / writes_per_poll * POLL_INTERVAL_NS;
+                if guard.try_begin_poll(now_ns, 0) {
+                    guard.on_status(reports_size.then_some(&status), now_ns);
                     status.size_bytes = count * 1_400;
                 }
             }

@@ -21,29 +21,32 @@ pub(super) fn json(
     comparison: Option<&Comparison>,
     incomplete: Option<&str>,
 ) -> Value {
-    let side = |it: &Side<'_>| {
-        let rounds = Vec::from_iter(it.reports.iter().map(round));
-        without_nulls(json!({"endpoints": it.endpoints(), "rounds": rounds, "checked": it.checked}))
+    let side_json = |it: &Side<'_>| {
+        let rounds = Vec::from_iter(it.reports.iter().map(round_json));
+        without_nulls(
+            json!({"endpoints": it.endpoints(), "rounds": rounds, "checked": it.checked_count}),
+        )
     };
     let ratio = |metric: Metric| {
         // If the report has read statistics, take the metric from them. A load with watchers has them too, because
         // watch events are recorded as reads.
-        let of = |it: &Report| {
+        let metric_of = |it: &Report| {
             SavedRun::of(it).figure(Figure::Of(metric), it.operations.read.map(|_| "read"))
         };
         let pairs = sides[0].reports.iter().zip(&sides.get(1)?.reports);
-        let [min, median, max] =
-            min_median_max(pairs.filter_map(|(own, other)| Some(of(own)? / of(other)?)))?;
+        let [min, median, max] = min_median_max(
+            pairs.filter_map(|(own, other)| Some(metric_of(own)? / metric_of(other)?)),
+        )?;
         Some(json!({"metric": metric.name(), "median": median, "min": min, "max": max}))
     };
-    let ratios = [Metric::Done, Metric::P50, Metric::P99]
+    let ratios = [Metric::Throughput, Metric::P50, Metric::P99]
         .into_iter()
         .filter_map(ratio);
     json!({
         "op": options.op,
         "rate_per_s": options.rate.map(Rate::per_s),
         "command": command_line(),
-        "sides": Vec::from_iter(sides.iter().map(side)),
+        "sides": Vec::from_iter(sides.iter().map(side_json)),
         "ratios": Vec::from_iter(ratios),
         "comparison": comparison,
         "incomplete": incomplete,
@@ -51,7 +54,7 @@ pub(super) fn json(
 }
 
 /// Summarises one round. A report has a second kind of operation only with watchers, where it holds the watch events.
-fn round(report: &Report) -> Value {
+fn round_json(report: &Report) -> Value {
     let mut kinds = report.operations.kinds();
     let (operations, events) = (kinds.next(), kinds.next());
     without_nulls(json!({
@@ -76,9 +79,9 @@ fn without_nulls(mut object: Value) -> Value {
 fn min_median_max(values: impl Iterator<Item = f64>) -> Option<[f64; 3]> {
     let mut values: Vec<f64> = values.filter(|it| it.is_finite()).collect();
     values.sort_by(f64::total_cmp);
-    let (least, last) = (*values.first()?, values.len() - 1);
+    let (min, last) = (*values.first()?, values.len() - 1);
     Some([
-        least,
+        min,
         values[last / 2].midpoint(values[last.div_ceil(2)]),
         values[last],
     ])
@@ -89,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_median_leaves_out_what_was_not_measured() {
+    fn the_median_ignores_values_that_are_not_finite() {
         assert_eq!(
             min_median_max([9.0, f64::NAN, 1.0, 2.0].into_iter()),
             Some([1.0, 2.0, 9.0])

@@ -24,7 +24,7 @@ use rustix::thread::set_current_timer_slack;
 use std::num::NonZeroU64;
 
 /// Watch events are recorded as reads. The puts that cause them are recorded as writes.
-const EVENTS: Kind = Kind::Read;
+const EVENT_KIND: Kind = Kind::Read;
 
 /// The pacer distributes operations over numbered clients. Here, all connections together act as this one client.
 const CLIENT: usize = 0;
@@ -49,7 +49,7 @@ pub(super) struct Round<'a> {
     /// The number of operations that have succeeded, including the warm-up.
     done_count: u64,
     /// The number of watch events that have arrived, including the warm-up.
-    seen_count: u64,
+    event_count: u64,
     /// The number of operations that have failed, including the warm-up.
     failed_count: u64,
     /// The first reason that the cluster gave for a failure.
@@ -70,7 +70,7 @@ impl<'a> Round<'a> {
         // delays them by at most 50 microseconds.
         let _ = set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
         let options = calls.options;
-        let mut workload = Workload::new(options.size, options.reads(), 0);
+        let mut workload = Workload::new(options.size, options.read_fraction(), 0);
         let time_ns = now_ns();
         let start_ns = time_ns + nanoseconds(options.warmup);
         let end_ns = start_ns + nanoseconds(options.duration);
@@ -94,7 +94,7 @@ impl<'a> Round<'a> {
             time_ns,
             stalled_ns: 0,
             done_count: 0,
-            seen_count: 0,
+            event_count: 0,
             failed_count: 0,
             failure: None,
         })
@@ -104,14 +104,15 @@ impl<'a> Round<'a> {
     /// the measurements so far.
     pub(super) fn measure(mut self) -> Result<RoundResult, Failure> {
         self.run_until(self.start_ns)?;
-        let (before, times) = (UsageSample::of_host(), ThreadTimes::now());
-        let ended = self.run_until(self.end_ns);
+        let (before, times) = (UsageSample::without_nodes(), ThreadTimes::now());
+        let run_result = self.run_until(self.end_ns);
         let elapsed_s = self.recorder.elapsed_s(self.time_ns);
-        let (after, [busy, waiting]) = (UsageSample::of_host(), times.shares_of(elapsed_s));
+        let (after, [busy, waiting]) =
+            (UsageSample::without_nodes(), times.fractions_of(elapsed_s));
         self.recorder.end_measured_time();
-        let ended = ended.and_then(|()| self.await_answers());
-        self.pacer.iter_mut().for_each(Pacer::give_up);
-        self.count_unsent();
+        let run_result = run_result.and_then(|()| self.await_answers());
+        self.pacer.iter_mut().for_each(Pacer::give_up_all);
+        self.record_unsent();
         self.recorder.finish(self.time_ns);
         self.console.end_progress();
         let measured = Measurement {
@@ -136,7 +137,7 @@ impl<'a> Round<'a> {
         Ok((
             LoadResult::between(&before, &after, measured),
             self.failure,
-            ended,
+            run_result,
         ))
     }
 
@@ -158,12 +159,12 @@ impl<'a> Round<'a> {
         }
         let (watchers, seen, done) = (
             u64::from(self.calls.options.watchers()),
-            self.seen_count,
+            self.event_count,
             self.done_count,
         );
         let possible = done * watchers..=(done + self.failed_count) * watchers;
         if self.calls.options.check && !possible.contains(&seen) {
-            return Err(self.calls.failed_check(format!(
+            return Err(self.calls.check_failure(format!(
                 "{watchers} watchers got {seen} events of {done} puts"
             )));
         }
@@ -171,7 +172,8 @@ impl<'a> Round<'a> {
     }
 
     fn missing_events(&self) -> u64 {
-        (self.done_count * u64::from(self.calls.options.watchers())).saturating_sub(self.seen_count)
+        (self.done_count * u64::from(self.calls.options.watchers()))
+            .saturating_sub(self.event_count)
     }
 
     /// Begins as many operations as the schedule, if any, and the capacity of the connections allow.
@@ -189,7 +191,7 @@ impl<'a> Round<'a> {
             return Ok(());
         };
         pacer
-            .on_time(self.time_ns, &mut self.workload)
+            .advance_to(self.time_ns, &mut self.workload)
             .map_err(QueueFull::failure)?;
         loop {
             if self.calls.has_capacity() {
@@ -205,13 +207,13 @@ impl<'a> Round<'a> {
         // The caller writes to the sockets later, but the send time is taken here. On a core shared with the server,
         // the kernel may run the server before the write returns, which would make the send look late.
         pacer.on_flushed(now_ns());
-        self.count_unsent();
+        self.record_unsent();
         Ok(())
     }
 
     /// Records the operations that the pacer gave up before they were sent, with the time that they had waited. Ignores
     /// those of the warm-up.
-    fn count_unsent(&mut self) {
+    fn record_unsent(&mut self) {
         while let Some(intent) = self.pacer.as_mut().and_then(Pacer::take_given_up) {
             if intent.intended_ns >= self.start_ns {
                 self.recorder
@@ -225,8 +227,8 @@ impl<'a> Round<'a> {
     fn turn(&mut self, until_ns: u64) -> Result<(), Failure> {
         let due_ns = self.pacer.as_ref().map_or(u64::MAX, Pacer::due_ns);
         let outcomes = self.calls.turn(due_ns.min(until_ns))?;
-        let last_ns = std::mem::replace(&mut self.time_ns, now_ns());
-        self.stalled_ns += stall_ns(self.time_ns.saturating_sub(last_ns.max(self.start_ns)));
+        let previous_ns = std::mem::replace(&mut self.time_ns, now_ns());
+        self.stalled_ns += stall_ns(self.time_ns.saturating_sub(previous_ns.max(self.start_ns)));
         outcomes.into_iter().for_each(|it| self.record(it));
         if let Some(second) = self.recorder.on_time(self.time_ns) {
             self.console.progress(&progress(second, self.failed_count));
@@ -239,7 +241,7 @@ impl<'a> Round<'a> {
     fn record(&mut self, outcome: Outcome) {
         let (kind, began_ns, count) = match outcome {
             Outcome::Done(began_ns) => (self.kind, began_ns, &mut self.done_count),
-            Outcome::Seen(began_ns) => (EVENTS, began_ns, &mut self.seen_count),
+            Outcome::WatchEvent(began_ns) => (EVENT_KIND, began_ns, &mut self.event_count),
             Outcome::Failed(reason) => {
                 self.failed_count += 1;
                 return self.failure = self.failure.take().or(reason);

@@ -31,8 +31,8 @@ impl Route {
         files: Option<TlsFiles>,
         user: Option<(String, String)>,
     ) -> Result<Self, Failure> {
-        let any = |has_tls| endpoints.iter().any(|it| it.has_tls == Some(has_tls));
-        let tls = match (any(true), any(false), files) {
+        let any_with_tls = |has_tls| endpoints.iter().any(|it| it.has_tls == Some(has_tls));
+        let tls = match (any_with_tls(true), any_with_tls(false), files) {
             (true, true, _) => {
                 return Err(tls_failure("one cluster has both http:// and https://"));
             }
@@ -41,7 +41,7 @@ impl Route {
                     "https:// needs --tls-ca, the authority of the servers",
                 ));
             }
-            (_, false, Some(files)) => Some(Arc::new(config(&files)?)),
+            (_, false, Some(files)) => Some(Arc::new(tls_config(&files)?)),
             (false, ..) => None,
         };
         let addresses = endpoints.iter().map(|it| it.address.clone()).collect();
@@ -53,9 +53,9 @@ impl Route {
     }
 }
 
-fn config(files: &TlsFiles) -> Result<ClientConfig, Failure> {
+fn tls_config(files: &TlsFiles) -> Result<ClientConfig, Failure> {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates(&files.authorities)?);
+    roots.add_parsable_certificates(load_certificates(&files.authorities)?);
     #[allow(deprecated, reason = "the nodes have no other provider either")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder =
@@ -66,14 +66,14 @@ fn config(files: &TlsFiles) -> Result<ClientConfig, Failure> {
             let key = PrivateKeyDer::from_pem_file(path)
                 .map_err(|it| tls_failure(it).with("key", path.display()))?;
             builder
-                .with_client_auth_cert(certificates(certificate)?, key)
+                .with_client_auth_cert(load_certificates(certificate)?, key)
                 .map_err(tls_failure)
         }
         None => Ok(builder.with_no_client_auth()),
     }
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
+fn load_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
     CertificateDer::pem_file_iter(path)
         .and_then(Iterator::collect)
         .and_then(|all: Vec<_>| {

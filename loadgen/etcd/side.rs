@@ -32,7 +32,7 @@ pub(super) struct Side<'a> {
     /// The report of each round so far.
     pub(super) reports: Vec<Report>,
     /// The number of answers that `--check` has verified. `None` until the final check has passed.
-    pub(super) checked: Option<u64>,
+    pub(super) checked_count: Option<u64>,
 }
 
 impl<'a> Side<'a> {
@@ -46,7 +46,7 @@ impl<'a> Side<'a> {
         let mut status: StatusResponse = Link::connect(&route, 0)?
             .call_blocking(messages::STATUS, &())?
             .unwrap_or_else(|reason| {
-                console.print_stage(&format!(
+                console.print_status(&format!(
                     "note     its size is unknown, so only this load is counted: {reason}"
                 ));
                 StatusResponse::default()
@@ -57,13 +57,13 @@ impl<'a> Side<'a> {
             status.quota_bytes = reported.map_or(0, rounded);
         }
         let quota_guard = QuotaGuard::new(&status, options.quota, Keys::new(options).mean_bytes());
-        console.print_stage(&format!(
+        console.print_status(&format!(
             "store    {} uses {}",
             route.addresses[0],
-            quota_guard.text()
+            quota_guard.usage_text()
         ));
         if status.quota_bytes == 0 && options.quota.is_none() {
-            console.print_stage(
+            console.print_status(
                 "note     it does not tell its quota: give --quota if it is not etcd's default",
             );
         }
@@ -76,7 +76,7 @@ impl<'a> Side<'a> {
             ledger: Ledger::new(options),
             quota_guard,
             reports: Vec::new(),
-            checked: None,
+            checked_count: None,
         })
     }
 
@@ -93,7 +93,7 @@ impl<'a> Side<'a> {
         if options.op == Op::Lease {
             return Ok(());
         }
-        self.console.print_stage(&format!(
+        self.console.print_status(&format!(
             "fill     {} keys at {}",
             options.keys,
             self.name()
@@ -112,10 +112,10 @@ impl<'a> Side<'a> {
         round: Option<String>,
     ) -> Result<Report, Failure> {
         let console = self.console;
-        let (load, failure, ended) =
+        let (load, failure, run_result) =
             Round::begin(self.connect_driver(options)?, console)?.measure()?;
         if let Some(failure) = &failure {
-            console.print_stage(&format!("failure  the first at {}: {failure}", self.name()));
+            console.print_status(&format!("failure  the first at {}: {failure}", self.name()));
         }
         let mut report = Report {
             margay: ServerVersion {
@@ -132,9 +132,9 @@ impl<'a> Side<'a> {
             failure,
             ..load.report(workload_shape(options))
         };
-        let ended = load.conclude(&mut report, ended, out);
+        let run_result = load.finish_report(&mut report, run_result, out);
         self.reports.push(report.clone());
-        ended.map(|()| report)
+        run_result.map(|()| report)
     }
 
     /// Reads back and verifies every key that was written, if `--check` is given.
@@ -143,8 +143,8 @@ impl<'a> Side<'a> {
             let written = self.ledger.written_keys();
             self.connect_driver(options)?
                 .run_all(written.into_iter().map(Job::ReadBack))?;
-            let answers = count(*self.checked.insert(self.ledger.checked_count()));
-            self.console.print_stage(&format!(
+            let answers = count(*self.checked_count.insert(self.ledger.checked_count()));
+            self.console.print_status(&format!(
                 "checked  {answers} answers of {}, and each key at the end",
                 self.name()
             ));
@@ -158,19 +158,19 @@ impl<'a> Side<'a> {
     pub(super) fn clean_up(&self, options: &Etcd) -> Result<(), Failure> {
         let name = self.name();
         if !options.remove_keys {
-            self.console.print_stage(&format!(
+            self.console.print_status(&format!(
                 "keys     stay below loadgen/ at {name}; --remove-keys deletes them"
             ));
             return Ok(());
         }
         let answer =
-            Link::connect(&self.route, 0)?.call_blocking(messages::DELETE, &Keys::all())?;
+            Link::connect(&self.route, 0)?.call_blocking(messages::DELETE, &Keys::full_range())?;
         let DeleteResponse { deleted } = answer.map_err(|reason| {
             Failure::new(Exit::Refused, "cannot remove the keys")
                 .with("endpoint", name)
                 .with("reason", reason)
         })?;
-        self.console.print_stage(&format!(
+        self.console.print_status(&format!(
             "removed  {} keys at {name}; its next compaction frees their space",
             count(deleted)
         ));
@@ -199,7 +199,7 @@ fn workload_shape(options: &Etcd) -> WorkloadShape {
         connections: options.connections,
         in_flight: options.in_flight,
         size_bytes: if options.kubernetes { 0 } else { options.size },
-        reads: options.reads(),
+        reads: options.read_fraction(),
         level: "linearizable",
         read_from: "endpoints",
         rate_per_s: options.rate.map(Rate::per_s),

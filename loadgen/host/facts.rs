@@ -42,7 +42,7 @@ pub(crate) struct Disk {
 struct Mount {
     /// The device number, as `major:minor`.
     device: String,
-    point: PathBuf,
+    mount_point: PathBuf,
     file_system: String,
 }
 
@@ -67,7 +67,7 @@ impl Disk {
         let path = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
         let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         let mount = mount_of(&mounts, &path);
-        let queue = mount.as_ref().and_then(|mount| queue_of(&mount.device));
+        let queue = mount.as_ref().and_then(|mount| queue_dir_of(&mount.device));
         let read = |name: &str| {
             let text = fs::read_to_string(queue.as_ref()?.join(name)).ok()?;
             Some(text.trim().to_owned())
@@ -94,30 +94,31 @@ impl Disk {
 /// Returns the mount that contains `path`. `mounts` is the text of `/proc/self/mountinfo`. The longest matching mount
 /// point wins, and among equal ones the last.
 fn mount_of(mounts: &str, path: &Path) -> Option<Mount> {
-    let above = mounts
+    let candidates = mounts
         .lines()
         .filter_map(parse_mount)
-        .filter(|mount| path.starts_with(&mount.point));
-    above.max_by_key(|mount| mount.point.components().count())
+        .filter(|mount| path.starts_with(&mount.mount_point));
+    candidates.max_by_key(|mount| mount.mount_point.components().count())
 }
 
 /// Parses a line of `mountinfo`, such as `36 35 98:0 /root /point options - type source options`. Optional fields may
 /// precede the dash.
 fn parse_mount(line: &str) -> Option<Mount> {
-    let (before, behind) = line.split_once(" - ")?;
+    let (before, after) = line.split_once(" - ")?;
     let fields: Vec<&str> = before.split(' ').collect();
     Some(Mount {
         device: (*fields.get(2)?).to_owned(),
-        point: PathBuf::from(*fields.get(4)?),
-        file_system: behind.split(' ').next()?.to_owned(),
+        mount_point: PathBuf::from(*fields.get(4)?),
+        file_system: after.split(' ').next()?.to_owned(),
     })
 }
 
 /// Returns the sysfs directory with the queue settings of the block device `major:minor`. For a partition, returns that
 /// of the whole disk.
-fn queue_of(device: &str) -> Option<PathBuf> {
-    let own = fs::canonicalize(format!("/sys/dev/block/{device}")).ok()?;
-    own.ancestors()
+fn queue_dir_of(device: &str) -> Option<PathBuf> {
+    let device_dir = fs::canonicalize(format!("/sys/dev/block/{device}")).ok()?;
+    device_dir
+        .ancestors()
         .take(2)
         .map(|level| level.join("queue"))
         .find(|queue| queue.is_dir())
@@ -142,7 +143,7 @@ mod tests {
 36 21 254:1 / /data/fast rw master:1 shared:7 - xfs /dev/vdb rw";
 
     #[test]
-    fn a_path_lies_on_the_mount_nearest_above_it() {
+    fn the_longest_matching_mount_point_wins() {
         for (path, device, file_system) in [
             ("/data/fast/n1", "254:1", "xfs"),
             ("/data/faster", "254:0", "ext4"),
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_processor_is_named_by_its_model() {
+    fn cpuinfo_values_are_found_by_key() {
         let cpuinfo = "processor\t: 0\nmodel name\t: Fast 9000\nflags\t\t: fpu hypervisor\n";
         assert_eq!(
             cpuinfo_value(cpuinfo, "model name").as_deref(),
@@ -171,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_of_a_cache_is_said_in_words() {
+    fn the_cache_text_shows_the_known_settings() {
         let disk = Disk {
             write_cache: Some("write back".to_owned()),
             fua: Some(false),

@@ -44,7 +44,7 @@ const MESSAGE_BYTES: usize = 64;
 const ROW_TIME: Duration = Duration::from_secs(1);
 
 /// How long `measure_summary` measures the disk, and then again the network.
-const SHORT_TIME: Duration = Duration::from_millis(300);
+const SUMMARY_TIME: Duration = Duration::from_millis(300);
 
 /// The results for writes of one size at one queue depth: the writes per second, and percentiles of their latency in
 /// microseconds.
@@ -89,8 +89,8 @@ impl FloorSummary {
 /// one thread.
 pub(crate) fn measure_summary(directory: &Path) -> Result<FloorSummary, Failure> {
     let file = ProbeFile::new(directory)?;
-    let row = file.measure(WRITE_SIZES[0], 1, SHORT_TIME)?;
-    let trips = round_trips(SHORT_TIME)?;
+    let row = file.measure(WRITE_SIZES[0], 1, SUMMARY_TIME)?;
+    let trips = round_trips(SUMMARY_TIME)?;
     Ok(FloorSummary {
         sync_write_us_p50: row.us_p50,
         sync_write_us_p99: row.us_p99,
@@ -123,13 +123,13 @@ pub(crate) fn execute(options: &options::Floor) -> Result<(), Failure> {
         round_trip_us_p99: quantile_us(&trips, 0.99),
     };
     console.print_result(&match console.output() {
-        Output::Table => text(&report),
+        Output::Table => table_text(&report),
         Output::Json => serde_json::to_string(&report).expect("reports have keys of text"),
     })
 }
 
 /// Formats the report as a table.
-fn text(report: &FloorReport) -> String {
+fn table_text(report: &FloorReport) -> String {
     let host = &report.host;
     let unknown = Disk::default();
     let disk = host.disk.as_ref().unwrap_or(&unknown);
@@ -208,15 +208,15 @@ impl ProbeFile {
         assert_eq!(FILE_BYTES % size_bytes, 0, "writes fit into the file");
         let next_offset = AtomicUsize::new(0);
         let write = || -> io::Result<Histogram<u64>> {
-            let (mut memory, mut own) = (AlignedBuffer::new(size_bytes), histogram());
-            while own.is_empty() || now_ns() < until_ns {
+            let (mut memory, mut thread_latencies) = (AlignedBuffer::new(size_bytes), histogram());
+            while thread_latencies.is_empty() || now_ns() < until_ns {
                 let offset = next_offset.fetch_add(size_bytes, Ordering::Relaxed) % FILE_BYTES;
                 let sent_ns = now_ns();
                 let bytes = [IoSlice::new(memory.bytes())];
                 pwritev2(&self.file, &bytes, offset as u64, ReadWriteFlags::DSYNC)?;
-                own.saturating_record(now_ns() - sent_ns);
+                thread_latencies.saturating_record(now_ns() - sent_ns);
             }
-            Ok(own)
+            Ok(thread_latencies)
         };
         let written = std::thread::scope(|scope| {
             let writers: Vec<_> = (0..queue_depth).map(|_| scope.spawn(write)).collect();
@@ -267,31 +267,31 @@ fn round_trips(time: Duration) -> Result<Histogram<u64>, Failure> {
 
 fn measure_round_trips(time: Duration) -> io::Result<Histogram<u64>> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    let mut near = TcpStream::connect(listener.local_addr()?)?;
-    let (far, _) = listener.accept()?;
-    near.set_nodelay(true)?;
-    far.set_nodelay(true)?;
-    let echo = std::thread::spawn(move || echo(far));
+    let mut client = TcpStream::connect(listener.local_addr()?)?;
+    let (server, _) = listener.accept()?;
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    let echo = std::thread::spawn(move || echo(server));
     let mut latencies = histogram();
     let until_ns = now_ns() + u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     let mut message = [0; MESSAGE_BYTES];
     let mut sent_ns = now_ns();
     while sent_ns < until_ns {
-        near.write_all(&message)?;
-        near.read_exact(&mut message)?;
+        client.write_all(&message)?;
+        client.read_exact(&mut message)?;
         let now = now_ns();
         latencies.saturating_record(now - sent_ns);
         sent_ns = now;
     }
-    drop(near);
-    // The echo thread ends because `near` was closed. Its result does not matter.
+    drop(client);
+    // The echo thread ends because `client` was closed. Its result does not matter.
     let _ = echo.join();
     Ok(latencies)
 }
 
-fn echo(mut far: TcpStream) {
+fn echo(mut server: TcpStream) {
     let mut message = [0; MESSAGE_BYTES];
-    while far.read_exact(&mut message).is_ok() && far.write_all(&message).is_ok() {}
+    while server.read_exact(&mut message).is_ok() && server.write_all(&message).is_ok() {}
 }
 
 #[cfg(test)]
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_message_goes_round_many_times() {
+    fn many_round_trips_are_measured() {
         let trips = || round_trips(Duration::from_millis(20)).expect("loopback works");
         // Retry, because a busy machine can deschedule this thread for a whole attempt.
         assert!((0..200).any(|_| trips().len() > 10));
@@ -314,11 +314,11 @@ mod tests {
 
     #[test]
     fn a_replicated_write_is_a_write_and_two_round_trips() {
-        let line = FloorSummary {
+        let summary = FloorSummary {
             sync_write_us_p50: 400.0,
             sync_write_us_p99: 900.0,
             round_trip_us_p50: 20.0,
         };
-        assert!((line.replicated_write_us() - 440.0).abs() < 1e-9);
+        assert!((summary.replicated_write_us() - 440.0).abs() < 1e-9);
     }
 }

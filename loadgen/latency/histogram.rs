@@ -79,7 +79,7 @@ struct KindRecorder {
     /// The value of `done_count` at the end of the measured time. `None` until then.
     in_time_count: Option<u64>,
     /// The value of `done_count` at the start of the current second.
-    done_before: u64,
+    done_before_second: u64,
     /// The number of operations that were answered in each interval of `log`.
     done_counts: Vec<u64>,
 }
@@ -108,14 +108,14 @@ impl KindRecorder {
             done_count: 0,
             warmup_count: 0,
             in_time_count: None,
-            done_before: 0,
+            done_before_second: 0,
             done_counts: Vec::new(),
         }
     }
 
     /// Returns the number of operations that were answered in the current second.
-    const fn done(&self) -> u64 {
-        self.done_count - self.done_before
+    const fn done_this_second(&self) -> u64 {
+        self.done_count - self.done_before_second
     }
 
     /// Adds the latencies and the answer count of interval `number` of `other` to the current second. Returns the
@@ -130,8 +130,8 @@ impl KindRecorder {
     /// Moves the latencies of the current second into the log and the total. `offset_ns` is the start of the interval,
     /// relative to the start of the measured time.
     fn end_interval(&mut self, offset_ns: u64, length_ns: u64) {
-        self.done_counts.push(self.done());
-        self.done_before = self.done_count;
+        self.done_counts.push(self.done_this_second());
+        self.done_before_second = self.done_count;
         self.log.add(&self.second, offset_ns, length_ns);
         self.total
             .add(&self.second)
@@ -171,8 +171,8 @@ impl Recorder {
         for kind in [Kind::Write, Kind::Read] {
             let counts = [self, other].map(|part| part.recorded(kind).in_time_count);
             both.recorded_mut(kind).in_time_count = counts.into_iter().sum();
-            let earlier = [self, other].map(|part| part.recorded(kind).warmup_count);
-            both.recorded_mut(kind).warmup_count = earlier.into_iter().sum();
+            let warmup_counts = [self, other].map(|part| part.recorded(kind).warmup_count);
+            both.recorded_mut(kind).warmup_count = warmup_counts.into_iter().sum();
         }
         both
     }
@@ -215,38 +215,40 @@ impl Recorder {
     /// Ends every second that is over at `now_ns`. Returns the summary of the last second that this call ended, if any.
     /// If the call ends several seconds, the first gets the pending latencies and the others are empty.
     pub(crate) fn on_time(&mut self, now_ns: u64) -> Option<SecondSummary> {
-        let known = self.seconds.len();
+        let ended_before = self.seconds.len();
         while now_ns >= self.second_ends_ns {
             self.end_second(SECOND_NS);
             self.second_ends_ns += SECOND_NS;
         }
         let last = self.seconds.last().copied();
-        last.filter(|_| self.seconds.len() > known)
+        last.filter(|_| self.seconds.len() > ended_before)
     }
 
     /// Ends the recording at `now_ns`, including the last, partial second. `merged` also calls this once for each
     /// interval.
     pub(crate) fn finish(&mut self, now_ns: u64) {
         self.on_time(now_ns);
-        let rest_ns = now_ns.saturating_sub(self.second_ends_ns - SECOND_NS);
+        let remainder_ns = now_ns.saturating_sub(self.second_ends_ns - SECOND_NS);
         // A run ends slightly after a full second. A remainder of up to 100 ms gets no summary of its own.
-        if rest_ns > SECOND_NS / 10 {
-            self.end_second(rest_ns);
-        } else if self.done() > 0 || !self.writes.second.is_empty() || !self.reads.second.is_empty()
+        if remainder_ns > SECOND_NS / 10 {
+            self.end_second(remainder_ns);
+        } else if self.done_this_second() > 0
+            || !self.writes.second.is_empty()
+            || !self.reads.second.is_empty()
         {
             // If an outage lasts until the end of the run, the delayed answers arrive in this remainder. Fold their
             // maximum latency into the summary of the last full second, so that it is still shown.
-            if let (Some(rest), Some(last)) = (self.tail_latency(), self.seconds.last_mut()) {
-                let tail_latency = last.tail_latency.get_or_insert(rest);
-                tail_latency.max_us = tail_latency.max_us.max(rest.max_us);
+            if let (Some(remainder), Some(last)) = (self.tail_latency(), self.seconds.last_mut()) {
+                let tail_latency = last.tail_latency.get_or_insert(remainder);
+                tail_latency.max_us = tail_latency.max_us.max(remainder.max_us);
             }
-            self.end_interval(rest_ns);
+            self.end_interval(remainder_ns);
         }
     }
 
     /// Returns the number of reads and writes that were answered in the current second.
-    const fn done(&self) -> u64 {
-        self.writes.done() + self.reads.done()
+    const fn done_this_second(&self) -> u64 {
+        self.writes.done_this_second() + self.reads.done_this_second()
     }
 
     /// Returns the tail latencies of the current second. Returns `None` for a second without answers, even if
@@ -255,7 +257,7 @@ impl Recorder {
         let mut both = self.writes.second.clone();
         both.add(&self.reads.second)
             .expect("both have the same bounds");
-        (self.done() > 0 && !both.is_empty()).then(|| TailLatency {
+        (self.done_this_second() > 0 && !both.is_empty()).then(|| TailLatency {
             p99_us: quantile_us(&both, 0.99),
             max_us: both.max() as f64 / 1e3,
         })
@@ -271,7 +273,7 @@ impl Recorder {
     fn end_second(&mut self, length_ns: u64) {
         self.seconds.push(SecondSummary {
             second: self.seconds.len() as u64 + 1,
-            per_s: self.done() as f64 * SECOND_NS as f64 / length_ns as f64,
+            per_s: self.done_this_second() as f64 * SECOND_NS as f64 / length_ns as f64,
             tail_latency: self.tail_latency(),
         });
         self.end_interval(length_ns);
@@ -339,7 +341,7 @@ mod tests {
     const START_NS: u64 = 5 * SECOND_NS;
 
     #[test]
-    fn each_second_has_its_own_line_and_all_are_in_the_whole() {
+    fn each_second_is_summarised_and_added_to_the_total() {
         let mut recorder = Recorder::new(START_NS);
         for latency_us in 1..=100 {
             recorder.record(Kind::Write, latency_us * 1_000);
@@ -376,7 +378,7 @@ mod tests {
 
     /// The cluster has stopped. Unanswered operations add no throughput, but their waits show in the latencies.
     #[test]
-    fn what_was_never_answered_counts_with_its_age_and_as_nothing_done() {
+    fn unanswered_operations_add_latency_but_no_throughput() {
         let mut recorder = Recorder::new(START_NS);
         for _ in 0..90 {
             recorder.record(Kind::Write, 1_000_000);
@@ -461,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_of_the_warm_up_counts_for_the_rate_alone() {
+    fn warm_up_answers_count_only_towards_throughput() {
         let mut recorder = Recorder::new(0);
         (0..700).for_each(|_| recorder.count_warmup_answer(Kind::Write));
         recorder.on_time(SECOND_NS);
@@ -475,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_to_the_end_is_a_gap_and_then_its_longest_wait() {
+    fn a_final_outage_shows_as_a_gap_and_then_as_the_maximum() {
         let mut recorder = Recorder::new(0);
         recorder.record_unanswered(Kind::Write, SECOND_NS / 5);
         recorder.on_time(2 * SECOND_NS);

@@ -16,10 +16,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// Nanoseconds per millisecond. Each line of the log shows its interval's maximum latency in plain text, and viewers
 /// expect that number in milliseconds.
-const NS_PER_SHOWN_UNIT: f64 = 1e6;
+const NS_PER_MS: f64 = 1e6;
 
 /// The first line of the file, by which readers recognize the format.
-const FORMAT: &str = "[Histogram log format version 1.3]";
+const FORMAT_LINE: &str = "[Histogram log format version 1.3]";
 
 /// The latencies of one interval.
 #[derive(Debug)]
@@ -64,11 +64,11 @@ impl IntervalLog {
         let started = UNIX_EPOCH + started;
         let mut serializer = V2DeflateSerializer::new();
         let mut log = IntervalLogWriterBuilder::new()
-            .add_comment(FORMAT)
+            .add_comment(FORMAT_LINE)
             .add_comment("values are nanoseconds")
             .with_start_time(started)
             .with_base_time(started)
-            .with_max_value_divisor(NS_PER_SHOWN_UNIT)
+            .with_max_value_divisor(NS_PER_MS)
             .begin_log_with(out, &mut serializer)?;
         for interval in &self.intervals {
             let counts = interval.counts()?;
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_says_what_it_is_in_its_first_lines() {
+    fn a_log_begins_with_its_format_line() {
         let mut bytes = Vec::new();
         let mut log = IntervalLog::default();
         log.add(&of(&[61_000]), 0, 1_000_000_000);

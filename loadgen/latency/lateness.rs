@@ -57,7 +57,7 @@ pub(crate) struct Punctuality {
 
 /// The scheduled time and the ready time of a send that has not left yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Departure {
+pub(crate) struct SendTimes {
     /// The scheduled time.
     pub(crate) intended_ns: u64,
     /// The time at which the send became ready. It equals `intended_ns` if a client was free at the scheduled time.
@@ -82,8 +82,8 @@ impl Lateness {
     }
 
     /// Records a send that left at `sent_ns`.
-    pub(crate) fn on_sent(&mut self, departure: Departure, sent_ns: u64) {
-        let Departure {
+    pub(crate) fn on_sent(&mut self, departure: SendTimes, sent_ns: u64) {
+        let SendTimes {
             intended_ns,
             ready_ns,
         } = departure;
@@ -133,13 +133,13 @@ impl Punctuality {
     /// `latencies_us_p99` holds one 99th percentile for each kind of operation, and the lowest is used. Returns `false`
     /// if there is none.
     pub(crate) fn is_valid_for(&self, latencies_us_p99: impl IntoIterator<Item = f64>) -> bool {
-        let least = latencies_us_p99.into_iter().min_by(f64::total_cmp);
-        least.is_some_and(|latency| self.late_us_p99 <= latency * LATENESS_RATIO_MAX)
+        let lowest = latencies_us_p99.into_iter().min_by(f64::total_cmp);
+        lowest.is_some_and(|latency| self.late_us_p99 <= latency * LATENESS_RATIO_MAX)
     }
 
     /// Returns whether at most `UNSENT_SHARE_MAX` of the sends remained unsent. The share is
     /// `unsent / (unsent + answered)`.
-    pub(crate) fn is_complete_for(&self, answered_count: u64) -> bool {
+    pub(crate) fn has_few_unsent(&self, answered_count: u64) -> bool {
         let due_count = (self.unsent_count + answered_count) as f64;
         self.unsent_count as f64 <= due_count * UNSENT_SHARE_MAX
     }
@@ -149,19 +149,19 @@ impl Punctuality {
 mod tests {
     use super::*;
 
-    fn departure(intended_ns: u64, ready_ns: u64) -> Departure {
-        Departure {
+    fn send_times(intended_ns: u64, ready_ns: u64) -> SendTimes {
+        SendTimes {
             intended_ns,
             ready_ns,
         }
     }
 
     #[test]
-    fn waiting_for_room_is_late_but_not_the_generators_lateness() {
+    fn waiting_for_a_client_is_not_the_generators_lateness() {
         let mut lateness = Lateness::new();
         lateness.measure_from(0);
-        lateness.on_sent(departure(0, 0), 20_000);
-        lateness.on_sent(departure(1_000, 5_000_000), 5_020_000);
+        lateness.on_sent(send_times(0, 0), 20_000);
+        lateness.on_sent(send_times(1_000, 5_000_000), 5_020_000);
         let punctuality = lateness.punctuality();
         assert_eq!((punctuality.late_count, punctuality.waited_count), (1, 1));
         let late_us = punctuality.late_us_p99;
@@ -171,17 +171,17 @@ mod tests {
     #[test]
     fn sends_of_the_warm_up_are_not_counted() {
         let mut lateness = Lateness::new();
-        lateness.on_sent(departure(5, 5), 9_000_000);
+        lateness.on_sent(send_times(5, 5), 9_000_000);
         lateness.measure_from(1_000);
-        lateness.on_sent(departure(999, 999), 9_000_000);
-        lateness.on_sent(departure(1_000, 1_000), 2_000);
+        lateness.on_sent(send_times(999, 999), 9_000_000);
+        lateness.on_sent(send_times(1_000, 1_000), 2_000);
         let punctuality = lateness.punctuality();
         assert_eq!(punctuality.late_count, 0);
         assert!(punctuality.late_us_p99 < 1.1, "{punctuality:?}");
     }
 
     #[test]
-    fn a_run_is_valid_up_to_a_tenth_of_its_least_latency() {
+    fn lateness_may_be_a_tenth_of_the_lowest_latency() {
         let punctuality = |late_us_p99| Punctuality {
             late_us_p99,
             late_us_max: late_us_p99,

@@ -37,7 +37,7 @@ pub(crate) struct ClientState {
     /// The id of the session; `None` until it is open.
     pub(crate) session: Option<SessionId>,
     /// The start time of each command in flight, oldest first. Latencies count from these times.
-    writes_ns: VecDeque<u64>,
+    write_starts_ns: VecDeque<u64>,
     /// The number of reads in flight.
     reads: usize,
     /// The number of commands issued so far, which is also the sequence number of the last one.
@@ -102,18 +102,18 @@ pub(crate) struct ClientStates {
     /// The number of sessions that are open.
     pub(crate) open_count: usize,
     /// Maps `SessionKey::slot` to the client's index in `clients`.
-    by_slot: Vec<usize>,
+    client_by_slot: Vec<usize>,
     /// The reads in flight, indexed by `QueryKey::slot`.
     reads: Vec<Option<PendingRead>>,
     /// Whether a read on `bench` asks for its session's count, and not for the group's total.
-    reads_session: bool,
+    reads_session_count: bool,
     /// Whether reads of a group's total are linearizable, and must therefore be at least as new as `PendingRead::seen`.
-    requires_newest: bool,
+    checks_staleness: bool,
     /// The newest total of each group, with its log index, that any client of this thread has seen. It is maintained
     /// only if clients read totals.
-    group_seen: BTreeMap<GroupId, ObservedTotal>,
+    newest_totals: BTreeMap<GroupId, ObservedTotal>,
     /// The failure that reports the first session that could not be opened.
-    refused: Option<Failure>,
+    open_failure: Option<Failure>,
     scratch: Vec<u8>,
 }
 
@@ -123,7 +123,7 @@ impl ClientState {
             key,
             group,
             session: None,
-            writes_ns: VecDeque::with_capacity(in_flight),
+            write_starts_ns: VecDeque::with_capacity(in_flight),
             reads: 0,
             issued: 0,
             chain: Chain::default(),
@@ -133,7 +133,7 @@ impl ClientState {
 
     /// Returns the number of this client's operations that are in flight.
     pub(crate) fn outstanding(&self) -> usize {
-        self.writes_ns.len() + self.reads
+        self.write_starts_ns.len() + self.reads
     }
 
     /// Returns the sequence number of the next command.
@@ -144,7 +144,7 @@ impl ClientState {
     /// Returns the number of completed commands. Commands complete in order, so this is also the sequence number of the
     /// last completed one.
     pub(crate) fn completed(&self) -> u64 {
-        self.issued - self.writes_ns.len() as u64
+        self.issued - self.write_starts_ns.len() as u64
     }
 
     /// Returns the description of one of this client's commands that the checker uses in its reports.
@@ -160,7 +160,7 @@ impl ClientState {
     /// Records an issued command. Its latency counts from `now_ns`, which is the scheduled time in an open loop.
     pub(crate) fn on_write_issued(&mut self, now_ns: u64) {
         self.issued += 1;
-        self.writes_ns.push_back(now_ns);
+        self.write_starts_ns.push_back(now_ns);
     }
 }
 
@@ -179,12 +179,12 @@ impl ClientStates {
             lost: Vec::new(),
             opened: Vec::new(),
             open_count: 0,
-            by_slot: Vec::new(),
+            client_by_slot: Vec::new(),
             reads: Vec::new(),
-            reads_session: true,
-            requires_newest: true,
-            group_seen: BTreeMap::new(),
-            refused: None,
+            reads_session_count: true,
+            checks_staleness: true,
+            newest_totals: BTreeMap::new(),
+            open_failure: None,
             scratch: Vec::new(),
         };
         for client in 0..states.clients.len() {
@@ -196,14 +196,14 @@ impl ClientStates {
     /// Declares that reads ask for the total of a group, outside any session, instead of for the session's own count.
     /// If `is_linearizable` is set, each such read is checked for staleness.
     pub(crate) fn use_total_reads(&mut self, is_linearizable: bool) {
-        self.reads_session = false;
-        self.requires_newest = is_linearizable;
+        self.reads_session_count = false;
+        self.checks_staleness = is_linearizable;
     }
 
     /// Gives the client a new session, after its old one was lost.
     pub(crate) fn reopen(&mut self, client: usize, key: SessionKey) {
         let state = &mut self.clients[client];
-        let capacity = state.writes_ns.capacity();
+        let capacity = state.write_starts_ns.capacity();
         *state = ClientState {
             // Reads that were issued outside the old session are still in flight.
             reads: state.reads,
@@ -212,18 +212,18 @@ impl ClientStates {
         self.register_slot(client);
     }
 
-    /// Records in `by_slot` that the slot of the client's session key belongs to this client.
+    /// Records in `client_by_slot` that the slot of the client's session key belongs to this client.
     fn register_slot(&mut self, client: usize) {
         let slot = self.clients[client].key.slot();
-        if self.by_slot.len() <= slot {
-            self.by_slot.resize(slot + 1, usize::MAX);
+        if self.client_by_slot.len() <= slot {
+            self.client_by_slot.resize(slot + 1, usize::MAX);
         }
-        self.by_slot[slot] = client;
+        self.client_by_slot[slot] = client;
     }
 
     /// Returns the index in `clients` of the client whose current session has this key.
     fn client(&self, key: SessionKey) -> Option<usize> {
-        let client = self.by_slot.get(key.slot()).copied()?;
+        let client = self.client_by_slot.get(key.slot()).copied()?;
         (self.clients.get(client)?.key == key).then_some(client)
     }
 
@@ -245,7 +245,7 @@ impl ClientStates {
         }
         let state = &mut self.clients[client];
         state.reads += 1;
-        let seen = self.group_seen.get(&state.group);
+        let seen = self.newest_totals.get(&state.group);
         self.reads[slot] = Some(PendingRead {
             client,
             issued_ns: now_ns,
@@ -261,7 +261,7 @@ impl ClientStates {
     }
 
     /// Returns, for each group, the sum of the command counts of its clients' current sessions.
-    pub(crate) fn counted(&self) -> BTreeMap<GroupId, u64> {
+    pub(crate) fn command_counts(&self) -> BTreeMap<GroupId, u64> {
         let mut counted = BTreeMap::new();
         for state in &self.clients {
             *counted.entry(state.group).or_default() += state.chain.count();
@@ -281,8 +281,8 @@ impl ClientStates {
 
     /// Fails if a session could not be opened. If `is_checked` is set, also fails if the checker has found a violation.
     pub(crate) fn require_no_failure(&self, is_checked: bool) -> Result<(), Failure> {
-        if let Some(refused) = &self.refused {
-            return Err(refused.clone());
+        if let Some(open_failure) = &self.open_failure {
+            return Err(open_failure.clone());
         }
         if is_checked {
             self.check.verdict()?;
@@ -318,7 +318,8 @@ impl ClientStates {
             }
             Completion::NotOpened { refusal, .. } => {
                 let failure = Failure::new(Exit::Refused, "a session was not opened");
-                self.refused.get_or_insert(failure.with("reason", refusal));
+                self.open_failure
+                    .get_or_insert(failure.with("reason", refusal));
             }
             Completion::Lost { session, refusal } => {
                 if let Some(client) = self.client(session) {
@@ -351,7 +352,7 @@ impl ClientStates {
         now_ns: u64,
     ) {
         let state = &mut self.clients[client];
-        let issued_ns = state.writes_ns.pop_front();
+        let issued_ns = state.write_starts_ns.pop_front();
         let issued_ns = issued_ns.expect("a command completes after it was issued");
         state.seen = state.seen.max(index);
         self.free.push(client);
@@ -385,11 +386,11 @@ impl ClientStates {
         if let Outcome::Done(output) = outcome {
             let position = state.position(sequence, index);
             self.check.on_output(position, state.chain, output);
-            if !self.reads_session
+            if !self.reads_session_count
                 && let Ok(appended) = Appended::decode(output)
             {
                 let total = appended.total.get();
-                self.note_seen(position.group, ObservedTotal { index, total });
+                self.update_newest_total(position.group, ObservedTotal { index, total });
             }
             self.record(Kind::Write, (issued_ns, now_ns));
         } else {
@@ -414,16 +415,16 @@ impl ClientStates {
         };
         state.seen = state.seen.max(index);
         let position = state.position(SequenceNumber::new(state.issued), index);
-        if self.reads_session {
+        if self.reads_session_count {
             let tally = Tally::decode(output).map_or(u64::MAX, |tally| tally.count.get());
             self.check.on_count_read(position, tally, read.completed);
         } else {
             let total = GrandTotal::decode(output).map_or(0, |answer| answer.total.get());
             let seen = ObservedTotal { index, total };
-            if self.requires_newest {
+            if self.checks_staleness {
                 self.check.on_total_read(position, seen, read.seen);
             }
-            self.note_seen(position.group, seen);
+            self.update_newest_total(position.group, seen);
         }
         self.record(Kind::Read, (read.issued_ns, now_ns));
     }
@@ -452,7 +453,7 @@ impl ClientStates {
 
     /// Records the operations that the pacer (the scheduler of an open loop) gave up before sending them, with the time
     /// that they had waited.
-    pub(crate) fn count_unsent(&mut self, pacer: &mut Pacer, now_ns: u64) {
+    pub(crate) fn record_unsent(&mut self, pacer: &mut Pacer, now_ns: u64) {
         while let Some(intent) = pacer.take_given_up() {
             if intent.intended_ns >= self.measured_from_ns
                 && let Some(recorder) = &mut self.recorder
@@ -471,7 +472,10 @@ impl ClientStates {
         let age_ns = |issued_ns: &u64| {
             (*issued_ns >= self.measured_from_ns).then(|| now_ns.saturating_sub(*issued_ns))
         };
-        let writes = self.clients.iter().flat_map(|client| &client.writes_ns);
+        let writes = self
+            .clients
+            .iter()
+            .flat_map(|client| &client.write_starts_ns);
         for age_ns in writes.filter_map(age_ns) {
             recorder.record_unanswered(Kind::Write, age_ns);
         }
@@ -482,8 +486,8 @@ impl ClientStates {
         self.recorder = Some(recorder);
     }
 
-    fn note_seen(&mut self, group: GroupId, seen: ObservedTotal) {
-        let known = self.group_seen.entry(group).or_default();
+    fn update_newest_total(&mut self, group: GroupId, seen: ObservedTotal) {
+        let known = self.newest_totals.entry(group).or_default();
         if seen.index > known.index {
             *known = seen;
         }

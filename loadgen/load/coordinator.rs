@@ -52,14 +52,14 @@ pub(crate) fn drive(
         for assignment in assignments(cluster, options) {
             let thread = thread::Builder::new()
                 .name(format!("load-{}", assignment.thread))
-                .spawn_scoped(scope, move || work(&assignment, console, barrier));
+                .spawn_scoped(scope, move || run_worker(&assignment, console, barrier));
             threads.push(
                 thread.map_err(|error| barrier.fail(Failure::of_io("start a thread", &error)))?,
             );
         }
         let start_ns = await_start(barrier, options.warmup)?;
         let before = UsageSample::now(cluster, options);
-        if let Err(failure) = await_end(barrier, cluster, &mut faults, start_ns) {
+        if let Err(failure) = inject_faults_until_end(barrier, cluster, &mut faults, start_ns) {
             barrier.fail(failure);
         }
         let after = UsageSample::now(cluster, options);
@@ -76,11 +76,11 @@ pub(crate) fn drive(
         )
     });
     let (measured, tally) = all.expect("a run has a thread");
-    let injected = faults.injected_until(measured.elapsed_s);
+    let injected = faults.into_injected(measured.elapsed_s);
     let mut load = LoadResult::between(&before, &after, measured);
     load.faults = injected;
     load.server_resident_bytes_max = cluster.processes().and_then(Processes::resident_bytes_max);
-    Ok((load, barrier.check().and(tally)))
+    Ok((load, barrier.require_running().and(tally)))
 }
 
 /// Divides the load among the threads. Clients are assigned to Raft groups in one round-robin sequence that continues
@@ -95,7 +95,7 @@ fn assignments(cluster: &Cluster, options: &Run) -> Vec<Assignment> {
     };
     let mut groups = cluster.groups().iter().copied().cycle();
     let assignment = |thread| {
-        let options = options.part(thread);
+        let options = options.thread_share(thread);
         Assignment {
             thread,
             endpoints: cluster.endpoints().to_vec(),
@@ -112,7 +112,7 @@ fn assignments(cluster: &Cluster, options: &Run) -> Vec<Assignment> {
 }
 
 /// Runs one worker thread from start to end.
-fn work(
+fn run_worker(
     assignment: &Assignment,
     console: Console,
     barrier: &RunBarrier,
@@ -121,9 +121,12 @@ fn work(
     let fail = |failure| barrier.fail(failure);
     let mut worker = Worker::open(assignment, console, barrier).map_err(fail)?;
     let start_ns = worker.warm_up().map_err(fail)?;
-    let (measured, ended) = worker.measure(start_ns);
+    let (measured, run_result) = worker.measure(start_ns);
     barrier.on_measured();
-    Ok((measured, ended.and_then(|()| worker.finish()).map_err(fail)))
+    Ok((
+        measured,
+        run_result.and_then(|()| worker.finish()).map_err(fail),
+    ))
 }
 
 /// Waits until the warm-up has ended, and returns the start of the measured time.
@@ -135,27 +138,27 @@ fn await_start(barrier: &RunBarrier, warmup: Duration) -> Result<u64, Failure> {
         let Some(left_ns) = start_ns.checked_sub(now_ns()) else {
             return Ok(start_ns);
         };
-        barrier.check()?;
+        barrier.require_running()?;
         thread::park_timeout(Duration::from_nanos(left_ns).min(PAUSE_MAX));
     }
 }
 
 /// Injects the faults when they are due. Returns when all workers have finished measuring, and every killed or paused
 /// node has been restarted or resumed.
-fn await_end(
+fn inject_faults_until_end(
     barrier: &RunBarrier,
     cluster: &mut Cluster,
     faults: &mut FaultInjector,
     start_ns: u64,
 ) -> Result<(), Failure> {
     let now = || Duration::from_nanos(now_ns() - start_ns);
-    while !barrier.have_all_measured() || faults.due().is_some() {
-        barrier.check()?;
+    while !barrier.have_all_measured() || faults.next_due().is_some() {
+        barrier.require_running()?;
         let left = faults
-            .due()
+            .next_due()
             .map_or(PAUSE_MAX, |due| due.saturating_sub(now()));
         thread::park_timeout(left.clamp(PAUSE_MIN, PAUSE_MAX));
-        faults.on_time(cluster, now)?;
+        faults.advance(cluster, now)?;
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use crate::checks::repeat_link::RepeatResult;
 use crate::failure::Failure;
 use crate::load::pacer::{Pacer, QueueFull};
 use crate::load::worker::Worker;
-use crate::plan::reads::Readers;
+use crate::plan::reads::ReadTarget;
 use crate::plan::workload::Kind;
 use margay_client::protocol::Question;
 use margay_machine::{Command, CommandHeader, Encode, Query};
@@ -49,7 +49,7 @@ impl Worker<'_> {
         let mut free = std::mem::take(&mut self.states.free);
         if self.is_issuing {
             for client in &free {
-                self.refill_client(*client, now_ns);
+                self.fill_client(*client, now_ns);
             }
         }
         free.clear();
@@ -58,7 +58,7 @@ impl Worker<'_> {
     }
 
     /// Issues operations for a client of a closed loop, until the client reaches its limit.
-    fn refill_client(&mut self, client: usize, now_ns: u64) {
+    fn fill_client(&mut self, client: usize, now_ns: u64) {
         while self.has_capacity(client) {
             let kind = self.states.workload.draw();
             // If the operation is not accepted, stop for now. The client's next answer puts it on the list of free
@@ -74,8 +74,8 @@ impl Worker<'_> {
         for client in self.states.free.drain(..) {
             pacer.on_client_ready(client, now_ns);
         }
-        pacer.on_time(now_ns, &mut self.states.workload)?;
-        self.states.count_unsent(pacer, now_ns);
+        pacer.advance_to(now_ns, &mut self.states.workload)?;
+        self.states.record_unsent(pacer, now_ns);
         while let Some((intent, client)) = pacer.next() {
             // Skip a client that cannot accept the operation. The client's next answer makes it available to the pacer
             // again.
@@ -159,11 +159,11 @@ impl Worker<'_> {
         // The session's own count is read with `--read-from leader`. Otherwise the read asks for the group's total,
         // outside the session. On the state machines `map` and `kv`, `KeyLoad::read` replaces `operation` with the read
         // of a key.
-        let is_of_session = self.options.readers() == Readers::Leader;
+        let reads_own_session = self.options.read_target() == ReadTarget::Leader;
         let question = Question {
-            session: is_of_session.then_some(state.key),
+            session: reads_own_session.then_some(state.key),
             group: state.group,
-            operation: if is_of_session { MINE } else { TOTAL },
+            operation: if reads_own_session { MINE } else { TOTAL },
             level: self.options.level().query_level(),
             deadline_ns: u64::MAX,
         };
@@ -177,7 +177,7 @@ impl Worker<'_> {
         let query = self
             .driver
             .protocol
-            .ask(question, |out| match is_of_session {
+            .ask(question, |out| match reads_own_session {
                 true => Mine {}.encode(out),
                 false => Total {}.encode(out),
             });
@@ -206,11 +206,11 @@ impl Worker<'_> {
     }
 
     /// Passes the results of finished repeats to the checker, which compares their outputs with those of the originals.
-    pub(crate) fn take_repeats(&mut self) {
+    pub(crate) fn check_repeats(&mut self) {
         let Some(repeater) = &mut self.repeater else {
             return;
         };
-        while let Some(repeated) = repeater.next() {
+        while let Some(repeated) = repeater.take_result() {
             match repeated {
                 RepeatResult::Output(position, output) => {
                     self.states.check.on_repeat(position, &output)

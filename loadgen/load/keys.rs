@@ -22,7 +22,7 @@
 use crate::checks::versions::{KeyVersions, PutResult, ReadResult};
 use crate::load::queues::submit;
 use crate::options::Run;
-use crate::plan::keys::{KeyNames, KeySampler};
+use crate::plan::keys::{KeyFormatter, KeySampler};
 use crate::plan::workload::{Kind, Workload, mix};
 use margay_client::protocol::Question;
 use margay_client::{Outcome, Protocol, QueryKey, SessionKey};
@@ -49,7 +49,7 @@ pub(crate) enum Phase {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct KeyRead {
     key: u32,
-    least_version: u64,
+    min_version: u64,
 }
 
 /// The description of a broken rule, and the name of the affected key.
@@ -57,7 +57,7 @@ pub(crate) type KeyViolation = (&'static str, String);
 
 /// One share: the thread's keys in one group, which are numbered `first..first + count`.
 #[derive(Debug)]
-struct GroupKeys {
+struct Share {
     first: u32,
     count: u32,
     /// The number of keys that the current phase has visited. Not used in `Phase::Load`.
@@ -72,13 +72,13 @@ pub(crate) struct KeyLoad {
     is_kv: bool,
     /// The number of this thread, and the total number of threads.
     threads: (u32, u32),
-    names: KeyNames,
+    names: KeyFormatter,
     /// Generates the value that belongs to a stamp.
     values: Workload,
     /// What the answers have shown about each key, indexed by the key's number.
     versions: Vec<KeyVersions>,
-    group_keys: Vec<GroupKeys>,
-    /// For each client: the index of its share in `group_keys`, and the stamps of its puts in flight, oldest first.
+    shares: Vec<Share>,
+    /// For each client: the index of its share in `shares`, and the stamps of its puts in flight, oldest first.
     clients: Vec<(usize, VecDeque<u64>)>,
     put_count: u32,
     /// The numbers of successful and of failed operations in the current phase.
@@ -91,14 +91,14 @@ impl KeyLoad {
     pub(crate) fn new(options: &Run, thread: u16, groups: &[GroupId], seed: u64) -> Self {
         let (target, threads) = (&options.target, (thread.into(), options.threads.into()));
         let distinct = Vec::from_iter(BTreeSet::from_iter(groups));
-        let part =
+        let split_evenly =
             |total: u32, (at, parts): (u32, u32)| total / parts + u32::from(at < total % parts);
-        let (own, mut first) = (part(target.keys(), threads), 0);
+        let (own_key_count, mut first) = (split_evenly(target.keys(), threads), 0);
         let parts = u32::try_from(distinct.len()).expect("groups are few");
         let share = |at| {
-            let count = part(own, (at, parts));
+            let count = split_evenly(own_key_count, (at, parts));
             first += count;
-            GroupKeys {
+            Share {
                 first: first - count,
                 count,
                 visited_count: 0,
@@ -110,10 +110,10 @@ impl KeyLoad {
             phase: Phase::Fill,
             is_kv: target.is_kv(),
             threads,
-            names: KeyNames::new(target.key_bytes()),
+            names: KeyFormatter::new(target.key_bytes()),
             values: Workload::new(options.size, 0.0, seed),
-            versions: vec![KeyVersions::default(); own as usize],
-            group_keys: (0..parts).map(share).collect(),
+            versions: vec![KeyVersions::default(); own_key_count as usize],
+            shares: (0..parts).map(share).collect(),
             clients: groups.iter().map(client).collect(),
             put_count: 0,
             counts: (0, 0),
@@ -121,9 +121,9 @@ impl KeyLoad {
         }
     }
 
-    pub(crate) fn begin(&mut self, phase: Phase) {
+    pub(crate) fn begin_phase(&mut self, phase: Phase) {
         (self.phase, self.counts) = (phase, (0, 0));
-        self.group_keys
+        self.shares
             .iter_mut()
             .for_each(|share| share.visited_count = 0);
     }
@@ -145,7 +145,7 @@ impl KeyLoad {
     /// Returns the key for a client's next operation. That is a random key of its share in `Phase::Load`, and otherwise
     /// the first unvisited one, if any is left.
     fn next_key(&mut self, client: usize) -> Option<u32> {
-        let share = &mut self.group_keys[self.clients[client].0];
+        let share = &mut self.shares[self.clients[client].0];
         match self.phase == Phase::Load {
             true => Some(share.first + share.sampler.draw()),
             false => {
@@ -155,8 +155,7 @@ impl KeyLoad {
     }
 
     fn on_issued(&mut self, client: usize) {
-        self.group_keys[self.clients[client].0].visited_count +=
-            u32::from(self.phase != Phase::Load);
+        self.shares[self.clients[client].0].visited_count += u32::from(self.phase != Phase::Load);
     }
 
     /// Issues a put for a client. Returns `None` if the phase has no key left for the client, or if the session does
@@ -195,7 +194,7 @@ impl KeyLoad {
         let is_linearizable = question.level >= QueryLevel::BoundedLinearizable;
         let read = KeyRead {
             key: number,
-            least_version: self.versions[number as usize].newest() * u64::from(is_linearizable),
+            min_version: self.versions[number as usize].newest() * u64::from(is_linearizable),
         };
         let key = self.names.of(number * self.threads.1 + self.threads.0);
         let query = if self.is_kv {
@@ -293,7 +292,7 @@ impl KeyLoad {
             Phase::Count => versions.on_begin(found),
             Phase::Fill | Phase::Load => {}
         }
-        versions.on_read(read.least_version, found)
+        versions.on_read(read.min_version, found)
     }
 }
 

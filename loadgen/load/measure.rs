@@ -75,20 +75,20 @@ impl Worker<'_> {
         self.states.recorder = Some(Recorder::new(start_ns));
         let refused_before = self.driver.protocol.refused_count();
         let times_before = ThreadTimes::now();
-        let ended = self.run_until(until_ns);
+        let run_result = self.run_until(until_ns);
         let stalled_s = Duration::from_nanos(self.stalled_ns).as_secs_f64();
         let end_ns = self.driver.now_ns();
         let elapsed_s = Duration::from_nanos(end_ns.saturating_sub(start_ns)).as_secs_f64();
-        let [busy, waiting] = times_before.shares_of(elapsed_s);
+        let [busy, waiting] = times_before.fractions_of(elapsed_s);
         if let Some(recorder) = &mut self.states.recorder {
             recorder.end_measured_time();
         }
         self.is_issuing = false;
-        let ended = ended.and_then(|_| self.await_answers());
+        let run_result = run_result.and_then(|_| self.await_answers());
         let now_ns = self.driver.now_ns();
         if let Some(pacer) = &mut self.pacer {
-            pacer.give_up();
-            self.states.count_unsent(pacer, now_ns);
+            pacer.give_up_all();
+            self.states.record_unsent(pacer, now_ns);
         }
         self.states.record_unanswered(now_ns);
         let recorder = self.states.recorder.take();
@@ -104,41 +104,41 @@ impl Worker<'_> {
             waiting,
             stalled_s,
         };
-        (measured, ended)
+        (measured, run_result)
     }
 
     /// Waits until no operation is queued or in flight. Fails if the number of these operations does not fall within
     /// `DRAIN_TIMEOUT`. There is no overall timeout, because a cluster may need a long time for a large backlog.
     pub(crate) fn await_answers(&mut self) -> Result<(), Failure> {
         loop {
-            let (queued, outstanding) = self.unanswered();
-            let left = queued + outstanding;
-            if left == 0 {
+            let (queued, in_flight) = self.unanswered();
+            let remaining = queued + in_flight;
+            if remaining == 0 {
                 return Ok(());
             }
-            let is_less = |worker: &Self| {
-                let (queued, outstanding) = worker.unanswered();
-                queued + outstanding < left
+            let has_progressed = |worker: &Self| {
+                let (queued, in_flight) = worker.unanswered();
+                queued + in_flight < remaining
             };
-            if !self.turn_until(DRAIN_TIMEOUT, is_less)? {
-                return Err(self.unanswered_failure(queued, outstanding));
+            if !self.turn_until(DRAIN_TIMEOUT, has_progressed)? {
+                return Err(self.unanswered_failure(queued, in_flight));
             }
         }
     }
 
     /// Returns the number of operations that are due but not yet sent, and the number in flight.
     fn unanswered(&self) -> (usize, usize) {
-        let queued = self.pacer.as_ref().map_or(0, Pacer::waiting_count);
+        let queued = self.pacer.as_ref().map_or(0, Pacer::queued_count);
         (queued, self.states.outstanding())
     }
 
-    fn unanswered_failure(&self, queued: usize, outstanding: usize) -> Failure {
+    fn unanswered_failure(&self, queued: usize, in_flight: usize) -> Failure {
         let title = "the run is invalid: some operations were not answered";
         Failure::new(Exit::NotReached, title)
-            .with("sent", outstanding)
+            .with("sent", in_flight)
             .with("not sent", queued)
             .with("no answer for", format!("{} s", DRAIN_TIMEOUT.as_secs()))
-            .with("reason", self.last_failure())
+            .with("reason", self.unanswered_reason())
             .remedy("margay health   shows what is wrong with the cluster")
     }
 }
@@ -157,10 +157,10 @@ impl ThreadTimes {
     /// Returns `[running, waiting]`: the two times since this sample, as fractions of `elapsed_s`. Each vector has one
     /// element, or none if the fraction is unknown. They are vectors because [`Measurement`] keeps one element per
     /// thread.
-    pub(crate) fn shares_of(&self, elapsed_s: f64) -> [Vec<f64>; 2] {
+    pub(crate) fn fractions_of(&self, elapsed_s: f64) -> [Vec<f64>; 2] {
         let now = Self::now();
-        let times =
-            [0, 1].map(|at| time_between(now.0[at], self.0[at]).filter(|_| elapsed_s > 0.0));
+        let times = [0, 1]
+            .map(|index| time_between(now.0[index], self.0[index]).filter(|_| elapsed_s > 0.0));
         times.map(|time| Vec::from_iter(time.map(|it| it.as_secs_f64() / elapsed_s)))
     }
 }

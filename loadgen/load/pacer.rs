@@ -19,7 +19,7 @@
 //! * A client is in the list of ready clients at most once.
 
 use crate::failure::{Exit, Failure};
-use crate::latency::lateness::{Departure, Lateness};
+use crate::latency::lateness::{Lateness, SendTimes};
 use crate::plan::schedule::Schedule;
 use crate::plan::workload::{Kind, Workload};
 use std::collections::VecDeque;
@@ -47,7 +47,7 @@ pub(crate) struct ScheduledSend {
 #[derive(Debug)]
 struct ReadyClients {
     queue: VecDeque<usize>,
-    is_queued: Vec<bool>,
+    is_listed: Vec<bool>,
 }
 
 /// Assigns the sends of one thread's schedule to its clients.
@@ -61,16 +61,16 @@ pub(crate) struct Pacer {
     queue: VecDeque<ScheduledSend>,
     ready: ReadyClients,
     /// Set when `next` finds a queued send but no ready client. Cleared when a client becomes ready.
-    is_waiting: bool,
+    needs_client: bool,
     /// The time at which a client last became ready while a send was waiting for one.
     ready_since_ns: u64,
-    /// The time of the last call to `on_time` that found the queue empty. If a send was due before this time, the
+    /// The time of the last call to `advance_to` that found the queue empty. If a send was due before this time, the
     /// generator noticed it late. That delay is blamed on the generator, not on the cluster.
     woke_ns: u64,
     /// The sends that were given up, and that the caller has not taken yet.
     given_up: Vec<ScheduledSend>,
     /// Sends that were issued but not flushed yet.
-    unflushed: Vec<Departure>,
+    unflushed: Vec<SendTimes>,
     pub(crate) lateness: Lateness,
 }
 
@@ -85,15 +85,15 @@ impl QueueFull {
 
 impl ReadyClients {
     fn add(&mut self, client: usize) {
-        if !self.is_queued[client] {
-            self.is_queued[client] = true;
+        if !self.is_listed[client] {
+            self.is_listed[client] = true;
             self.queue.push_back(client);
         }
     }
 
     fn take(&mut self) -> Option<usize> {
         let client = self.queue.pop_front()?;
-        self.is_queued[client] = false;
+        self.is_listed[client] = false;
         Some(client)
     }
 }
@@ -108,9 +108,9 @@ impl Pacer {
             queue: VecDeque::new(),
             ready: ReadyClients {
                 queue: VecDeque::with_capacity(clients),
-                is_queued: vec![false; clients],
+                is_listed: vec![false; clients],
             },
-            is_waiting: false,
+            needs_client: false,
             ready_since_ns: 0,
             woke_ns: 0,
             given_up: Vec::new(),
@@ -134,14 +134,14 @@ impl Pacer {
     /// Adds `client` to the ready clients. The client may still turn out to be unable to accept a send (see `next`).
     pub(crate) fn on_client_ready(&mut self, client: usize, now_ns: u64) {
         self.ready.add(client);
-        if self.is_waiting {
-            self.is_waiting = false;
+        if self.needs_client {
+            self.needs_client = false;
             self.ready_since_ns = now_ns;
         }
     }
 
     /// Gives up the sends that waited too long, then queues those that have become due.
-    pub(crate) fn on_time(
+    pub(crate) fn advance_to(
         &mut self,
         now_ns: u64,
         workload: &mut Workload,
@@ -149,12 +149,12 @@ impl Pacer {
         if self.queue.is_empty() {
             self.woke_ns = now_ns;
         }
-        let is_over =
+        let is_past_overtime =
             self.timeout_ns == u64::MAX && now_ns.saturating_sub(self.end_ns) > OVERTIME_NS;
-        let is_given_up = |send: &mut ScheduledSend| {
-            is_over || now_ns.saturating_sub(send.intended_ns) > self.timeout_ns
+        let has_expired = |send: &mut ScheduledSend| {
+            is_past_overtime || now_ns.saturating_sub(send.intended_ns) > self.timeout_ns
         };
-        while let Some(send) = self.queue.pop_front_if(is_given_up) {
+        while let Some(send) = self.queue.pop_front_if(has_expired) {
             self.lateness.on_given_up(send.intended_ns);
             self.given_up.push(send);
         }
@@ -178,7 +178,7 @@ impl Pacer {
     pub(crate) fn next(&mut self) -> Option<(ScheduledSend, usize)> {
         let send = *self.queue.front()?;
         let client = self.ready.take();
-        self.is_waiting = client.is_none();
+        self.needs_client = client.is_none();
         Some((send, client?))
     }
 
@@ -190,7 +190,7 @@ impl Pacer {
         // the generator's lateness. A generator that woke `overslept_ns` late has also delayed the answers that make
         // clients ready, so that time is subtracted.
         let overslept_ns = self.woke_ns.saturating_sub(intended_ns);
-        self.unflushed.push(Departure {
+        self.unflushed.push(SendTimes {
             intended_ns,
             ready_ns: intended_ns.max(self.ready_since_ns.saturating_sub(overslept_ns)),
         });
@@ -231,7 +231,7 @@ impl Pacer {
     }
 
     /// Gives up all queued sends and ends the schedule. Called at the end of the run.
-    pub(crate) fn give_up(&mut self) {
+    pub(crate) fn give_up_all(&mut self) {
         while let Some(send) = self.queue.pop_front() {
             self.lateness.on_given_up(send.intended_ns);
             self.given_up.push(send);
@@ -240,7 +240,7 @@ impl Pacer {
     }
 
     /// Returns the number of sends that are due and wait for a ready client.
-    pub(crate) fn waiting_count(&self) -> usize {
+    pub(crate) fn queued_count(&self) -> usize {
         self.queue.len()
     }
 }

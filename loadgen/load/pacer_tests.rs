@@ -29,7 +29,7 @@ impl World {
 
     /// Runs one turn. Returns the clients that received a send, with its scheduled time in milliseconds.
     fn turn(&mut self, now_ns: u64, left_ns: u64) -> Vec<(usize, u64)> {
-        let queued = self.pacer.on_time(now_ns, &mut self.workload);
+        let queued = self.pacer.advance_to(now_ns, &mut self.workload);
         queued.expect("there is room in the queue");
         let mut issued = Vec::new();
         while let Some((intent, client)) = self.pacer.next() {
@@ -64,7 +64,7 @@ fn clients_take_turns_and_nothing_leaves_before_its_time() {
 fn a_full_window_delays_sends_and_drops_none() {
     let mut world = World::new(1, 2);
     assert_eq!(world.turn(5 * MS, 5 * MS), [(0, 0), (0, 1)]);
-    assert_eq!(world.pacer.waiting_count(), 4);
+    assert_eq!(world.pacer.queued_count(), 4);
     assert_eq!(world.pacer.due_ns(), u64::MAX, "room comes by an answer");
     world.answer(0, 20 * MS);
     assert_eq!(world.turn(20 * MS, 20 * MS), [(0, 2)]);
@@ -128,13 +128,13 @@ fn every_send_of_the_measured_span_is_issued_and_none_after_it() {
     assert_eq!(issued.len(), 2_000);
     assert_eq!(issued.last(), Some(&(0, 2_500)));
     assert_eq!(world.pacer.due_ns(), u64::MAX);
-    assert_eq!(world.pacer.waiting_count(), 0);
+    assert_eq!(world.pacer.queued_count(), 0);
 }
 
 #[test]
 fn a_client_that_turns_out_to_have_no_room_leaves_the_send_to_the_next_one() {
     let mut world = World::new(2, 8);
-    let queued = world.pacer.on_time(0, &mut world.workload);
+    let queued = world.pacer.advance_to(0, &mut world.workload);
     assert_eq!(queued, Ok(()));
     let (first, refused) = world.pacer.next().expect("it is due");
     let (second, taken) = world.pacer.next().expect("it is still due");
@@ -148,11 +148,11 @@ fn a_client_that_turns_out_to_have_no_room_leaves_the_send_to_the_next_one() {
 fn a_queue_that_is_full_is_an_error_and_drops_nothing() {
     let mut world = World::new(1, 1);
     let whole_ns = QUEUE_MAX as u64 * MS;
-    let queued = world.pacer.on_time(whole_ns - 1, &mut world.workload);
+    let queued = world.pacer.advance_to(whole_ns - 1, &mut world.workload);
     assert_eq!(queued, Ok(()));
-    let queued = world.pacer.on_time(whole_ns, &mut world.workload);
+    let queued = world.pacer.advance_to(whole_ns, &mut world.workload);
     assert_eq!(queued, Err(QueueFull));
-    assert_eq!(world.pacer.waiting_count(), QUEUE_MAX);
+    assert_eq!(world.pacer.queued_count(), QUEUE_MAX);
 }
 
 /// The cluster takes one send and answers nothing. Sends that wait longer than the patience are counted once and
@@ -163,7 +163,7 @@ fn what_waits_longer_than_the_patience_is_not_sent_and_counted() {
     world.pacer = std::mem::replace(&mut world.pacer, empty()).with_timeout(10 * MS);
     assert_eq!(world.turn(0, 0), [(0, 0)]);
     assert!(world.turn(10 * MS, 10 * MS).is_empty());
-    assert_eq!(world.pacer.waiting_count(), 10);
+    assert_eq!(world.pacer.queued_count(), 10);
     assert!(world.turn(15 * MS, 15 * MS).is_empty());
     // The sends of 1 to 4 ms are given up. The send of 5 ms has waited exactly as long as it may.
     assert_eq!(world.pacer.lateness.punctuality().unsent_count, 4);
@@ -182,7 +182,7 @@ fn a_backlog_does_not_outlast_the_schedule_for_long() {
     let last_ns = 100 * MS + OVERTIME_NS;
     for (now_ns, waiting) in [(last_ns, 99), (last_ns + 1, 0)] {
         world.turn(now_ns, now_ns);
-        assert_eq!(world.pacer.waiting_count(), waiting);
+        assert_eq!(world.pacer.queued_count(), waiting);
     }
     assert_eq!(world.pacer.lateness.punctuality().unsent_count, 99);
 }

@@ -33,10 +33,10 @@ impl Worker<'_> {
         let Some(keys) = &mut self.states.keys else {
             return Ok(());
         };
-        keys.begin(phase);
+        keys.begin_phase(phase);
         // Returns the numbers of succeeded and of failed operations in this pass.
         let counts = |worker: &Self| worker.states.keys.as_ref().map_or((0, 0), KeyLoad::counts);
-        let what = if phase == Phase::Fill {
+        let action = if phase == Phase::Fill {
             "fill"
         } else {
             "read back"
@@ -47,12 +47,12 @@ impl Worker<'_> {
         while self.states.outstanding() > 0 {
             let before = counts(self);
             if !self.turn_until(DRAIN_TIMEOUT, |worker| counts(worker) != before)? {
-                let failure = Failure::new(Exit::NotReached, format!("cannot {what} the keys"));
-                return Err(failure.with("reason", self.last_failure()));
+                let failure = Failure::new(Exit::NotReached, format!("cannot {action} the keys"));
+                return Err(failure.with("reason", self.unanswered_reason()));
             }
             if let (done, 1..) = counts(self) {
                 return Err(
-                    Failure::new(Exit::Refused, format!("cannot {what} the keys"))
+                    Failure::new(Exit::Refused, format!("cannot {action} the keys"))
                         .with("failed after", format!("{done} keys"))
                         .remedy("if the machine is full, lower --keys or --size"),
                 );
@@ -62,7 +62,7 @@ impl Worker<'_> {
         self.states
             .keys
             .iter_mut()
-            .for_each(|keys| keys.begin(Phase::Load));
+            .for_each(|keys| keys.begin_phase(Phase::Load));
         Ok(())
     }
 }

@@ -32,7 +32,7 @@ const BAD_OUTPUT: Violation = Violation::new("an output is not valid", None);
 
 /// A command that is in flight.
 #[derive(Debug)]
-enum Step {
+enum PendingCommand {
     /// Pushes the items with these numbers.
     Push(Range<u64>),
     /// Asks for this many items.
@@ -56,7 +56,7 @@ pub(crate) enum Phase {
 struct Queue {
     items: ItemTracker,
     /// The number of items that further takes may ask for: those of successful pushes, minus those already asked for.
-    ready_count: u32,
+    takeable_count: u32,
     /// The items that were taken and still have to be acknowledged, with one entry per take. An item is given by its
     /// number and by the receipt that acknowledges it.
     taken: VecDeque<Vec<(u64, Receipt)>>,
@@ -72,11 +72,11 @@ pub(crate) struct QueueLoad {
     /// The number of items per push, and the most that a take asks for.
     batch: u32,
     /// The backlog of one queue at which clients start to take items instead of pushing more.
-    outstanding: usize,
+    target_backlog: usize,
     workload: Workload,
     queues: BTreeMap<GroupId, Queue>,
     /// For each client, its group and its commands in flight, oldest first.
-    clients: Vec<(GroupId, VecDeque<Step>)>,
+    clients: Vec<(GroupId, VecDeque<PendingCommand>)>,
     scratch: Vec<u8>,
 }
 
@@ -84,12 +84,12 @@ impl QueueLoad {
     /// Creates the state for one thread. `groups` has the group of each of the thread's clients.
     pub(crate) fn new(options: &Run, groups: &[GroupId], seed: u64) -> Self {
         let queues: BTreeMap<_, _> = groups.iter().map(|it| (*it, Queue::default())).collect();
-        let outstanding = options.target.outstanding() as usize;
+        let target_backlog = options.target.outstanding() as usize;
         Self {
             phase: Phase::Load,
             name: format!("loadgen-{seed:016x}"),
             batch: options.target.batch().into(),
-            outstanding: outstanding.div_ceil(queues.len() * usize::from(options.threads)),
+            target_backlog: target_backlog.div_ceil(queues.len() * usize::from(options.threads)),
             workload: Workload::new(options.size, 0.0, seed),
             queues,
             clients: groups.iter().map(|it| (*it, VecDeque::new())).collect(),
@@ -105,26 +105,31 @@ impl QueueLoad {
     /// Issues the next command of a client on its session `to`. Returns `false` if there is nothing to do, or if the
     /// session does not accept the command.
     pub(crate) fn issue(&mut self, client: usize, to: (&mut Protocol, SessionKey)) -> bool {
-        let step = self.try_step(self.clients[client].0, to);
-        let is_issued = step.is_some();
-        self.clients[client].1.extend(step);
+        let pending = self.submit_next(self.clients[client].0, to);
+        let is_issued = pending.is_some();
+        self.clients[client].1.extend(pending);
         is_issued
     }
 
     /// Submits the next command for the queue of `group`, and returns it. Returns `None` if nothing was submitted.
-    fn try_step(&mut self, group: GroupId, to: (&mut Protocol, SessionKey)) -> Option<Step> {
+    fn submit_next(
+        &mut self,
+        group: GroupId,
+        to: (&mut Protocol, SessionKey),
+    ) -> Option<PendingCommand> {
         let queue = self.queues.get_mut(&group)?;
         if let Some(taken) = queue.taken.front() {
             submit::<queue::Queues, _>(to, &Acknowledge::new(taken.iter().map(|it| it.1)))?;
             let numbers = queue.taken.pop_front()?.into_iter().map(|it| it.0);
-            return Some(Step::Acknowledge(numbers.collect()));
+            return Some(PendingCommand::Acknowledge(numbers.collect()));
         }
-        let is_filled = self.phase != Phase::Load || queue.items.open_count() >= self.outstanding;
-        if is_filled && queue.ready_count > 0 {
-            let count = queue.ready_count.min(self.batch);
+        let should_take =
+            self.phase != Phase::Load || queue.items.open_count() >= self.target_backlog;
+        if should_take && queue.takeable_count > 0 {
+            let count = queue.takeable_count.min(self.batch);
             submit::<queue::Queues, _>(to, &Take::new(&self.name, count, LEASE))?;
-            queue.ready_count -= count;
-            return Some(Step::Take(count));
+            queue.takeable_count -= count;
+            return Some(PendingCommand::Take(count));
         }
         match self.phase {
             Phase::Load => {
@@ -138,12 +143,12 @@ impl QueueLoad {
                     .chunks(self.scratch.len() / self.batch as usize);
                 submit::<queue::Queues, _>(to, &Push::new(&self.name, items))?;
                 queue.items.on_push(numbers.clone());
-                Some(Step::Push(numbers))
+                Some(PendingCommand::Push(numbers))
             }
             Phase::Delete if !queue.is_deleted => {
                 submit::<queue::Queues, _>(to, &Delete::new(&self.name))?;
                 queue.is_deleted = true;
-                Some(Step::Delete)
+                Some(PendingCommand::Delete)
             }
             Phase::Drain | Phase::Delete => None,
         }
@@ -155,22 +160,25 @@ impl QueueLoad {
         client: usize,
         outcome: Outcome<'_>,
     ) -> Result<bool, Violation> {
-        let (group, steps) = &mut self.clients[client];
-        let step = steps.pop_front();
-        let step = step.expect("a command completes after it was issued");
+        let (group, in_flight) = &mut self.clients[client];
+        let pending = in_flight.pop_front();
+        let pending = pending.expect("a command completes after it was issued");
         let queue = self.queues.entry(*group).or_default();
-        let is_done = match outcome {
+        let succeeded = match outcome {
             Outcome::Done(output) => {
-                queue.on_output(&step, output, (&self.workload, &mut self.scratch))?
+                queue.on_output(&pending, output, (&self.workload, &mut self.scratch))?
             }
             Outcome::Refused(_) | Outcome::NoOutput(_) | Outcome::Unknown => false,
         };
-        match step {
-            Step::Push(numbers) if !is_done => queue.items.forget(numbers),
-            Step::Take(count) if !is_done => queue.ready_count += count,
-            Step::Push(_) | Step::Take(_) | Step::Acknowledge(_) | Step::Delete => {}
+        match pending {
+            PendingCommand::Push(numbers) if !succeeded => queue.items.forget(numbers),
+            PendingCommand::Take(count) if !succeeded => queue.takeable_count += count,
+            PendingCommand::Push(_)
+            | PendingCommand::Take(_)
+            | PendingCommand::Acknowledge(_)
+            | PendingCommand::Delete => {}
         }
-        Ok(is_done)
+        Ok(succeeded)
     }
 }
 
@@ -179,21 +187,21 @@ impl Queue {
     /// command. `payloads` is the generator of the items' bytes, with a scratch buffer.
     fn on_output(
         &mut self,
-        step: &Step,
+        pending: &PendingCommand,
         output: &[u8],
         payloads: (&Workload, &mut Vec<u8>),
     ) -> Result<bool, Violation> {
-        match step {
-            Step::Push(numbers) => {
-                let is_done = decode::<Result<u64, Refused>>(output)?.is_ok();
-                self.ready_count += numbers.clone().map(|_| u32::from(is_done)).sum::<u32>();
-                Ok(is_done)
+        match pending {
+            PendingCommand::Push(numbers) => {
+                let succeeded = decode::<Result<u64, Refused>>(output)?.is_ok();
+                self.takeable_count += numbers.clone().map(|_| u32::from(succeeded)).sum::<u32>();
+                Ok(succeeded)
             }
-            Step::Take(count) => match decode::<Result<Taken, Refused>>(output)? {
+            PendingCommand::Take(count) => match decode::<Result<Taken, Refused>>(output)? {
                 Ok(taken) => self.on_taken(*count, &taken, payloads).map(|()| true),
                 Err(_) => Ok(false),
             },
-            Step::Acknowledge(numbers) => {
+            PendingCommand::Acknowledge(numbers) => {
                 let answers = decode::<Result<Vec<bool>, Refused>>(output)?.ok();
                 let answers = answers.filter(|it| it.len() == numbers.len());
                 let answers = numbers.iter().zip(answers.ok_or(BAD_OUTPUT)?);
@@ -201,7 +209,7 @@ impl Queue {
                 let results = answers.map(|(number, it)| self.items.on_acknowledged(*number, it));
                 results.fold(Ok(()), Result::and).map(|()| true)
             }
-            Step::Delete => {
+            PendingCommand::Delete => {
                 let left_count = decode::<Option<u64>>(output)?.unwrap_or(0);
                 self.items.on_end(left_count).map(|()| true)
             }
@@ -221,7 +229,7 @@ impl Queue {
         // The size of an output is limited, so a take may return fewer items than it asked for. The others remain
         // available for later takes.
         let count = u32::try_from(taken.items.len()).map_err(|_| BAD_OUTPUT)?;
-        self.ready_count += asked_count.checked_sub(count).ok_or(BAD_OUTPUT)?;
+        self.takeable_count += asked_count.checked_sub(count).ok_or(BAD_OUTPUT)?;
         let (mut receipts, mut result) = (Vec::new(), Ok(()));
         for (item, receipt) in taken.items.iter().zip(taken.receipts()) {
             let number = u64::from_le_bytes(*item.bytes.first_chunk().ok_or(BAD_OUTPUT)?);

@@ -29,7 +29,7 @@ pub(crate) struct LoadResult {
     started: Duration,
     server_cpu: Option<Duration>,
     /// The processor time of the generator.
-    client_cpu: Option<Duration>,
+    generator_cpu: Option<Duration>,
     pub(crate) server_resident_bytes_max: Option<u64>,
     /// How many bytes all nodes wrote to their disks.
     server_written_bytes: Option<u64>,
@@ -38,17 +38,17 @@ pub(crate) struct LoadResult {
     pub(crate) faults: Vec<InjectedFault>,
     /// The time that sampled commands spent in each stage of a write, summed over the nodes. A node is included only if
     /// it reported its times in both usage samples.
-    pub(crate) times: CommandTimes,
+    pub(crate) stage_times: CommandTimes,
 }
 
 /// A sample of the cumulative resource counters of the generator, the host and the nodes.
 pub(crate) struct UsageSample {
     wall_time: Duration,
     server_cpu: Option<Duration>,
-    client_cpu: Option<Duration>,
+    generator_cpu: Option<Duration>,
     written_bytes: Option<u64>,
     cores: Option<CoreTimes>,
-    times: BTreeMap<NodeId, CommandTimes>,
+    stage_times: BTreeMap<NodeId, CommandTimes>,
 }
 
 impl LoadResult {
@@ -60,17 +60,17 @@ impl LoadResult {
     ) -> Self {
         let written = after.written_bytes.zip(before.written_bytes);
         let cores = after.cores.zip(before.cores);
-        let times = after
-            .times
+        let stage_times = after
+            .stage_times
             .iter()
-            .filter_map(|(node, it)| Some(it.since(*before.times.get(node)?)));
+            .filter_map(|(node, it)| Some(it.since(*before.stage_times.get(node)?)));
         Self {
-            times: times.fold(CommandTimes::default(), CommandTimes::plus),
+            stage_times: stage_times.fold(CommandTimes::default(), CommandTimes::plus),
             faults: Vec::new(),
             measured,
             started: before.wall_time,
             server_cpu: time_between(after.server_cpu, before.server_cpu),
-            client_cpu: time_between(after.client_cpu, before.client_cpu),
+            generator_cpu: time_between(after.generator_cpu, before.generator_cpu),
             server_resident_bytes_max: None,
             server_written_bytes: written.map(|(after, before)| after.saturating_sub(before)),
             cores: cores.and_then(|(after, before)| after.shares_since(before)),
@@ -96,18 +96,20 @@ impl LoadResult {
             measured.busy.iter().copied().reduce(f64::max),
             operations.count(),
         );
-        let each = |all: f64| (count > 0).then(|| all / count as f64);
-        let each_us = |all: Duration| each(all.as_secs_f64() * 1e6);
+        let per_operation = |total: f64| (count > 0).then(|| total / count as f64);
+        let us_per_operation = |total: Duration| per_operation(total.as_secs_f64() * 1e6);
         Report {
             schema: SCHEMA,
             host: Host::of(None),
             workload,
-            server_cpu_us_per_operation: self.server_cpu.and_then(each_us),
-            client_cpu_us_per_operation: self.client_cpu.and_then(each_us),
+            server_cpu_us_per_operation: self.server_cpu.and_then(us_per_operation),
+            client_cpu_us_per_operation: self.generator_cpu.and_then(us_per_operation),
             client_busy: busy,
             client_stalled_s: Some(measured.stalled_s).filter(|stalled_s| *stalled_s > 0.0),
             server_rss_bytes_max: self.server_resident_bytes_max,
-            log_bytes_per_operation: self.server_written_bytes.and_then(|it| each(it as f64)),
+            log_bytes_per_operation: self
+                .server_written_bytes
+                .and_then(|it| per_operation(it as f64)),
             generator: measured.lateness.as_ref().map(|it| {
                 GeneratorReport::new(
                     it.punctuality(),
@@ -122,7 +124,7 @@ impl LoadResult {
             host_stolen: self.cores.map(|(_, stolen)| stolen),
             faults: self.faults.clone(),
             // The server's version is not known here, so only the generator's own build is examined.
-            unoptimised: build::unoptimised(""),
+            unoptimised: build::unoptimised_programs(""),
             command: command_line(),
             per_second: Vec::from_iter(measured.recorder.seconds().iter().map(|it| (*it).into())),
             ..Report::default()
@@ -132,16 +134,16 @@ impl LoadResult {
     /// Adds the verdict to the report, and saves the report in `out`, even if the run has failed. The verdict says
     /// whether the measurement is valid, and whether the generator or its host was the bottleneck.
     ///
-    /// Returns the error in `ended` if there is one, and otherwise the result of saving.
-    pub(crate) fn conclude(
+    /// Returns the error in `run_result` if there is one, and otherwise the result of saving.
+    pub(crate) fn finish_report(
         &self,
         report: &mut Report,
-        ended: Result<(), Failure>,
+        run_result: Result<(), Failure>,
         out: Option<&ReportDirectory>,
     ) -> Result<(), Failure> {
-        report.incomplete = ended.as_ref().err().map(|it| it.title().to_owned());
+        report.incomplete = run_result.as_ref().err().map(|it| it.title().to_owned());
         report.verdict = Some(verdict::of(report, &verdict::require_valid(report)));
-        ended.and(out.map_or(Ok(()), |it| {
+        run_result.and(out.map_or(Ok(()), |it| {
             it.save(report, &self.measured.recorder, self.started)
         }))
     }
@@ -149,14 +151,14 @@ impl LoadResult {
 
 impl UsageSample {
     /// Samples the generator and its host, but no nodes.
-    pub(crate) fn of_host() -> Self {
+    pub(crate) fn without_nodes() -> Self {
         Self {
             wall_time: wall_time(),
             server_cpu: None,
-            client_cpu: usage::cpu_time("self"),
+            generator_cpu: usage::cpu_time("self"),
             written_bytes: None,
             cores: CoreTimes::now(),
-            times: BTreeMap::new(),
+            stage_times: BTreeMap::new(),
         }
     }
 
@@ -165,11 +167,11 @@ impl UsageSample {
         // Skip the nodes' counters if the run injects faults. A killed node loses its counters, and the sum over the
         // other nodes would be mistaken for the total of the cluster.
         let processes = cluster.processes().filter(|_| options.fault.is_empty());
-        let host = Self::of_host();
+        let host = Self::without_nodes();
         Self {
             server_cpu: processes.and_then(Processes::cpu_time),
             written_bytes: processes.and_then(Processes::written_bytes),
-            times: match options.fault.is_empty() {
+            stage_times: match options.fault.is_empty() {
                 true => cluster.command_times(),
                 false => BTreeMap::new(),
             },
@@ -184,16 +186,17 @@ pub(crate) fn command_line() -> Vec<String> {
     mask_password(std::env::args_os().map(|it| it.to_string_lossy().into_owned()))
 }
 
-fn mask_password(words: impl Iterator<Item = String>) -> Vec<String> {
-    let mut shown: Vec<String> = Vec::new();
-    for word in words {
-        let is_user = word.starts_with("--user=") || shown.last().is_some_and(|it| it == "--user");
-        shown.push(match word.split_once(':') {
+fn mask_password(arguments: impl Iterator<Item = String>) -> Vec<String> {
+    let mut masked: Vec<String> = Vec::new();
+    for argument in arguments {
+        let is_user =
+            argument.starts_with("--user=") || masked.last().is_some_and(|it| it == "--user");
+        masked.push(match argument.split_once(':') {
             Some((name, _)) if is_user => format!("{name}:***"),
-            Some(_) | None => word,
+            Some(_) | None => argument,
         });
     }
-    shown
+    masked
 }
 
 #[cfg(test)]
@@ -201,12 +204,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_result_has_no_password() {
-        let words = "--user a:b:c h:1 --user=a:b --user a"
+    fn the_password_is_masked_in_the_command_line() {
+        let arguments = "--user a:b:c h:1 --user=a:b --user a"
             .split(' ')
             .map(str::to_owned);
         assert_eq!(
-            mask_password(words).join(" "),
+            mask_password(arguments).join(" "),
             "--user a:*** h:1 --user=a:*** --user a"
         );
     }

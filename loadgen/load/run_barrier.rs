@@ -10,7 +10,7 @@ use std::thread::{self, Thread};
 
 /// The delay between the moment when the last worker is ready and the beginning of the warm-up. It lets the other
 /// workers see `begin_ns` before that time arrives.
-const START_DELAY_NS: u64 = 5_000_000;
+const BEGIN_DELAY_NS: u64 = 5_000_000;
 
 /// The state that the threads of a run share. It is written only a few times per run, so the workers can cheaply read
 /// it in every iteration of their event loops.
@@ -42,7 +42,7 @@ impl RunBarrier {
     /// Records that a worker is ready for the warm-up. The last worker's call sets `begin_ns`.
     pub(crate) fn on_ready(&self) {
         if self.unready_count.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.begin_ns.get_or_init(|| now_ns() + START_DELAY_NS);
+            self.begin_ns.get_or_init(|| now_ns() + BEGIN_DELAY_NS);
             self.coordinator.unpark();
         }
     }
@@ -72,7 +72,7 @@ impl RunBarrier {
     }
 
     /// Fails if a thread has failed, or the run was asked to stop.
-    pub(crate) fn check(&self) -> Result<(), Failure> {
+    pub(crate) fn require_running(&self) -> Result<(), Failure> {
         self.failure
             .get()
             .cloned()

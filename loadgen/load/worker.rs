@@ -24,7 +24,7 @@ use crate::load::pacer::Pacer;
 use crate::load::queues::{Phase, QueueLoad};
 use crate::load::run_barrier::RunBarrier;
 use crate::options::Run;
-use crate::plan::reads::Readers;
+use crate::plan::reads::ReadTarget;
 use crate::plan::schedule::Schedule;
 use crate::plan::workload::{Workload, mix};
 use crate::reports::report_text;
@@ -86,7 +86,7 @@ pub(crate) struct Worker<'a> {
     pub(crate) is_issuing: bool,
     /// The time at which the last turn finished waiting for input, for detecting stalls. `u64::MAX` before the first
     /// turn.
-    turned_ns: u64,
+    last_wake_ns: u64,
     /// The total length of the stalls since the start of the measured time.
     pub(crate) stalled_ns: u64,
 }
@@ -110,12 +110,12 @@ pub(crate) struct Assignment {
 #[derive(Debug)]
 pub(crate) struct RunTally {
     /// For each group, the number of commands that the clients have counted as applied.
-    pub(crate) counted: BTreeMap<GroupId, u64>,
+    pub(crate) applied_counts: BTreeMap<GroupId, u64>,
     /// For each group, the highest log index that the clients have recorded from an answer.
-    pub(crate) seen: BTreeMap<GroupId, Index>,
-    pub(crate) check: Checker,
+    pub(crate) highest_indexes: BTreeMap<GroupId, Index>,
+    pub(crate) checker: Checker,
     /// The number of queue items that were acknowledged. `None` unless the state machine is `queue`.
-    pub(crate) items: Option<u64>,
+    pub(crate) acknowledged_items: Option<u64>,
     /// The newest version of the cluster map that a client has seen.
     pub(crate) map: Option<Map>,
 }
@@ -123,15 +123,18 @@ pub(crate) struct RunTally {
 impl RunTally {
     /// Adds the results of another thread.
     pub(crate) fn merged(mut self, other: Self) -> Self {
-        for (group, count) in other.counted {
-            *self.counted.entry(group).or_default() += count;
+        for (group, count) in other.applied_counts {
+            *self.applied_counts.entry(group).or_default() += count;
         }
-        for (group, index) in other.seen {
-            let known = self.seen.entry(group).or_default();
+        for (group, index) in other.highest_indexes {
+            let known = self.highest_indexes.entry(group).or_default();
             *known = index.max(*known);
         }
-        self.check.add(other.check);
-        self.items = self.items.zip(other.items).map(|(own, other)| own + other);
+        self.checker.add(other.checker);
+        self.acknowledged_items = self
+            .acknowledged_items
+            .zip(other.acknowledged_items)
+            .map(|(own, other)| own + other);
         self.map = self
             .map
             .into_iter()
@@ -153,7 +156,7 @@ impl<'a> Worker<'a> {
         let settings = Options {
             session_timeout_ms: SESSION_TIMEOUT_MS,
             connections_per_shard: options.connections(),
-            read_from: options.readers().read_from(),
+            read_from: options.read_target().read_from(),
             ..Options::default()
         };
         let mut protocol = Protocol::new(settings, assignment.endpoints.clone(), client, seed);
@@ -170,7 +173,7 @@ impl<'a> Worker<'a> {
             .map_err(|error| Failure::of_io("wait for connections by epoll", &error))?;
         let workload = Workload::new(options.size, options.reads, seed);
         let groups: Vec<GroupId> = assignment.members.keys().copied().collect();
-        let check = Checker::new(&groups, options.outstanding());
+        let checker = Checker::new(&groups, options.total_in_flight());
         let mut worker = Self {
             options,
             console,
@@ -178,15 +181,15 @@ impl<'a> Worker<'a> {
             thread: assignment.thread,
             seed,
             driver,
-            states: ClientStates::new(clients, workload, check),
+            states: ClientStates::new(clients, workload, checker),
             repeater: repeater(assignment)?,
             pacer: None,
             issued_count: 0,
             is_issuing: false,
-            turned_ns: u64::MAX,
+            last_wake_ns: u64::MAX,
             stalled_ns: 0,
         };
-        if options.readers() != Readers::Leader {
+        if options.read_target() != ReadTarget::Leader {
             let level = options.level().query_level();
             let is_linearizable = level >= QueryLevel::BoundedLinearizable;
             worker.states.use_total_reads(is_linearizable);
@@ -211,12 +214,12 @@ impl<'a> Worker<'a> {
         let open = format!("{} of {wanted}", self.states.open_count);
         Err(Failure::new(Exit::NotReached, "sessions are not open")
             .with("open", open)
-            .with("reason", self.last_failure()))
+            .with("reason", self.unanswered_reason()))
     }
 
     /// Waits until all threads are ready and the warm-up begins, and returns that time. The event loop keeps running
     /// meanwhile, to keep the sessions alive.
-    fn await_others(&mut self) -> Result<u64, Failure> {
+    fn await_other_threads(&mut self) -> Result<u64, Failure> {
         self.barrier.on_ready();
         loop {
             if let Some(begin_ns) = self.barrier.begin_ns() {
@@ -228,7 +231,7 @@ impl<'a> Worker<'a> {
 
     /// Issues operations without measuring them. Returns the start of the measured time, which all threads share.
     pub(crate) fn warm_up(&mut self) -> Result<u64, Failure> {
-        let begin_ns = self.await_others()?;
+        let begin_ns = self.await_other_threads()?;
         let start_ns = begin_ns + nanoseconds(self.options.warmup);
         self.is_issuing = true;
         let clients = self.states.clients.len();
@@ -261,7 +264,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Takes and acknowledges all remaining items, and deletes the queues.
-    fn end_queues(&mut self) -> Result<(), Failure> {
+    fn drain_and_delete_queues(&mut self) -> Result<(), Failure> {
         for phase in [Phase::Drain, Phase::Delete] {
             let Some(queues) = &mut self.states.queues else {
                 return Ok(());
@@ -286,7 +289,7 @@ impl<'a> Worker<'a> {
     /// Ends the run of this thread, after `measure` has waited for the operations of the load. Drains the queues or
     /// reads back the keys, if the load has any. Then waits for the last repeats, and closes all sessions.
     pub(crate) fn finish(mut self) -> Result<RunTally, Failure> {
-        self.end_queues()?;
+        self.drain_and_delete_queues()?;
         self.verify_keys()?;
         // A timeout is not a failure here. An unanswered repeat is no evidence of a bug, and the output of the original
         // command has been checked.
@@ -303,14 +306,14 @@ impl<'a> Worker<'a> {
         // A timeout is not a failure here either: a session whose closing is not confirmed expires by itself.
         self.turn_until(CLOSE_TIMEOUT, |worker| worker.states.open_count == 0)?;
         Ok(RunTally {
-            counted: self.states.counted(),
-            seen: self.states.seen(),
-            items: self
+            applied_counts: self.states.command_counts(),
+            highest_indexes: self.states.seen(),
+            acknowledged_items: self
                 .states
                 .queues
                 .as_ref()
                 .map(QueueLoad::acknowledged_count),
-            check: self.states.check,
+            checker: self.states.check,
             map: self.driver.protocol.map().cloned(),
         })
     }
@@ -334,11 +337,11 @@ impl<'a> Worker<'a> {
     pub(crate) fn turn_until(
         &mut self,
         time: Duration,
-        is_true: impl Fn(&Self) -> bool,
+        condition: impl Fn(&Self) -> bool,
     ) -> Result<bool, Failure> {
         let until_ns = self.driver.now_ns() + nanoseconds(time);
         loop {
-            if is_true(self) {
+            if condition(self) {
                 return Ok(true);
             }
             // The results of repeats come from another thread and do not wake the event loop, so poll for them.
@@ -346,8 +349,8 @@ impl<'a> Worker<'a> {
                 0 => TURN_NS_MAX,
                 _ => REPEATS_POLL_NS,
             };
-            let soon_ns = self.driver.now_ns() + wait_ns;
-            if self.turn(until_ns.min(soon_ns))? >= until_ns {
+            let next_poll_ns = self.driver.now_ns() + wait_ns;
+            if self.turn(until_ns.min(next_poll_ns))? >= until_ns {
                 return Ok(false);
             }
         }
@@ -361,39 +364,39 @@ impl<'a> Worker<'a> {
             .turn(until_ns)
             .map_err(|error| Failure::of_io("wait for connections by epoll", &error))?;
         let now_ns = self.driver.now_ns();
-        self.stalled_ns += stall_ns(now_ns.saturating_sub(self.turned_ns));
-        self.turned_ns = now_ns;
+        self.stalled_ns += stall_ns(now_ns.saturating_sub(self.last_wake_ns));
+        self.last_wake_ns = now_ns;
         while let Some(completion) = self.driver.protocol.next_completion() {
             self.states.on_completion(completion, now_ns);
         }
         self.issue_due(now_ns)?;
-        self.take_repeats();
-        self.on_sessions();
-        self.end_seconds(now_ns);
-        self.barrier.check()?;
+        self.check_repeats();
+        self.handle_session_changes();
+        self.record_progress(now_ns);
+        self.barrier.require_running()?;
         self.states.require_no_failure(self.options.is_checked())?;
         Ok(now_ns)
     }
 
     /// Passes the time to the recorder, which keeps statistics per second. If a second has ended, the first thread
     /// prints a line of progress.
-    fn end_seconds(&mut self, now_ns: u64) {
+    fn record_progress(&mut self, now_ns: u64) {
         let recorder = self.states.recorder.as_mut();
         if let Some(second) = recorder.and_then(|recorder| recorder.on_time(now_ns)) {
             let errors = self.states.errors.count();
             let line = report_text::progress(second, errors);
             match (self.thread, self.options.threads) {
                 (_, 1) => self.console.progress(&line),
-                (0, all) => self
+                (0, thread_count) => self
                     .console
-                    .progress(&format!("{line}   (thread 1 of {all})")),
+                    .progress(&format!("{line}   (thread 1 of {thread_count})")),
                 _ => {}
             }
         }
     }
 
     /// Passes newly opened sessions to the repeater, and opens new sessions to replace lost ones.
-    fn on_sessions(&mut self) {
+    fn handle_session_changes(&mut self) {
         while let Some(client) = self.states.opened.pop() {
             let key = self.states.clients[client].key;
             let attach = self.driver.protocol.attach_elsewhere(key);
@@ -410,7 +413,7 @@ impl<'a> Worker<'a> {
 
     /// Returns the most likely reason why operations are not answered. Prefers the reason for which the cluster refuses
     /// a session's commands, such as full disks. Otherwise returns the last connection failure.
-    pub(crate) fn last_failure(&self) -> String {
+    pub(crate) fn unanswered_reason(&self) -> String {
         let protocol = &self.driver.protocol;
         let failure = protocol.last_failure();
         let clients = self.states.clients.iter();

@@ -26,12 +26,12 @@ enum Relation {
 
 /// A number that a run measures.
 ///
-/// * `Done` is the throughput, in completed operations per second.
+/// * `Throughput` is the throughput, in completed operations per second.
 /// * `P50` to `P9999` are percentiles of the latency (`P9999` is 99.99 %), and `Max` is the longest latency.
 /// * `Errors` is the number of errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Metric {
-    Done,
+    Throughput,
     P50,
     P90,
     P99,
@@ -42,29 +42,32 @@ pub(crate) enum Metric {
 }
 
 /// A quantity by which runs are compared. It is either a `Metric` or a cost per operation: the servers' processor time
-/// (`Cpu`), or the bytes that they write (`Written`).
+/// (`CpuTime`), or the bytes that they write (`Written`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Figure {
     Of(Metric),
-    Cpu,
+    CpuTime,
     Written,
 }
 
 impl Condition {
     /// Parses a latency objective such as `p99=2ms`. The resulting condition is true if the objective is missed.
-    pub(crate) fn of_objective(text: &str) -> Result<Self, String> {
-        let form = "write a percentile and a time, such as p99=2ms";
-        let sides = text.split_once("<=").or(text.split_once('=')).ok_or(form)?;
-        let condition = Self::new(text, sides, Relation::Above)?;
+    pub(crate) fn parse_objective(text: &str) -> Result<Self, String> {
+        let usage = "write a percentile and a time, such as p99=2ms";
+        let operands = text
+            .split_once("<=")
+            .or(text.split_once('='))
+            .ok_or(usage)?;
+        let condition = Self::new(text, operands, Relation::Above)?;
         if condition.metric.is_latency() {
             Ok(condition)
         } else {
-            Err(form.to_owned())
+            Err(usage.to_owned())
         }
     }
 
     /// Returns whether the condition is true when its metric has this value.
-    pub(crate) fn is_true_of(&self, value: f64) -> bool {
+    pub(crate) fn is_true_for(&self, value: f64) -> bool {
         match self.relation {
             Relation::Above => value > self.limit,
             Relation::AtLeast => value >= self.limit,
@@ -106,16 +109,16 @@ impl FromStr for Condition {
         ];
         let found = relations
             .into_iter()
-            .find_map(|(written, relation)| Some((text.split_once(written)?, relation)));
-        let (sides, relation) =
+            .find_map(|(symbol, relation)| Some((text.split_once(symbol)?, relation)));
+        let (operands, relation) =
             found.ok_or("it has no > or <; write it in quotes, such as 'p99>5ms'")?;
-        Self::new(text, sides, relation)
+        Self::new(text, operands, relation)
     }
 }
 
 impl Metric {
     pub(crate) const ALL: [Self; 8] = [
-        Self::Done,
+        Self::Throughput,
         Self::P50,
         Self::P90,
         Self::P99,
@@ -126,11 +129,11 @@ impl Metric {
     ];
 
     /// The metrics that summarise a run, for example in one line of output.
-    pub(crate) const MAIN: [Self; 4] = [Self::Done, Self::P50, Self::P99, Self::P999];
+    pub(crate) const SUMMARY: [Self; 4] = [Self::Throughput, Self::P50, Self::P99, Self::P999];
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Done => "done/s",
+            Self::Throughput => "done/s",
             Self::P50 => "p50",
             Self::P90 => "p90",
             Self::P99 => "p99",
@@ -142,7 +145,7 @@ impl Metric {
     }
 
     pub(crate) const fn is_latency(self) -> bool {
-        !matches!(self, Self::Done | Self::Errors)
+        !matches!(self, Self::Throughput | Self::Errors)
     }
 }
 
@@ -157,12 +160,12 @@ impl FromStr for Metric {
 }
 
 impl Figure {
-    pub(crate) const COSTS: [Self; 2] = [Self::Cpu, Self::Written];
+    pub(crate) const COSTS: [Self; 2] = [Self::CpuTime, Self::Written];
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Of(metric) => metric.name(),
-            Self::Cpu => "cpu/op",
+            Self::CpuTime => "cpu/op",
             Self::Written => "bytes/op",
         }
     }
@@ -170,7 +173,7 @@ impl Figure {
     /// Converts the ratio `new / base` of this figure into a gain, which is above 1 if the new value is better. Lower
     /// is better for all figures except the throughput, so their ratio is inverted.
     pub(crate) fn gain(self, ratio: f64) -> f64 {
-        if self == Self::Of(Metric::Done) {
+        if self == Self::Of(Metric::Throughput) {
             ratio
         } else {
             ratio.recip()
@@ -193,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_condition_turns_at_its_limit() {
+    fn a_condition_becomes_true_at_its_limit() {
         for (text, fine, bad) in [
             ("p99>5ms", 5_000.0, 5_000.1),
             ("p99.9 >= 250us", 249.0, 250.0),
@@ -203,21 +206,21 @@ mod tests {
         ] {
             let condition: Condition = text.parse().expect(text);
             assert!(
-                !condition.is_true_of(fine) && condition.is_true_of(bad),
+                !condition.is_true_for(fine) && condition.is_true_for(bad),
                 "{text}"
             );
         }
-        let missed = Condition::of_objective("p99=2ms").expect("it makes sense");
-        assert!(!missed.is_true_of(2_000.0) && missed.is_true_of(2_001.0));
+        let missed = Condition::parse_objective("p99=2ms").expect("it makes sense");
+        assert!(!missed.is_true_for(2_000.0) && missed.is_true_for(2_001.0));
     }
 
     #[test]
-    fn what_is_no_limit_is_refused() {
+    fn malformed_conditions_are_refused() {
         for text in ["p99", "p98>1ms", "p99>5", "p99>", "errors>1ms", "p99=1ms"] {
             assert!(text.parse::<Condition>().is_err(), "{text}");
         }
         for text in ["2ms", "errors=0", "p99>2ms"] {
-            assert!(Condition::of_objective(text).is_err(), "{text}");
+            assert!(Condition::parse_objective(text).is_err(), "{text}");
         }
     }
 }

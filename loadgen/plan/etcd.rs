@@ -188,12 +188,12 @@ impl Etcd {
     }
 
     /// Returns whether only one measurement is made: one round on one cluster.
-    pub(crate) fn is_one_run(&self) -> bool {
+    pub(crate) fn is_single_measurement(&self) -> bool {
         self.rounds() == 1 && self.against.is_empty()
     }
 
     /// Returns the fraction of operations that are reads: 1 for `--op get`, and otherwise 0.
-    pub(crate) fn reads(&self) -> f64 {
+    pub(crate) fn read_fraction(&self) -> f64 {
         (self.op == Op::Get).into()
     }
 
@@ -220,8 +220,9 @@ impl Etcd {
         if self.watchers.is_some() && self.op != Op::Watch {
             return Err("--watchers needs --op watch");
         }
-        let is_own = |other: &Endpoint| self.endpoints.iter().any(|it| it.address == other.address);
-        if self.against.iter().any(is_own) {
+        let is_under_test =
+            |other: &Endpoint| self.endpoints.iter().any(|it| it.address == other.address);
+        if self.against.iter().any(is_under_test) {
             return Err("--against must name another cluster");
         }
         Ok(())
@@ -261,10 +262,10 @@ fn tls_files(text: &str) -> Result<TlsFiles, &'static str> {
 
 /// Parses `NAME:PASSWORD`. Without a colon, the password is taken from `ETCDCTL_PASSWORD`.
 fn user(text: &str) -> Result<(String, String), &'static str> {
-    let apart = std::env::var("ETCDCTL_PASSWORD").ok();
+    let env_password = std::env::var("ETCDCTL_PASSWORD").ok();
     let both = text
         .split_once(':')
-        .or(apart.as_deref().map(|it| (text, it)));
+        .or(env_password.as_deref().map(|it| (text, it)));
     let (name, password) = both.ok_or("write NAME:PASSWORD, or set ETCDCTL_PASSWORD")?;
     Ok((name.to_owned(), password.to_owned()))
 }

@@ -16,7 +16,7 @@ pub(crate) struct Fault {
     pub(crate) victim: Victim,
     /// How long the node stays killed or paused. The fault ends with the measurement at the latest, which is also the
     /// default.
-    pub(crate) length: Option<Duration>,
+    pub(crate) duration: Option<Duration>,
 }
 
 /// What a fault does to the process of a node.
@@ -49,16 +49,16 @@ impl FromStr for Fault {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let names = ACTIONS.map(|(name, ..)| name).join(", ");
-        let (mut at, mut length, mut action) = (None, None, None);
+        let (mut at, mut duration, mut action) = (None, None, None);
         for word in text.split_whitespace() {
-            let known = ACTIONS.into_iter().find(|(name, ..)| *name == word);
-            let is_second = match (word.split_once('='), known) {
+            let named_action = ACTIONS.into_iter().find(|(name, ..)| *name == word);
+            let is_duplicate = match (word.split_once('='), named_action) {
                 (Some(("at", value)), _) => at.replace(time(value)?).is_some(),
-                (Some(("for", value)), _) => length.replace(time(value)?).is_some(),
-                (_, Some(known)) => action.replace(known).is_some(),
+                (Some(("for", value)), _) => duration.replace(time(value)?).is_some(),
+                (_, Some(named_action)) => action.replace(named_action).is_some(),
                 _ => return Err(format!("`{word}` is none of at=TIME, for=TIME, {names}")),
             };
-            if is_second {
+            if is_duplicate {
                 return Err(format!(
                     "`{word}` is one too many: repeat --fault for another fault"
                 ));
@@ -71,7 +71,7 @@ impl FromStr for Fault {
             name,
             kind,
             victim,
-            length,
+            duration,
         })
     }
 }
@@ -79,7 +79,7 @@ impl FromStr for Fault {
 impl fmt::Display for Fault {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "at={:?} {}", self.at, self.name)?;
-        self.length
+        self.duration
             .map_or(Ok(()), |it| write!(formatter, " for={it:?}"))
     }
 }
@@ -96,7 +96,7 @@ mod tests {
             (FaultKind::Pause, Victim::Follower)
         );
         assert_eq!(
-            (fault.at.as_millis(), fault.length),
+            (fault.at.as_millis(), fault.duration),
             (500, Some(Duration::from_secs(1)))
         );
     }

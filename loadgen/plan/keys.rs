@@ -1,5 +1,5 @@
 //! Generates the keys for a load on a key-value store. Keys are identified by numbers: `KeySampler` draws a number, and
-//! `KeyNames` converts it to the bytes of the key.
+//! `KeyFormatter` converts it to the bytes of the key.
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -8,7 +8,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The number of hexadecimal digits at the end of a key. Keys differ only in these digits.
-pub(crate) const DIGITS: usize = 8;
+pub(crate) const KEY_DIGITS: usize = 8;
 
 /// The text before the digits, repeated or truncated to reach the key size. Long keys thus share a long prefix, as
 /// those of Kubernetes do.
@@ -56,9 +56,9 @@ impl KeySampler {
 
 /// Converts key numbers to keys of a fixed size, in a reused buffer.
 #[derive(Debug)]
-pub(crate) struct KeyNames(Vec<u8>);
+pub(crate) struct KeyFormatter(Vec<u8>);
 
-impl KeyNames {
+impl KeyFormatter {
     pub(crate) fn new(key_bytes: u32) -> Self {
         Self(
             PREFIX
@@ -75,7 +75,7 @@ impl KeyNames {
     /// the hot keys would be adjacent. The multiplier is odd, so different numbers give different keys.
     pub(crate) fn of(&mut self, number: u32) -> &[u8] {
         let scrambled = number.wrapping_mul(0x9e37_79b1);
-        for (position, digit) in self.0.iter_mut().rev().take(DIGITS).enumerate() {
+        for (position, digit) in self.0.iter_mut().rev().take(KEY_DIGITS).enumerate() {
             *digit = b"0123456789abcdef"[(scrambled >> (4 * position) & 15) as usize];
         }
         &self.0
@@ -110,15 +110,15 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn keys_have_their_size_and_differ_only_at_their_end() {
-        let mut names = KeyNames::new(40);
+    fn keys_have_a_fixed_size_and_differ_only_in_their_suffix() {
+        let mut names = KeyFormatter::new(40);
         let keys = BTreeSet::from_iter((0..10_000).map(|it| names.of(it).to_vec()));
         assert_eq!(keys.len(), 10_000);
         assert!(
             keys.iter()
                 .all(|it| it.len() == 40 && it.starts_with(PREFIX))
         );
-        assert_eq!(KeyNames::new(8).of(1), b"9e3779b1");
+        assert_eq!(KeyFormatter::new(8).of(1), b"9e3779b1");
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub(crate) struct Nodes {
 
 impl Nodes {
     /// Returns a copy with `settings` appended. They override earlier values of the same keys.
-    pub(crate) fn with(&self, settings: &[Setting]) -> Self {
+    pub(crate) fn with_settings(&self, settings: &[Setting]) -> Self {
         Self {
             set: [&self.set, settings].concat(),
             ..self.clone()

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_and_too_much_are_refused_with_the_reason() {
+    fn a_zero_or_excessive_rate_is_refused_with_the_reason() {
         for text in ["0", "0k", "0.0M"] {
             let refused = text.parse::<Rate>().expect_err("nothing is no rate");
             assert!(refused.contains("closed loop"), "{refused}");

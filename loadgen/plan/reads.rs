@@ -39,7 +39,7 @@ impl Level {
 
 /// The members that reads are sent to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Readers {
+pub(crate) enum ReadTarget {
     /// The leader of each group.
     Leader,
     /// The followers of each group, in turn.
@@ -48,7 +48,7 @@ pub(crate) enum Readers {
     Any,
 }
 
-impl Readers {
+impl ReadTarget {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Leader => "leader",

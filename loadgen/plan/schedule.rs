@@ -55,14 +55,14 @@ impl Schedule {
 
     /// Returns the time of the next send, and advances the schedule to the send after it.
     pub(crate) fn take(&mut self) -> u64 {
-        let taken_ns = self.next_ns;
+        let due_ns = self.next_ns;
         let per_s = self.rate.per_s();
         let offset_ns = match &mut self.state {
             ArrivalState::Constant { count } => {
                 *count += 1;
                 // Split off the whole seconds, because `count * SECOND_NS` could overflow in a long run.
-                let (seconds, rest) = (*count / per_s, *count % per_s);
-                seconds * SECOND_NS + rest * SECOND_NS / per_s
+                let (seconds, remainder) = (*count / per_s, *count % per_s);
+                seconds * SECOND_NS + remainder * SECOND_NS / per_s
             }
             ArrivalState::Poisson { random, offset_ns } => {
                 *offset_ns += draw_interval(random) * SECOND_NS as f64 / per_s as f64;
@@ -71,19 +71,19 @@ impl Schedule {
         };
         self.next_ns = self.start_ns + offset_ns;
         assert!(
-            self.next_ns >= taken_ns,
-            "times grow: {taken_ns} before {}",
+            self.next_ns >= due_ns,
+            "times grow: {due_ns} before {}",
             self.next_ns
         );
-        taken_ns
+        due_ns
     }
 }
 
 /// Draws an interval from the exponential distribution with mean 1, by inverse transform sampling.
 fn draw_interval(random: &mut Random) -> f64 {
     // Use 53 random bits, which is the precision of an `f64`. Adding 0.5 avoids the logarithm of 0.
-    let part = ((random.next_number() >> 11) as f64 + 0.5) / (1_u64 << 53) as f64;
-    -part.ln()
+    let uniform = ((random.next_number() >> 11) as f64 + 0.5) / (1_u64 << 53) as f64;
+    -uniform.ln()
 }
 
 fn truncate_ns(offset_ns: f64) -> u64 {
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn constant_arrivals_have_one_distance_and_never_drift() {
+    fn constant_arrivals_are_evenly_spaced_and_never_drift() {
         assert_eq!(
             times(Arrival::Constant, 200, 0, 4),
             [0, 5_000_000, 10_000_000, 15_000_000]
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn poisson_arrivals_follow_from_their_seed_and_have_the_rate() {
+    fn poisson_arrivals_are_reproducible_and_have_the_mean_rate() {
         let drawn = times(Arrival::Poisson, 1_000, 42, 100_001);
         assert_eq!(drawn, times(Arrival::Poisson, 1_000, 42, 100_001));
         assert_ne!(drawn, times(Arrival::Poisson, 1_000, 43, 100_001));

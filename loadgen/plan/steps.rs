@@ -16,7 +16,7 @@ pub(crate) struct Steps {
 
     /// Latencies that a rate must keep, such as p99=2ms or p50=1ms,max=50ms
     #[arg(long, value_name = "PERCENTILE=TIME,..", value_delimiter = ',')]
-    #[arg(value_parser = Condition::of_objective)]
+    #[arg(value_parser = Condition::parse_objective)]
     pub(crate) slo: Vec<Condition>,
 
     /// Highest rate to try

@@ -4,7 +4,7 @@
 //! Some options apply only to the machine `queue`, and some only to the key-value machines `map` and `kv`. `kv` is the
 //! store behind Margay's proxy for etcd's API (the *etcd door*).
 
-use crate::plan::keys::{DIGITS, Skew};
+use crate::plan::keys::{KEY_DIGITS, Skew};
 use clap::{Args, ValueEnum, value_parser};
 use margay_client::input::{rate, size};
 
@@ -131,7 +131,7 @@ impl Target {
     }
 
     /// Returns the default number of groups for a keyspace that the generator creates.
-    pub(crate) fn groups_default(&self) -> u32 {
+    pub(crate) fn default_group_count(&self) -> u32 {
         if self.is_kv() { 1 } else { 4 }
     }
 
@@ -184,6 +184,6 @@ pub(crate) fn key_count(text: &str) -> Result<u32, &'static str> {
 
 fn key_size(text: &str) -> Result<u32, String> {
     let bytes = u32::try_from(size(text)?).ok();
-    let bytes = bytes.filter(|it| *it as usize >= DIGITS && *it <= KEY_BYTES_MAX);
-    bytes.ok_or_else(|| format!("a key has {DIGITS} to {KEY_BYTES_MAX} bytes"))
+    let bytes = bytes.filter(|it| *it as usize >= KEY_DIGITS && *it <= KEY_BYTES_MAX);
+    bytes.ok_or_else(|| format!("a key has {KEY_DIGITS} to {KEY_BYTES_MAX} bytes"))
 }

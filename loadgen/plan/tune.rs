@@ -46,7 +46,7 @@ pub(crate) struct Tuning {
 
     /// Latency limits, such as p99=10ms; exit with code 10 if the result misses one
     #[arg(long, value_name = "PERCENTILE=TIME,..", value_delimiter = ',')]
-    #[arg(value_parser = Condition::of_objective)]
+    #[arg(value_parser = Condition::parse_objective)]
     pub(crate) slo: Vec<Condition>,
 }
 
@@ -58,8 +58,8 @@ impl Goal {
     pub(crate) const fn figure(self, rate: Option<Rate>) -> Figure {
         match (self, rate) {
             (Self::Latency, _) => Figure::Of(Metric::P99),
-            (Self::Throughput, None) => Figure::Of(Metric::Done),
-            (Self::Throughput, Some(_)) => Figure::Cpu,
+            (Self::Throughput, None) => Figure::Of(Metric::Throughput),
+            (Self::Throughput, Some(_)) => Figure::CpuTime,
         }
     }
 }

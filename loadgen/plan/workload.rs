@@ -10,7 +10,7 @@ use margay_client::input::size;
 use margay_resources::bench::SEQUENCE_BYTES;
 
 /// The largest payload. A command consists of a header of 24 bytes and a payload, and may have 1 MiB in total.
-const SIZE_BYTES_MAX: u32 = (1 << 20) - 24;
+const PAYLOAD_BYTES_MAX: u32 = (1 << 20) - 24;
 
 /// The number of offsets in the pool at which a filler can start. Must be a power of two.
 const POOL_OFFSETS: u64 = 1 << 16;
@@ -30,9 +30,9 @@ pub(crate) struct Workload {
     pool: Vec<u8>,
     filler_bytes: usize,
     /// An operation is a read if a random 32-bit number is below this threshold.
-    reads_below: u64,
+    read_threshold: u64,
     /// The counter that `draw` hashes to get a random number.
-    state: u64,
+    draw_counter: u64,
 }
 
 impl Workload {
@@ -49,18 +49,18 @@ impl Workload {
         Self {
             pool,
             filler_bytes,
-            reads_below: parts_of_2_32(reads),
-            state: seed,
+            read_threshold: scale_to_2_pow_32(reads),
+            draw_counter: seed,
         }
     }
 
     /// Draws the kind of the next operation.
     pub(crate) fn draw(&mut self) -> Kind {
-        if self.reads_below == 0 {
+        if self.read_threshold == 0 {
             return Kind::Write;
         }
-        self.state = self.state.wrapping_add(1);
-        if mix(self.state) >> 32 < self.reads_below {
+        self.draw_counter = self.draw_counter.wrapping_add(1);
+        if mix(self.draw_counter) >> 32 < self.read_threshold {
             Kind::Read
         } else {
             Kind::Write
@@ -80,9 +80,9 @@ impl Workload {
 }
 
 /// Parses `--size`, the size of a command's payload (without the header). The payload must be large enough for the
-/// sequence number, and have at most `SIZE_BYTES_MAX` bytes.
+/// sequence number, and have at most `PAYLOAD_BYTES_MAX` bytes.
 pub(crate) fn command_size(text: &str) -> Result<u32, String> {
-    let range = SEQUENCE_BYTES as u64..=u64::from(SIZE_BYTES_MAX);
+    let range = SEQUENCE_BYTES as u64..=u64::from(PAYLOAD_BYTES_MAX);
     let bytes = Some(size(text)?).filter(|bytes| range.contains(bytes));
     let bytes = bytes.and_then(|bytes| u32::try_from(bytes).ok());
     bytes.ok_or_else(|| format!("a command has {} to {} bytes", range.start(), range.end()))
@@ -99,14 +99,14 @@ pub(crate) fn share(text: &str) -> Result<f64, String> {
 }
 
 /// Scales a fraction between 0 and 1 to an integer between 0 and 2^32.
-fn parts_of_2_32(share: f64) -> u64 {
+fn scale_to_2_pow_32(share: f64) -> u64 {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         reason = "a share is between 0 and 1, so the product is between 0 and 2^32"
     )]
-    let parts = (share * 4_294_967_296.0) as u64;
-    parts
+    let scaled = (share * 4_294_967_296.0) as u64;
+    scaled
 }
 
 /// Hashes 64 bits with the finalizer of SplitMix64. Different inputs always give different outputs.
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_can_be_written_again_and_differs_from_all_others() {
+    fn a_payload_is_reproducible_and_unique() {
         let workload = Workload::new(256, 0.0, 7);
         let first = payload(&workload, 3, 9);
         assert_eq!(first.len(), 256);
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_filler_is_spread_evenly_over_all_bytes() {
+    fn about_half_of_the_filler_bits_are_ones() {
         let workload = Workload::new(1 << 16, 0.0, 1);
         let payload = payload(&workload, 0, 1);
         let ones: u32 = payload.iter().map(|byte| byte.count_ones()).sum();

@@ -32,12 +32,13 @@ impl ReportDirectory {
             (None, Output::Json) => return Ok(None),
             (None, Output::Table) => {
                 let name = date_and_time(wall_time().as_secs());
-                return Self::new_in(Path::new(OUT_DEFAULT), &name).map(Some);
+                return Self::create_unique(Path::new(OUT_DEFAULT), &name).map(Some);
             }
         };
         if directory.join("run.json").exists() {
             let path = directory.display();
-            Console::new(output).print_stage(&format!("note    the report in {path}/ is replaced"));
+            Console::new(output)
+                .print_status(&format!("note    the report in {path}/ is replaced"));
         }
         let directory = Self::create_at(directory)?;
         for name in ["run.json", "write.hlog", "read.hlog"] {
@@ -48,9 +49,9 @@ impl ReportDirectory {
 
     /// Creates the directory for a series of runs. Fails if the directory `out` already contains files, because older
     /// runs would be mistaken for a part of the series.
-    pub(crate) fn for_several(out: Option<&Path>) -> Result<Self, Failure> {
+    pub(crate) fn for_series(out: Option<&Path>) -> Result<Self, Failure> {
         let Some(path) = out else {
-            return Self::new_in(
+            return Self::create_unique(
                 Path::new(OUT_DEFAULT),
                 &date_and_time(wall_time().as_secs()),
             );
@@ -74,9 +75,9 @@ impl ReportDirectory {
 
     /// Creates a new directory `name` in `parent`. If the name is taken, a number is appended, so that no earlier
     /// report is overwritten.
-    fn new_in(parent: &Path, name: &str) -> Result<Self, Failure> {
-        let failed = |path: &Path, error| Failure::of_path("make a directory", path, &error);
-        fs::create_dir_all(parent).map_err(|error| failed(parent, error))?;
+    fn create_unique(parent: &Path, name: &str) -> Result<Self, Failure> {
+        let to_failure = |path: &Path, error| Failure::of_path("make a directory", path, &error);
+        fs::create_dir_all(parent).map_err(|error| to_failure(parent, error))?;
         let mut directory = parent.join(name);
         let mut number = 1;
         loop {
@@ -86,7 +87,7 @@ impl ReportDirectory {
                     number += 1;
                     directory = parent.join(format!("{name}-{number}"));
                 }
-                Err(error) => return Err(failed(&directory, error)),
+                Err(error) => return Err(to_failure(&directory, error)),
             }
         }
     }
@@ -125,9 +126,9 @@ impl ReportDirectory {
 
     /// Removes the named subdirectories, and then this directory if it is empty. If this directory was the last entry
     /// in `OUT_DEFAULT`, removes `OUT_DEFAULT` too. Errors are ignored.
-    pub(crate) fn discard(&self, folders: &[&str]) {
-        for folder in folders {
-            let _ = fs::remove_dir_all(self.0.join(folder));
+    pub(crate) fn discard(&self, subdirectories: &[&str]) {
+        for subdirectory in subdirectories {
+            let _ = fs::remove_dir_all(self.0.join(subdirectory));
         }
         if fs::remove_dir(&self.0).is_ok() && self.0.starts_with(OUT_DEFAULT) {
             let _ = fs::remove_dir(OUT_DEFAULT);
@@ -170,7 +171,7 @@ pub(crate) fn wall_time() -> Duration {
 
 /// Formats seconds since the Unix epoch as `YYYYMMDD-HHMM`, in UTC. Such names sort chronologically.
 fn date_and_time(seconds: u64) -> String {
-    let (days, rest) = (seconds / 86_400, seconds % 86_400);
+    let (days, second_of_day) = (seconds / 86_400, seconds % 86_400);
     // This is Howard Hinnant's algorithm `civil_from_days`. It counts days from 0000-03-01, in eras of 400 years. Its
     // years begin in March, so that the leap day is the last day of a year.
     let shifted = days + 719_468;
@@ -182,7 +183,7 @@ fn date_and_time(seconds: u64) -> String {
     let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
     let month = (month_from_march + 2) % 12 + 1;
     let year = year_of_era + era * 400 + u64::from(month <= 2);
-    let (hour, minute) = (rest / 3_600, rest % 3_600 / 60);
+    let (hour, minute) = (second_of_day / 3_600, second_of_day % 3_600 / 60);
     format!("{year:04}{month:02}{day:02}-{hour:02}{minute:02}")
 }
 
@@ -195,14 +196,15 @@ mod tests {
         let parent = tempfile::tempdir().expect("a directory can be made");
         let names = ["now", "now-2", "now-3"].map(|name| parent.path().join(name));
         for name in names {
-            let directory = ReportDirectory::new_in(parent.path(), "now").expect("it can be made");
+            let directory =
+                ReportDirectory::create_unique(parent.path(), "now").expect("it can be made");
             assert_eq!(directory.path(), name);
         }
     }
 
     /// The second run has no reads, so the first run's `read.hlog` must be removed.
     #[test]
-    fn an_older_log_does_not_stay_beside_a_new_report() {
+    fn a_new_report_removes_stale_latency_logs() {
         let parent = tempfile::tempdir().expect("a directory can be made");
         let directory = ReportDirectory(parent.path().to_owned());
         let read = parent.path().join("read.hlog");

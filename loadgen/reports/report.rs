@@ -318,8 +318,8 @@ pub(crate) struct PerSecond {
 impl ServerVersion {
     /// Splits a text such as `0.1.0 (4be1c02)` into version and commit.
     pub(crate) fn parse(text: &str) -> Self {
-        let (version, behind) = text.split_once(' ').unwrap_or((text, ""));
-        let commit = behind.trim().trim_start_matches('(').trim_end_matches(')');
+        let (version, suffix) = text.split_once(' ').unwrap_or((text, ""));
+        let commit = suffix.trim().trim_start_matches('(').trim_end_matches(')');
         Self {
             version: version.to_owned(),
             commit: (!commit.is_empty()).then(|| commit.to_owned()),
@@ -371,13 +371,13 @@ impl GeneratorReport {
             .flatten()
             .filter_map(|operation| operation.latency_us)
             .map(|latency| latency.p99);
-        let has_time = busy.is_none_or(|busy| busy <= BUSY_MAX);
+        let has_spare_cpu = busy.is_none_or(|busy| busy <= BUSY_MAX);
         Self {
             late_us_p99: punctuality.late_us_p99,
             late_us_max: punctuality.late_us_max,
             valid: punctuality.is_valid_for(latencies)
-                && punctuality.is_complete_for(operations.count())
-                && has_time,
+                && punctuality.has_few_unsent(operations.count())
+                && has_spare_cpu,
             late_count: punctuality.late_count,
             waited_count: punctuality.waited_count,
             unsent_count: punctuality.unsent_count,
@@ -406,25 +406,25 @@ impl Operations {
     /// Returns the value of a metric. Rates and errors are summed over reads and writes, and errors include unanswered
     /// operations. A latency is the higher of the read and write latencies, in microseconds.
     pub(crate) fn value(&self, metric: Metric) -> Option<f64> {
-        let slower = |part: fn(LatencyUs) -> f64| {
+        let higher_latency = |percentile: fn(LatencyUs) -> f64| {
             self.kinds()
                 .filter_map(|it| it.latency_us)
-                .map(part)
+                .map(percentile)
                 .reduce(f64::max)
         };
         match metric {
-            Metric::Done => Some(self.kinds().map(|it| it.per_s).sum()),
+            Metric::Throughput => Some(self.kinds().map(|it| it.per_s).sum()),
             Metric::Errors => Some(
                 self.kinds()
                     .map(|it| (it.errors + it.unanswered) as f64)
                     .sum(),
             ),
-            Metric::P50 => slower(|it| it.p50),
-            Metric::P90 => slower(|it| it.p90),
-            Metric::P99 => slower(|it| it.p99),
-            Metric::P999 => slower(|it| it.p999),
-            Metric::P9999 => slower(|it| it.p9999),
-            Metric::Max => slower(|it| it.max),
+            Metric::P50 => higher_latency(|it| it.p50),
+            Metric::P90 => higher_latency(|it| it.p90),
+            Metric::P99 => higher_latency(|it| it.p99),
+            Metric::P999 => higher_latency(|it| it.p999),
+            Metric::P9999 => higher_latency(|it| it.p9999),
+            Metric::Max => higher_latency(|it| it.max),
         }
     }
 
@@ -440,8 +440,8 @@ impl From<SecondSummary> for PerSecond {
         Self {
             second: second.second,
             per_s: second.per_s,
-            p99_us: second.tail_latency.map(|longest| longest.p99_us),
-            max_us: second.tail_latency.map(|longest| longest.max_us),
+            p99_us: second.tail_latency.map(|tail| tail.p99_us),
+            max_us: second.tail_latency.map(|tail| tail.max_us),
         }
     }
 }

@@ -65,12 +65,12 @@ pub(crate) fn floor(floor: FloorSummary) -> String {
         time(floor.sync_write_us_p99),
         time(floor.round_trip_us_p50)
     );
-    let least = time(floor.replicated_write_us());
-    format!("{line:<REMARK_COLUMN$} => a replicated write takes about {least} here")
+    let estimate = time(floor.replicated_write_us());
+    format!("{line:<REMARK_COLUMN$} => a replicated write takes about {estimate} here")
 }
 
 /// Formats the warning that the servers and the generator share one host.
-pub(crate) fn note(host: &Host) -> String {
+pub(crate) fn caveat(host: &Host) -> String {
     format!(
         "note    servers and generator share {}: this run shows that Margay works, not how fast it is \
          (see tuning/README.md#measuring)",
@@ -119,22 +119,23 @@ fn offered(shape: &WorkloadShape, share: f64) -> String {
 /// Returns the cells of one row of the table, without the name of the operation.
 fn cells(operation: Operation, offered: String) -> [String; 8] {
     let latency = operation.latency_us;
-    let shown =
-        |part: fn(LatencyUs) -> f64| latency.map_or(NOTHING.to_owned(), |it| time(part(it)));
+    let latency_cell = |percentile: fn(LatencyUs) -> f64| {
+        latency.map_or(EMPTY_CELL.to_owned(), |it| time(percentile(it)))
+    };
     [
         offered,
         count(rounded(operation.per_s)),
-        shown(|latency| latency.p50),
-        shown(|latency| latency.p90),
-        shown(|latency| latency.p99),
-        shown(|latency| latency.p999),
-        shown(|latency| latency.max),
+        latency_cell(|latency| latency.p50),
+        latency_cell(|latency| latency.p90),
+        latency_cell(|latency| latency.p99),
+        latency_cell(|latency| latency.p999),
+        latency_cell(|latency| latency.max),
         count(operation.errors),
     ]
 }
 
 /// The text of a cell that has no value.
-const NOTHING: &str = "-";
+const EMPTY_CELL: &str = "-";
 
 /// Formats one row of the table, with each cell padded to the width of its column.
 fn row(name: &str, cells: [String; 8]) -> String {
@@ -147,7 +148,7 @@ fn row(name: &str, cells: [String; 8]) -> String {
 
 /// Returns the warning lines of a report, for example about unanswered operations, an overloaded generator or an
 /// incomplete run. The list is empty if there is nothing to warn about.
-pub(crate) fn remarks(report: &Report) -> Vec<String> {
+pub(crate) fn warnings(report: &Report) -> Vec<String> {
     let mut remarks = Vec::new();
     let operations = [report.operations.write, report.operations.read];
     let unanswered: u64 = operations.iter().flatten().map(|it| it.unanswered).sum();
@@ -209,7 +210,7 @@ pub(crate) fn generator(generator: &GeneratorReport, shape: &WorkloadShape) -> S
 
 /// Formats the processor usage of the generator's threads and of the whole host. Returns `None` if the kernel does not
 /// report the host's usage.
-pub(crate) fn cores(report: &Report) -> Option<String> {
+pub(crate) fn cpu_usage_line(report: &Report) -> Option<String> {
     let threads: Vec<String> = report
         .client_threads_busy
         .iter()
@@ -237,7 +238,7 @@ pub(crate) fn write_time(write: &WriteTime) -> String {
 }
 
 /// Formats the throughput and the main latency percentiles of a run in one line.
-pub(crate) fn brief(report: &Report) -> String {
+pub(crate) fn summary_line(report: &Report) -> String {
     let cell = |it: Metric| {
         format!(
             "{} {:<9}",
@@ -245,14 +246,14 @@ pub(crate) fn brief(report: &Report) -> String {
             value(it, report.operations.value(it))
         )
     };
-    Metric::MAIN.map(cell).join(" ").trim_end().to_owned()
+    Metric::SUMMARY.map(cell).join(" ").trim_end().to_owned()
 }
 
 /// Formats the value of a metric, or of the servers' cost per operation.
 pub(crate) fn figure(figure: Figure, number: f64) -> String {
     match figure {
         Figure::Of(metric) => value(metric, Some(number)),
-        Figure::Cpu => format!("{number:.1} us"),
+        Figure::CpuTime => format!("{number:.1} us"),
         Figure::Written => count(rounded(number)),
     }
 }
@@ -267,14 +268,14 @@ pub(crate) fn value(metric: Metric, value: Option<f64>) -> String {
     match value {
         Some(us) if metric.is_latency() => time(us),
         Some(number) => count(rounded(number)),
-        None => NOTHING.to_owned(),
+        None => EMPTY_CELL.to_owned(),
     }
 }
 
 /// Formats the progress line for the second that has just ended.
 pub(crate) fn progress(second: SecondSummary, errors: u64) -> String {
-    let longest = second.tail_latency;
-    let p99 = longest.map_or(NOTHING.to_owned(), |longest| time(longest.p99_us));
+    let tail = second.tail_latency;
+    let p99 = tail.map_or(EMPTY_CELL.to_owned(), |tail| time(tail.p99_us));
     format!(
         "{:>5} s   {} done/s   p99 {p99}   errors {}",
         second.second,
@@ -284,15 +285,15 @@ pub(crate) fn progress(second: SecondSummary, errors: u64) -> String {
 }
 
 /// Formats the result of a correctness check that passed.
-pub(crate) fn checked(check: &CheckReport) -> String {
+pub(crate) fn check_line(check: &CheckReport) -> String {
     let digits = check.effect_chain.get(..CHAIN_DIGITS);
     let (commands, items) = (count(check.commands), check.items.map(count));
-    let each = match items {
+    let claim = match items {
         Some(items) => format!("{items} items: each acknowledged exactly once"),
         None => format!("{commands} commands: each applied exactly once, in order"),
     };
     format!(
-        "checked  {each}; {} of {} replicas agree at index {} (effect chain {}..)",
+        "checked  {claim}; {} of {} replicas agree at index {} (effect chain {}..)",
         check.replicas,
         check.members,
         count(check.index),
@@ -301,27 +302,27 @@ pub(crate) fn checked(check: &CheckReport) -> String {
 }
 
 /// Formats the last line of the output: whether writes are known to be durable, and where the report was saved.
-pub(crate) fn durable(report: &Report, directory: Option<&Path>) -> String {
-    let unknown = Disk::default();
-    let disk = report.host.disk.as_ref().unwrap_or(&unknown);
+pub(crate) fn durability_line(report: &Report, directory: Option<&Path>) -> String {
+    let default_disk = Disk::default();
+    let disk = report.host.disk.as_ref().unwrap_or(&default_disk);
     let device = if report.host.is_virtual && report.cluster.spawned {
         "; virtual device"
     } else {
         ""
     };
-    let facts = if report.cluster.spawned {
+    let details = if report.cluster.spawned {
         format!(" ({}{device})", disk.cache_text())
     } else {
         String::new()
     };
     let line = match report.durable {
-        Some("proven") => format!("durable  proven: synchronous writes flush{facts}"),
+        Some("proven") => format!("durable  proven: synchronous writes flush{details}"),
         Some("told") => {
             format!(
-                "durable  told: the device reports a write-through cache, so the kernel sends no flush{facts}"
+                "durable  told: the device reports a write-through cache, so the kernel sends no flush{details}"
             )
         }
-        Some("unproven") => format!("durable  unproven: no flush was seen{facts}"),
+        Some("unproven") => format!("durable  unproven: no flush was seen{details}"),
         Some(_) => "durable  no: the log is in memory only".to_owned(),
         None => "durable  unknown: no node reported it".to_owned(),
     };
@@ -329,14 +330,14 @@ pub(crate) fn durable(report: &Report, directory: Option<&Path>) -> String {
         Some(directory) => format!(
             "{line:<REMARK_COLUMN$} report  {}/  ({})",
             directory.display(),
-            files(report)
+            file_names(report)
         ),
         None => line,
     }
 }
 
 /// Lists the files of the saved report.
-fn files(report: &Report) -> String {
+fn file_names(report: &Report) -> String {
     let mut files = vec!["run.json"];
     files.extend(report.operations.write.map(|_| "write.hlog"));
     files.extend(report.operations.read.map(|_| "read.hlog"));
@@ -387,7 +388,7 @@ mod tests {
     use crate::reports::report::tests::{open_report, report};
 
     #[test]
-    fn a_run_reads_as_its_journey_says() {
+    fn the_text_of_a_run_matches_the_golden_file() {
         let report = report();
         let line = FloorSummary {
             sync_write_us_p50: 380.0,
@@ -397,10 +398,10 @@ mod tests {
         let text = [
             header_line(&report.margay, &report.host),
             floor(line),
-            note(&report.host),
+            caveat(&report.host),
             table(&report),
-            checked(report.check.as_ref().expect("it was checked")),
-            durable(&report, Some(Path::new("loadgen-out/20251125-0012"))),
+            check_line(report.check.as_ref().expect("it was checked")),
+            durability_line(&report, Some(Path::new("loadgen-out/20251125-0012"))),
         ]
         .join("\n");
         let golden = include_str!("report_text_golden.txt");
@@ -408,22 +409,22 @@ mod tests {
     }
 
     #[test]
-    fn an_open_loop_shows_what_was_offered_of_each_kind_and_whether_it_is_valid() {
+    fn an_open_loop_shows_its_offered_rates_and_its_validity() {
         let mut report = open_report();
         let table = table(&report);
         let rows: Vec<&str> = table.lines().skip(2).collect();
         assert!(rows[0].starts_with(" write 150,000   200,000 "), "{table}");
         assert!(rows[1].starts_with(" read  50,000    200,000 "), "{table}");
         let line = |report: &Report| {
-            let shown = report.generator.as_ref();
-            generator(shown.expect("it is open"), &report.workload)
+            let latency_cell = report.generator.as_ref();
+            generator(latency_cell.expect("it is open"), &report.workload)
         };
         let valid = "sends    poisson arrivals; 1,204 sent late, 1,100 waited for a free client; \
                      the generator was late by 62 us (p99), at most 80 us: valid";
         assert_eq!(line(&report), valid);
-        let shown = report.generator.as_mut().expect("it is open");
-        shown.valid = false;
-        (shown.unsent_count, shown.refused_count) = (20_000, 7);
+        let latency_cell = report.generator.as_mut().expect("it is open");
+        latency_cell.valid = false;
+        (latency_cell.unsent_count, latency_cell.refused_count) = (20_000, 7);
         let told = line(&report);
         assert!(told.contains(": INVALID"), "{told}");
         assert!(
@@ -450,7 +451,7 @@ mod tests {
 
     /// Printing 0 instead would look like a very short latency.
     #[test]
-    fn what_was_never_measured_has_no_time() {
+    fn a_missing_latency_is_not_shown_as_zero() {
         let mut report = report();
         let write = report.operations.write.as_mut().expect("it writes");
         (write.count, write.per_s, write.latency_us) = (0, 0.0, None);
@@ -469,27 +470,27 @@ mod tests {
     }
 
     #[test]
-    fn what_spoils_a_run_is_told_below_its_table() {
+    fn problems_of_a_run_produce_warnings() {
         let mut report = report();
-        assert_eq!(remarks(&report), [""; 0]);
+        assert_eq!(warnings(&report), [""; 0]);
         report.client_busy = Some(0.97);
         report.incomplete = Some("stopped by a signal".to_owned());
         let write = report.operations.write.as_mut().expect("it writes");
         write.unanswered = 1_024;
-        let told = remarks(&report).join("\n");
+        let told = warnings(&report).join("\n");
         for words in ["1,024 operations", "busy for 97 %", "INCOMPLETE: stopped"] {
             assert!(told.contains(words), "{told}");
         }
     }
 
     #[test]
-    fn a_cluster_elsewhere_has_no_disk_here() {
+    fn no_local_disk_is_shown_for_a_remote_cluster() {
         let mut report = report();
         report.cluster.spawned = false;
         report.host.disk = None;
         report.durable = None;
         assert_eq!(
-            durable(&report, None),
+            durability_line(&report, None),
             "durable  unknown: no node reported it"
         );
         assert!(!header_line(&report.margay, &report.host).contains("data"));

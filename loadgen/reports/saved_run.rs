@@ -66,7 +66,7 @@ impl SavedRun {
     }
 
     /// Reads the run in `directory`, or else the runs in its subdirectories, ordered by name. Fails if there is no run.
-    pub(crate) fn all_in(directory: &Path) -> Result<Vec<Self>, Failure> {
+    pub(crate) fn read_all_in(directory: &Path) -> Result<Vec<Self>, Failure> {
         let runs = Self::find(directory, DEPTH_MAX)?;
         if runs.is_empty() {
             let failure = unreadable(directory, "there is no run.json in it or below it");
@@ -78,21 +78,21 @@ impl SavedRun {
     /// Looks for the directory of a failed run. A run creates its directory first and writes its report last, so a
     /// failed run can leave a directory without a report.
     ///
-    /// `runs` are the runs that were found in or below `top`. The search covers the subdirectories of `top`, and the
-    /// sibling directories of each run below `top`. Returns the first directory, by name, that is not hidden and
+    /// `runs` are the runs that were found in or below `root`. The search covers the subdirectories of `root`, and the
+    /// sibling directories of each run below `root`. Returns the first directory, by name, that is not hidden and
     /// contains none of `runs`.
-    pub(crate) fn find_failed_run(runs: &[Self], top: &Path) -> Option<PathBuf> {
-        let parents = runs.iter().filter(|run| run.directory != top);
+    pub(crate) fn find_failed_run(runs: &[Self], root: &Path) -> Option<PathBuf> {
+        let parents = runs.iter().filter(|run| run.directory != root);
         let parents = parents
             .filter_map(|run| run.directory.parent())
-            .chain([top]);
-        let beside = parents.flat_map(fs::read_dir).flatten().flatten();
-        let visible = beside.filter(|it| !it.file_name().as_encoded_bytes().starts_with(b"."));
-        let is_missing = |path: &PathBuf| !runs.iter().any(|run| run.directory.starts_with(path));
+            .chain([root]);
+        let candidates = parents.flat_map(fs::read_dir).flatten().flatten();
+        let visible = candidates.filter(|it| !it.file_name().as_encoded_bytes().starts_with(b"."));
+        let has_no_run = |path: &PathBuf| !runs.iter().any(|run| run.directory.starts_with(path));
         visible
             .map(|it| it.path())
             .filter(|it| it.is_dir())
-            .filter(is_missing)
+            .filter(has_no_run)
             .min()
     }
 
@@ -108,7 +108,7 @@ impl SavedRun {
     ///
     /// `durable` is reduced to "yes" or "no". The server tests its disk by timing flushes, so the same noisy disk can
     /// be reported as `proven` in one run and as `unproven` in the next.
-    pub(crate) fn conditions(&self) -> Map<String, Value> {
+    pub(crate) fn comparison_basis(&self) -> Map<String, Value> {
         let mut conditions = self.cluster_and_load();
         let durable = self.durable.as_deref();
         let durable = durable.map(|it| if it == "no" { it } else { "yes" });
@@ -117,10 +117,10 @@ impl SavedRun {
     }
 
     /// Returns the recorded setup of the run as names and values. It covers the server, its settings, the host, and
-    /// everything in `conditions`.
-    pub(crate) fn facts(&self) -> BTreeMap<String, String> {
+    /// everything in `comparison_basis`.
+    pub(crate) fn setup(&self) -> BTreeMap<String, String> {
         let (host, mut facts) = (&self.host, self.node_settings.clone());
-        let known = [
+        let described = [
             ("server", self.server.clone()),
             ("version", Some(self.margay.version.clone())),
             ("commit", self.margay.commit.clone()),
@@ -133,12 +133,12 @@ impl SavedRun {
             ("file system", host.disk.clone().map(|it| it.file_system)),
         ];
         facts.extend(
-            known
+            described
                 .into_iter()
                 .filter_map(|(name, it)| Some((name.to_owned(), it?))),
         );
         facts.extend(
-            self.conditions()
+            self.comparison_basis()
                 .into_iter()
                 .map(|(key, it)| (key, it.to_string())),
         );
@@ -151,14 +151,14 @@ impl SavedRun {
     /// If `kind` is "write" or "read", a metric covers only those operations. `kind` does not affect the servers' costs
     /// per operation.
     pub(crate) fn figure(&self, figure: Figure, kind: Option<&str>) -> Option<f64> {
-        let alone = self
+        let of_kind = self
             .operations
             .by_kind()
             .find(|(name, _)| Some(*name) == kind);
         let found = match figure {
-            Figure::Of(metric) if kind.is_some() => alone?.1.value(metric),
+            Figure::Of(metric) if kind.is_some() => of_kind?.1.value(metric),
             Figure::Of(metric) => self.operations.value(metric),
-            Figure::Cpu => self.server_cpu_us_per_operation,
+            Figure::CpuTime => self.server_cpu_us_per_operation,
             Figure::Written => self.log_bytes_per_operation,
         };
         found.filter(|it| *it > 0.0)
@@ -178,8 +178,8 @@ impl SavedRun {
     /// Returns the text of the run's verdict. For an older report without a verdict, returns "-" if the run is valid,
     /// and otherwise "INVALID".
     pub(crate) fn verdict_text(&self) -> &str {
-        let older = if self.is_valid() { "-" } else { "INVALID" };
-        self.verdict.as_ref().map_or(older, |it| &it.text)
+        let fallback = if self.is_valid() { "-" } else { "INVALID" };
+        self.verdict.as_ref().map_or(fallback, |it| &it.text)
     }
 
     /// Reads the run's latency logs, and returns a histogram in nanoseconds for each kind of operation that the run
@@ -214,12 +214,12 @@ impl SavedRun {
             directory.clone_into(&mut run.directory);
             return Ok(vec![run]);
         }
-        let mut below: Vec<PathBuf> = fs::read_dir(directory)
+        let mut children: Vec<PathBuf> = fs::read_dir(directory)
             .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect())
             .map_err(|error| unreadable(directory, error))?;
-        below.sort_by_cached_key(|it| natural_sort_key(&it.to_string_lossy()));
+        children.sort_by_cached_key(|it| natural_sort_key(&it.to_string_lossy()));
         let mut runs = Vec::new();
-        for path in below.iter().filter(|path| depth > 0 && path.is_dir()) {
+        for path in children.iter().filter(|path| depth > 0 && path.is_dir()) {
             runs.extend(Self::find(path, depth - 1)?);
         }
         Ok(runs)

@@ -21,7 +21,7 @@ const WAITING_MAX: f64 = 0.1;
 
 /// Returns the verdict on a run. `validity` is the result of `require_valid`.
 pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
-    let (generator, host) = (generator_limits(report), host_limits(report));
+    let (generator, host) = (generator_bottlenecks(report), host_bottlenecks(report));
     let (limited_by_generator, limited_by_host) = (!generator.is_empty(), !host.is_empty());
     let mut reasons = Vec::from_iter(report.incomplete.clone());
     if report.operations.count() == 0 {
@@ -36,8 +36,8 @@ pub(crate) fn of(report: &Report, validity: &Result<(), Failure>) -> Verdict {
         };
         reasons.push(format!("{} {noun} failed", count(errors)));
     }
-    if let Some(sends) = report.generator.filter(|it| it.unsent_count > 0) {
-        reasons.push(match sends.unsent_count {
+    if let Some(pacing) = report.generator.filter(|it| it.unsent_count > 0) {
+        reasons.push(match pacing.unsent_count {
             1 => "1 operation was not sent".to_owned(),
             unsent => format!("{} operations were not sent", count(unsent)),
         });
@@ -75,7 +75,7 @@ pub(crate) fn require_valid(report: &Report) -> Result<(), Failure> {
                 .with("first", report.failure.as_deref().unwrap_or_default()),
         );
     }
-    let faster = match report.cluster.machine {
+    let busy_remedy = match report.cluster.machine {
         ETCD => "lower the load, or give the generator a core of its own",
         _ => "lower the load, or raise --threads and give each thread a core of its own",
     };
@@ -92,7 +92,7 @@ pub(crate) fn require_valid(report: &Report) -> Result<(), Failure> {
         let title =
             "the run is invalid: the generator was too slow, or too many operations were not sent";
         let remedy = if report.is_limited_by_generator() {
-            faster
+            busy_remedy
         } else if generator.unsent_count > 0 && generator.refused_count > 0 {
             "lower --rate: the cluster refused commands as overload"
         } else if generator.unsent_count > 0 {
@@ -122,7 +122,7 @@ pub(crate) fn require_valid(report: &Report) -> Result<(), Failure> {
             "the run is invalid: the generator was busy all the time, so it measured its own limit";
         return Err(Failure::new(Exit::Invalid, title)
             .with("busy", busy_text(report))
-            .remedy(faster));
+            .remedy(busy_remedy));
     }
     Ok(())
 }
@@ -135,43 +135,43 @@ fn busy_text(report: &Report) -> String {
 /// Returns a description, with the measured value, of each limit that was missed. A condition such as `p99>5ms`
 /// describes a failure, so its limit is missed if the condition is true. The limit also counts as missed if its latency
 /// was never measured.
-pub(crate) fn missed(conditions: &[Condition], operations: &Operations) -> Vec<String> {
+pub(crate) fn missed_limits(conditions: &[Condition], operations: &Operations) -> Vec<String> {
     let describe = |condition: &Condition| {
-        let found = operations.value(condition.metric);
-        let (name, shown) = (condition.metric.name(), value(condition.metric, found));
-        found
-            .is_none_or(|it| condition.is_true_of(it))
+        let measured = operations.value(condition.metric);
+        let (name, shown) = (condition.metric.name(), value(condition.metric, measured));
+        measured
+            .is_none_or(|it| condition.is_true_for(it))
             .then(|| format!("{name} is {shown} ({})", condition.text))
     };
     conditions.iter().filter_map(describe).collect()
 }
 
 /// Describes each sign that the generator was the bottleneck.
-fn generator_limits(report: &Report) -> Vec<String> {
-    let mut limits = Vec::new();
-    if let Some(busy) = above(report.client_busy, BUSY_MAX) {
-        limits.push(format!("a thread of the generator used {busy} of a core"));
+fn generator_bottlenecks(report: &Report) -> Vec<String> {
+    let mut signs = Vec::new();
+    if let Some(busy) = percent_if_above(report.client_busy, BUSY_MAX) {
+        signs.push(format!("a thread of the generator used {busy} of a core"));
     }
     if let Some(stalled_s) = report.distorting_stall_s() {
-        limits.push(format!("the generator was suspended for {stalled_s:.1} s"));
+        signs.push(format!("the generator was suspended for {stalled_s:.1} s"));
     }
     let mut latencies = report.operations.kinds().filter_map(|it| it.latency_us);
-    if let Some(sends) = report.generator
-        && latencies.any(|it| sends.late_us_p99 > it.p99 * LATENESS_RATIO_MAX)
+    if let Some(pacing) = report.generator
+        && latencies.any(|it| pacing.late_us_p99 > it.p99 * LATENESS_RATIO_MAX)
     {
-        limits.push(format!(
+        signs.push(format!(
             "the generator was late by {} (p99)",
-            time(sends.late_us_p99)
+            time(pacing.late_us_p99)
         ));
     }
-    limits
+    signs
 }
 
 /// Describes each sign that the generator's host was the bottleneck.
-fn host_limits(report: &Report) -> Vec<String> {
+fn host_bottlenecks(report: &Report) -> Vec<String> {
     let runnable = report.client_busy.zip(report.client_waiting);
     let runnable = runnable.map(|(busy, waiting)| (busy + waiting).min(1.0));
-    let limits = [
+    let signs = [
         ("the cores were busy", report.host_busy, BUSY_MAX),
         ("the hypervisor took", report.host_stolen, STOLEN_MAX),
         (
@@ -181,12 +181,17 @@ fn host_limits(report: &Report) -> Vec<String> {
         ),
         ("the generator ran or waited to run", runnable, BUSY_MAX),
     ];
-    let describe = |(what, share, max)| Some(format!("{what} {} of the time", above(share, max)?));
-    limits.into_iter().filter_map(describe).collect()
+    let describe = |(what, share, max)| {
+        Some(format!(
+            "{what} {} of the time",
+            percent_if_above(share, max)?
+        ))
+    };
+    signs.into_iter().filter_map(describe).collect()
 }
 
 /// Formats `share` as a percentage if it is known and exceeds `max`.
-fn above(share: Option<f64>, max: f64) -> Option<String> {
+fn percent_if_above(share: Option<f64>, max: f64) -> Option<String> {
     share.filter(|share| *share > max).map(percent)
 }
 
@@ -196,7 +201,7 @@ mod tests {
     use crate::reports::report::tests::open_report;
 
     #[test]
-    fn each_limit_is_named() {
+    fn the_verdict_names_each_bottleneck() {
         let describe = |change: fn(&mut Report), words: &str| {
             let mut report = open_report();
             report.host_busy = Some(0.5);
@@ -232,13 +237,13 @@ mod tests {
     fn limits_apply_to_the_slower_kind_and_to_the_sum_of_rates() {
         let conditions = ["p99>5ms", "done/s<300k"].map(|it| it.parse().unwrap());
         let mut operations = open_report().operations;
-        assert_eq!(missed(&conditions, &operations), [""; 0]);
+        assert_eq!(missed_limits(&conditions, &operations), [""; 0]);
         let read = operations.read.as_mut().unwrap();
         read.latency_us.as_mut().unwrap().p99 = 6_000.0;
         assert_eq!(
-            missed(&conditions, &operations),
+            missed_limits(&conditions, &operations),
             ["p99 is 6.0 ms (p99>5ms)"]
         );
-        assert_eq!(missed(&conditions, &Operations::default()).len(), 2);
+        assert_eq!(missed_limits(&conditions, &Operations::default()).len(), 2);
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The server settings that delay disk writes on purpose.
-const PACING: [&str; 3] = ["disk.iops", "disk.bandwidth", "log.write_interval_us"];
+const PACING_SETTINGS: [&str; 3] = ["disk.iops", "disk.bandwidth", "log.write_interval_us"];
 
 /// The mean time of each stage, over a sample of the commands in the measurement. The stages follow each other:
 ///
@@ -21,7 +21,7 @@ pub(crate) struct WriteTime {
     /// The number of commands in the sample.
     commands: u64,
     batch_us: f64,
-    /// The part of `batch_us` that the settings in `PACING` caused.
+    /// The part of `batch_us` that the settings in `PACING_SETTINGS` caused.
     paced_us: f64,
     disk_us: f64,
     quorum_us: f64,
@@ -63,7 +63,7 @@ fn advice(times: CommandTimes, settings: &BTreeMap<String, String>) -> String {
             .get(*key)
             .is_some_and(|it| it != "none" && it != "0")
     };
-    let pacing = Vec::from_iter(PACING.into_iter().filter(is_set)).join(" or ");
+    let pacing = Vec::from_iter(PACING_SETTINGS.into_iter().filter(is_set)).join(" or ");
     let batch = match times.paced_ns > times.batch_ns / 2 {
         true => &format!("batch: {pacing} held the writes back"),
         false if is_set(&"disk.iops") => "batch: the disk was busy; disk.iops may be too high",
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_stage_names_its_setting() {
+    fn the_advice_names_the_setting_for_the_longest_stage() {
         let settings = [("disk.iops", "500"), ("log.write_interval_us", "0")];
         let settings = settings
             .map(|(key, value)| (key.to_owned(), value.to_owned()))

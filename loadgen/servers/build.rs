@@ -8,7 +8,7 @@ pub(crate) fn is_unoptimised(version: &str) -> bool {
 
 /// Returns the names of the unoptimised programs: "margay" if the server's `version` says so, and "loadgen" if this
 /// program was built with debug assertions.
-pub(crate) fn unoptimised(version: &str) -> Vec<&'static str> {
+pub(crate) fn unoptimised_programs(version: &str) -> Vec<&'static str> {
     let server = is_unoptimised(version).then_some("margay");
     let generator = cfg!(debug_assertions).then_some("loadgen");
     server.into_iter().chain(generator).collect()
@@ -27,14 +27,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_known_by_the_mark_in_its_version() {
+    fn an_unoptimised_server_is_recognised_by_its_version() {
         for version in [
             "0.1.1+unoptimised (4be1c02)",
             "jobd 1.0.0, margay 0.1.1+unoptimised",
         ] {
-            assert_eq!(unoptimised(version)[0], "margay");
+            assert_eq!(unoptimised_programs(version)[0], "margay");
         }
-        assert!(!unoptimised("0.1.0 (4be1c02)").contains(&"margay"));
+        assert!(!unoptimised_programs("0.1.0 (4be1c02)").contains(&"margay"));
         assert_eq!(warning(&[]), None);
     }
 }

@@ -27,7 +27,7 @@ use std::time::Duration;
 const CLUSTER_NAME: &str = "loadgen";
 
 /// The maximum number of groups in one page of a node's status response.
-const PAGE_GROUPS: u32 = 1_024;
+const GROUPS_PER_PAGE: u32 = 1_024;
 
 /// The timeout for one request to the cluster.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,10 +40,10 @@ const QUICK_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The most polls while waiting for leaders: about half a minute.
-const POLLS_MAX: usize = 600;
+const LEADER_POLLS_MAX: usize = 600;
 /// The most polls while waiting for the spare segments to be filled. With some server settings, three nodes fill
 /// gigabytes, which takes minutes on a shared disk.
-const FILLING_POLLS_MAX: usize = 8 * POLLS_MAX;
+const FILLING_POLLS_MAX: usize = 8 * LEADER_POLLS_MAX;
 
 /// A poll counts as *quiet* if the nodes together wrote fewer bytes than this since the previous poll.
 const QUIET_BYTES: u64 = 64 << 10;
@@ -89,7 +89,7 @@ impl Cluster {
         options: &Run,
         stop: &StopFlag,
     ) -> Result<Self, Failure> {
-        if options.tls.is_for_started_nodes() {
+        if options.tls.is_required_by_started_nodes() {
             processes.enable_tls(CLUSTER_NAME)?;
         }
         processes.start()?;
@@ -97,7 +97,7 @@ impl Cluster {
         processes.bootstrap(CLUSTER_NAME, REQUEST_TIMEOUT * 4)?;
         stop.check()?;
         let endpoints = processes.addresses();
-        Self::with_keyspace(endpoints, Some(processes), options, stop)
+        Self::prepare_for_load(endpoints, Some(processes), options, stop)
     }
 
     /// Restarts the nodes with the settings of `options`, and waits until they are ready again. Only nodes that were
@@ -108,10 +108,10 @@ impl Cluster {
             .try_for_each(|it| it.restart(&options.nodes))?;
         // Recovery can take long, and `stop` may ask to end the run meanwhile. So poll with a short timeout, and check
         // `stop` between the polls.
-        let is_led =
+        let all_have_leaders =
             |leaders: BTreeMap<_, _>| self.groups.iter().all(|it| leaders.contains_key(it));
         while operator::map(&self.endpoints, QUICK_REQUEST_TIMEOUT).is_err()
-            || !is_led(self.leaders())
+            || !all_have_leaders(self.leaders())
         {
             self.check_alive()?;
             stop.pause(POLL_INTERVAL)?;
@@ -120,8 +120,8 @@ impl Cluster {
     }
 
     /// Connects to a running cluster at `--endpoints`, and creates the keyspace if it does not exist.
-    pub(crate) fn join(options: &Run, stop: &StopFlag) -> Result<Self, Failure> {
-        options.tls.apply()?;
+    pub(crate) fn connect(options: &Run, stop: &StopFlag) -> Result<Self, Failure> {
+        options.tls.set_as_default()?;
         let expected = options.cluster_name();
         let chosen =
             operator::choose_cluster(&options.endpoints, expected.as_deref(), REQUEST_TIMEOUT);
@@ -134,9 +134,9 @@ impl Cluster {
                 .remedy("correct --endpoints, or name the cluster with --cluster")
         })?;
         // Also keep the endpoints whose cluster is unknown, unless the user named a cluster.
-        let unchecked = chosen.unknown.into_iter().filter(|_| expected.is_none());
-        let endpoints = chosen.members.into_iter().chain(unchecked).collect();
-        Self::with_keyspace(endpoints, None, options, stop)
+        let unidentified = chosen.unknown.into_iter().filter(|_| expected.is_none());
+        let endpoints = chosen.members.into_iter().chain(unidentified).collect();
+        Self::prepare_for_load(endpoints, None, options, stop)
     }
 
     /// Updates the cluster map and the endpoints, because nodes and replicas may have moved during the load. `newest`
@@ -146,12 +146,13 @@ impl Cluster {
             self.adopt_map(newest.clone());
         }
         let members = self.addresses.values();
-        let former = self.endpoints.iter();
-        let former = former.filter(|it| !members.clone().any(|member| member == *it));
-        self.endpoints = members.clone().chain(former).cloned().collect();
-        let read = fetch_map(&self.endpoints).ok();
+        let other_endpoints = self.endpoints.iter();
+        let other_endpoints =
+            other_endpoints.filter(|it| !members.clone().any(|member| member == *it));
+        self.endpoints = members.clone().chain(other_endpoints).cloned().collect();
+        let fetched = fetch_map(&self.endpoints).ok();
         let is_newer = |it: &Map| it.cluster == self.map.cluster && it.version > self.map.version;
-        if let Some(map) = read.filter(is_newer) {
+        if let Some(map) = fetched.filter(is_newer) {
             self.adopt_map(map);
         }
     }
@@ -167,7 +168,7 @@ impl Cluster {
     }
 
     /// Finds or creates the keyspace in the cluster at `endpoints`, and waits until the cluster is ready for load.
-    fn with_keyspace(
+    fn prepare_for_load(
         endpoints: Vec<String>,
         processes: Option<Processes>,
         options: &Run,
@@ -222,7 +223,7 @@ impl Cluster {
     /// not answer.
     pub(crate) fn led_count(&self, address: &str) -> Option<usize> {
         let node = self.map.nodes.iter().find(|node| node.address == address)?;
-        let groups = status_of(&node.address)?.groups.into_iter();
+        let groups = fetch_status(&node.address)?.groups.into_iter();
         let led = groups.filter(|it| it.role == ReplicaRole::Leader);
         Some(led.filter(|it| self.groups.contains(&it.group)).count())
     }
@@ -243,9 +244,9 @@ impl Cluster {
         let statuses: Vec<Status> = self
             .addresses
             .values()
-            .filter_map(|it| status_of(it))
+            .filter_map(|it| fetch_status(it))
             .collect();
-        let own_version = self.processes.as_ref().and_then(Processes::version);
+        let binary_version = self.processes.as_ref().and_then(Processes::version);
         let versions = statuses.iter().map(|status| &status.version);
         // If the versions differ, prefer one that is marked as unoptimised. One such node is enough to spoil a
         // measurement.
@@ -272,15 +273,15 @@ impl Cluster {
         for (key, value) in BTreeSet::from_iter(reported_settings) {
             settings
                 .entry(key)
-                .and_modify(|all| *all += &format!(" and {value}"))
+                .and_modify(|joined| *joined += &format!(" and {value}"))
                 .or_insert(value);
         }
         NodeFacts {
             settings,
             driver: drivers
                 .into_iter()
-                .reduce(|all, next| format!("{all} and {next}")),
-            version: own_version.or(reported).unwrap_or_default(),
+                .reduce(|joined, next| format!("{joined} and {next}")),
+            version: binary_version.or(reported).unwrap_or_default(),
             shards: statuses
                 .iter()
                 .map(|status| status.shards.len())
@@ -300,34 +301,35 @@ impl Cluster {
 
     /// Asks each node for its `TuningReport`, which has its settings and its command times. Skips nodes that do not
     /// answer.
-    fn fetch_tuning(&self, time: Duration) -> impl Iterator<Item = (NodeId, TuningReport)> {
+    fn fetch_tuning(&self, timeout: Duration) -> impl Iterator<Item = (NodeId, TuningReport)> {
         self.addresses.iter().filter_map(move |(node, address)| {
-            let reported = operator::ask(address, &TuningRequest::default(), Deadline::after(time));
+            let reported =
+                operator::ask(address, &TuningRequest::default(), Deadline::after(timeout));
             Some((*node, reported.ok()?))
         })
     }
 
     /// Waits until every group of the keyspace has a leader and is listed in the cluster map.
     fn wait_for_leaders(&mut self, stop: &StopFlag) -> Result<(), Failure> {
-        let mut missing: BTreeSet<GroupId> = BTreeSet::new();
-        for _ in 0..POLLS_MAX {
+        let mut leaderless: BTreeSet<GroupId> = BTreeSet::new();
+        for _ in 0..LEADER_POLLS_MAX {
             self.check_alive()?;
             self.adopt_map(fetch_map(&self.endpoints)?);
-            missing.extend(&self.groups);
+            leaderless.extend(&self.groups);
             for (group, _) in self.leaders() {
-                missing.remove(&group);
+                leaderless.remove(&group);
             }
-            if missing.is_empty() && self.has_complete_map() {
+            if leaderless.is_empty() && self.map_lists_all_groups() {
                 return Ok(());
             }
             stop.pause(POLL_INTERVAL)?;
         }
-        if missing.is_empty() {
+        if leaderless.is_empty() {
             // Every group has a leader, but the cluster map does not list all groups yet. Name all of them in the
             // error.
-            missing.extend(&self.groups);
+            leaderless.extend(&self.groups);
         }
-        let numbers: Vec<String> = missing.iter().map(GroupId::to_string).collect();
+        let numbers: Vec<String> = leaderless.iter().map(GroupId::to_string).collect();
         Err(Failure::new(Exit::NotReached, "groups have no leader")
             .with("groups", numbers.join(" "))
             .remedy("margay status   shows what is wrong"))
@@ -338,7 +340,7 @@ impl Cluster {
     pub(crate) fn leaders(&self) -> BTreeMap<GroupId, NodeId> {
         let mut leaders = BTreeMap::new();
         for (node, address) in &self.addresses {
-            for group in status_of(address)
+            for group in fetch_status(address)
                 .into_iter()
                 .flat_map(|status| status.groups)
             {
@@ -350,7 +352,7 @@ impl Cluster {
         leaders
     }
 
-    fn has_complete_map(&self) -> bool {
+    fn map_lists_all_groups(&self) -> bool {
         self.groups
             .iter()
             .all(|group| self.map.group(*group).is_some())
@@ -397,23 +399,23 @@ impl Cluster {
 /// Returns the groups of the keyspace, and creates the keyspace if it does not exist. Fails if an existing keyspace
 /// runs a different state machine.
 fn keyspace_groups(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, Failure> {
-    let what = "find the keyspace";
+    let action = "find the keyspace";
     let list = operator::keyspace_list(endpoints, REQUEST_TIMEOUT * 4)
-        .map_err(|error| Failure::of_operator(what, &error))?;
-    let known = list
+        .map_err(|error| Failure::of_operator(action, &error))?;
+    let existing = list
         .keyspaces
         .into_iter()
         .find(|keyspace| keyspace.name == options.target.keyspace());
-    let Some(known) = known else {
+    let Some(existing) = existing else {
         return create_keyspace(endpoints, options);
     };
-    if known.machine == options.target.machine() {
-        return Ok(known.groups);
+    if existing.machine == options.target.machine() {
+        return Ok(existing.groups);
     }
     Err(
         Failure::new(Exit::Refused, "the keyspace has another machine")
             .with("keyspace", options.target.keyspace())
-            .with("machine", known.machine)
+            .with("machine", existing.machine)
             .with("needed", options.target.machine())
             .remedy("choose another keyspace with --keyspace; it is created if it does not exist"),
     )
@@ -435,7 +437,9 @@ fn create_keyspace(endpoints: &[String], options: &Run) -> Result<Vec<GroupId>, 
     };
     // New nodes are still filling their spare segments, so this request may have to wait for the disk.
     match operator::keyspace_create(endpoints, &request, REQUEST_TIMEOUT * 4) {
-        Ok(KeyspaceCreated::Created(made) | KeyspaceCreated::Existed(made)) => Ok(made.groups),
+        Ok(KeyspaceCreated::Created(created) | KeyspaceCreated::Existed(created)) => {
+            Ok(created.groups)
+        }
         Ok(KeyspaceCreated::Refused(refusal)) => {
             Err(Failure::new(Exit::Refused, "cannot create the keyspace")
                 .with("keyspace", options.target.keyspace())
@@ -468,7 +472,7 @@ fn fetch_map(endpoints: &[String]) -> Result<Map, Failure> {
 }
 
 /// Fetches all pages of a node's status. Returns `None` if the node does not answer.
-fn status_of(address: &str) -> Option<Status> {
+fn fetch_status(address: &str) -> Option<Status> {
     // `SYSTEM` is the lowest group id, so this is the first page.
     let mut status = fetch_status_page(address, GroupId::SYSTEM).ok()?;
     while let Some(from_group) = status.more_from {
@@ -483,7 +487,7 @@ fn status_of(address: &str) -> Option<Status> {
 fn fetch_status_page(address: &str, from_group: GroupId) -> Result<Status, OperatorError> {
     let request = StatusRequest {
         from_group,
-        groups_max: PAGE_GROUPS,
+        groups_max: GROUPS_PER_PAGE,
     };
     operator::status(address, &request, REQUEST_TIMEOUT)
 }
@@ -510,7 +514,7 @@ pub(crate) fn print_ready(console: Console, cluster: &Cluster, facts: &NodeFacts
         "joined"
     };
     let (shards, groups) = (facts.shards, cluster.groups.len());
-    let s = |count: usize| if count == 1 { "" } else { "s" };
+    let plural_s = |count: usize| if count == 1 { "" } else { "s" };
     let durable = match facts.durable {
         Some("proven" | "told" | "unproven") => "durable",
         Some(_) => "in memory",
@@ -518,14 +522,14 @@ pub(crate) fn print_ready(console: Console, cluster: &Cluster, facts: &NodeFacts
     };
     let line = format!(
         "{verb} {nodes} node{} x {shards} shard{}, 1 keyspace `{}` of {groups} group{}, machine {}, {durable}",
-        s(nodes),
-        s(shards),
+        plural_s(nodes),
+        plural_s(shards),
         cluster.keyspace,
-        s(groups),
+        plural_s(groups),
         cluster.machine,
     );
-    console.print_stage(&format!("{line:<92} [{:.1} s]", took.as_secs_f64()));
+    console.print_status(&format!("{line:<92} [{:.1} s]", took.as_secs_f64()));
     if let Some(driver) = &facts.driver {
-        console.print_stage(&format!("driver  {driver}"));
+        console.print_status(&format!("driver  {driver}"));
     }
 }

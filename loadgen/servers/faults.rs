@@ -63,7 +63,7 @@ impl FaultInjector {
 
     /// Returns the next time at which a fault begins or ends. The time may be in the past, because a fault is delayed
     /// until some node has the role (leader or follower) that it targets.
-    pub(crate) fn due(&self) -> Option<Duration> {
+    pub(crate) fn next_due(&self) -> Option<Duration> {
         let next = self.planned.front().map(|fault| fault.at);
         self.active
             .iter()
@@ -77,7 +77,7 @@ impl FaultInjector {
     ///
     /// `now` is a function because asking the nodes for their roles takes time, so the clock must be read again
     /// afterwards.
-    pub(crate) fn on_time(
+    pub(crate) fn advance(
         &mut self,
         cluster: &mut Cluster,
         now: impl Fn() -> Duration,
@@ -112,7 +112,7 @@ impl FaultInjector {
                 FaultKind::Kill => processes.kill_node(node),
                 FaultKind::Pause => processes.signal_node(node, Signal::STOP),
             }
-            let until = fault.length.map_or(self.end, |it| self.end.min(at + it));
+            let until = fault.duration.map_or(self.end, |it| self.end.min(at + it));
             self.planned.pop_front();
             self.active.push(ActiveFault {
                 node,
@@ -133,7 +133,7 @@ impl FaultInjector {
 
     /// Returns the injected faults of a run that ended after `end_s` seconds. If the run ended early, faults that were
     /// still in progress are reported as ending then.
-    pub(crate) fn injected_until(mut self, end_s: f64) -> Vec<InjectedFault> {
+    pub(crate) fn into_injected(mut self, end_s: f64) -> Vec<InjectedFault> {
         for active in &self.active {
             let fault = &mut self.injected[active.number];
             fault.until_s = fault.until_s.min(end_s);

@@ -33,7 +33,7 @@ const LINES_SHOWN: usize = 8;
 
 /// The default setting that gives each node one shard (worker thread). The shard is not pinned to a core, because the
 /// nodes share this host. `--set` can override the setting.
-const CORES: &str = "--set=shards.cores=anywhere:1";
+const CORES_SETTING: &str = "--set=shards.cores=anywhere:1";
 
 /// The identity in the generator's client certificate.
 const PRINCIPAL: &str = "loadgen";
@@ -57,7 +57,7 @@ pub(crate) struct Processes {
     /// The command-line arguments that give the nodes their settings.
     settings: Vec<String>,
     /// The environment variables that configure TLS for the nodes and for `margay` commands. Empty without TLS.
-    variables: Vec<(&'static str, OsString)>,
+    tls_env: Vec<(&'static str, OsString)>,
     // Fields are dropped in declaration order, so the directory is removed after the processes have exited.
     directory: TempDir,
     /// A locked file that marks the directory as in use, so that other runs do not remove it as abandoned.
@@ -75,21 +75,21 @@ impl Processes {
         server: Option<&Path>,
         nodes: &Nodes,
     ) -> Result<Self, Failure> {
-        let program = server.map_or_else(server_program, named_program)?;
+        let program = server.map_or_else(find_server_program, resolve_program)?;
         let (parent, prefix) = match &nodes.parent {
             Some(parent) => (parent.clone(), USER_DIRECTORY_PREFIX),
             None => (std::env::temp_dir(), PREFIX),
         };
         remove_left_over(&parent, prefix);
-        let owned = || {
+        let create_owned = || {
             let directory = tempfile::Builder::new()
                 .prefix(prefix)
                 .tempdir_in(&parent)?;
             let owner = own(directory.path())?;
             Ok((directory, owner))
         };
-        let (directory, owner) =
-            owned().map_err(|error| Failure::of_path("make a directory", &parent, &error))?;
+        let (directory, owner) = create_owned()
+            .map_err(|error| Failure::of_path("make a directory", &parent, &error))?;
         let ports = Port::draw(count).map_err(|error| Failure::of_io("find free ports", &error))?;
         let node = |(number, port): (u16, Port)| Node {
             data: directory.path().join(format!("n{number}")),
@@ -101,14 +101,14 @@ impl Processes {
             settings: settings(nodes),
             nodes: (1..).zip(ports).map(node).collect(),
             program,
-            variables: Vec::new(),
+            tls_env: Vec::new(),
             directory,
             _owner: owner,
         };
         if !nodes.arguments().is_empty() {
-            let checked = processes.run_check(&["config"])?;
-            if !checked.status.success() {
-                let printed = [checked.stdout, checked.stderr].concat();
+            let check_output = processes.run_check(&["config"])?;
+            if !check_output.status.success() {
+                let printed = [check_output.stdout, check_output.stderr].concat();
                 return Err(
                     Failure::new(Exit::Usage, "the server refuses these settings")
                         .with("program", processes.program.display())
@@ -121,7 +121,7 @@ impl Processes {
 
     /// Runs `margay check` with the settings of the nodes, on their temporary directory.
     pub(crate) fn run_check(&self, arguments: &[&str]) -> Result<Output, Failure> {
-        let mut command = server_command(&self.program, &self.variables);
+        let mut command = server_command(&self.program, &self.tls_env);
         command.arg("check").args(arguments).args(&self.settings);
         let output = command.arg("--data").arg(self.directory()).output();
         output.map_err(|error| Failure::of_path("run this server", &self.program, &error))
@@ -148,20 +148,26 @@ impl Processes {
     /// checks as those of any application.
     pub(crate) fn enable_tls(&mut self, cluster: &str) -> Result<(), Failure> {
         let folder = self.directory.path().join("certs");
-        for (action, more) in [
+        for (action, extra_args) in [
             ("init", ["--cluster", cluster].as_slice()),
             ("node", &["node", "--hosts", "127.0.0.1"]),
             ("client", &[PRINCIPAL]),
         ] {
             self.command("make certificates", |command| {
-                command.args(["certs", action]).arg(&folder).args(more);
+                command
+                    .args(["certs", action])
+                    .arg(&folder)
+                    .args(extra_args);
             })?;
         }
         let [ca, cert, key] =
             ["ca.crt", "node.crt", "node.key"].map(|it| folder.join(it).into_os_string());
-        let own = ["crt", "key"].map(|end| folder.join(format!("{PRINCIPAL}.{end}")));
-        tls::set_default(Some(Tls::new(&ca, &own[0], &own[1]).map_err(tls_failure)?));
-        self.variables = vec![
+        let own_path =
+            ["crt", "key"].map(|extension| folder.join(format!("{PRINCIPAL}.{extension}")));
+        tls::set_default(Some(
+            Tls::new(&ca, &own_path[0], &own_path[1]).map_err(tls_failure)?,
+        ));
+        self.tls_env = vec![
             ("MARGAY_SECURITY_MODE", "required".into()),
             ("MARGAY_SECURITY_ADMIN", "node".into()),
             ("MARGAY_SECURITY_CA", ca.clone()),
@@ -176,23 +182,23 @@ impl Processes {
 
     /// Formats all data directories and starts all nodes.
     pub(crate) fn start(&mut self) -> Result<(), Failure> {
-        for at in 0..self.nodes.len() {
-            let data = self.nodes[at].data.clone();
+        for index in 0..self.nodes.len() {
+            let data = self.nodes[index].data.clone();
             self.command("format a data directory", |command| {
                 command.arg("format").arg("--data").arg(&data);
             })?;
-            self.start_node(at)?;
+            self.start_node(index)?;
         }
         Ok(())
     }
 
-    /// Starts the node with the index `at` on its existing data directory. The node must not be running.
-    pub(crate) fn start_node(&mut self, at: usize) -> Result<(), Failure> {
+    /// Starts the node with the index `index` on its existing data directory. The node must not be running.
+    pub(crate) fn start_node(&mut self, index: usize) -> Result<(), Failure> {
         let program = self.program.clone();
-        let node = &mut self.nodes[at];
+        let node = &mut self.nodes[index];
         let start = || -> io::Result<Child> {
             let output = File::create(&node.output)?;
-            server_command(&program, &self.variables)
+            server_command(&program, &self.tls_env)
                 .arg("run")
                 .args(&self.settings)
                 .arg("--set")
@@ -212,20 +218,20 @@ impl Processes {
     /// Kills and restarts all nodes with the settings of `nodes`. They keep their data.
     pub(crate) fn restart(&mut self, nodes: &Nodes) -> Result<(), Failure> {
         self.settings = settings(nodes);
-        (0..self.nodes.len()).try_for_each(|at| {
-            self.kill_node(at);
-            self.start_node(at)
+        (0..self.nodes.len()).try_for_each(|index| {
+            self.kill_node(index);
+            self.start_node(index)
         })
     }
 
     /// Kills a node and waits until its process has exited. Dropping the `Process` does both.
-    pub(crate) fn kill_node(&mut self, at: usize) {
-        self.nodes[at].process = None;
+    pub(crate) fn kill_node(&mut self, index: usize) {
+        self.nodes[index].process = None;
     }
 
     /// Sends a signal to a node.
-    pub(crate) fn signal_node(&self, at: usize, signal: Signal) {
-        let process = self.nodes[at].process.as_ref();
+    pub(crate) fn signal_node(&self, index: usize, signal: Signal) {
+        let process = self.nodes[index].process.as_ref();
         process
             .expect("only nodes that were started get signals")
             .send(signal);
@@ -239,7 +245,7 @@ impl Processes {
             command.args(["--endpoints", &nodes, "--timeout", &timeout]);
             command.args(["bootstrap", "--name", name, "--nodes", &nodes]);
         })?;
-        if self.variables.is_empty() {
+        if self.tls_env.is_empty() {
             return Ok(());
         }
         self.command("grant a role", |command| {
@@ -265,7 +271,7 @@ impl Processes {
     /// command. `what` names the action for the error message, as in "cannot form a cluster".
     fn command(&self, what: &str, arguments: impl FnOnce(&mut Command)) -> Result<(), Failure> {
         let run = || {
-            let mut command = server_command(&self.program, &self.variables);
+            let mut command = server_command(&self.program, &self.tls_env);
             arguments(&mut command);
             command.stdin(Stdio::null()).output()
         };
@@ -307,7 +313,7 @@ impl Processes {
     /// Returns the highest peak of resident memory among the nodes, in bytes.
     pub(crate) fn resident_bytes_max(&self) -> Option<u64> {
         self.pids()
-            .filter_map(|id| usage::resident_bytes_max(&id))
+            .filter_map(|id| usage::peak_resident_bytes(&id))
             .max()
     }
 
@@ -334,9 +340,10 @@ impl Drop for Processes {
     }
 }
 
-/// Returns the command-line arguments that configure a node: the default `CORES`, followed by the user's settings.
+/// Returns the command-line arguments that configure a node: the default `CORES_SETTING`, followed by the user's
+/// settings.
 fn settings(nodes: &Nodes) -> Vec<String> {
-    [vec![CORES.to_owned()], nodes.arguments()].concat()
+    [vec![CORES_SETTING.to_owned()], nodes.arguments()].concat()
 }
 
 /// Returns a `Command` for the server program. The command passes `--parent`, so that the child is terminated when this
@@ -344,13 +351,13 @@ fn settings(nodes: &Nodes) -> Vec<String> {
 ///
 /// The kernel terminates the child as soon as the *thread* that spawned it ends, so spawn the command on the main
 /// thread.
-fn server_command(program: &Path, variables: &[(&str, OsString)]) -> Command {
+fn server_command(program: &Path, tls_env: &[(&str, OsString)]) -> Command {
     let mut command = Command::new(program);
     for name in Choice::VARIABLES {
         command.env_remove(name);
     }
     command
-        .envs(variables.iter().cloned())
+        .envs(tls_env.iter().cloned())
         .arg("--parent")
         .arg(getpid().as_raw_nonzero().to_string())
         // A separate process group keeps Ctrl-C from reaching the child. The generator handles the signal, and then
@@ -361,7 +368,7 @@ fn server_command(program: &Path, variables: &[(&str, OsString)]) -> Command {
 
 /// Returns the absolute path of a server program that the user named, and fails unless it is executable. The path is
 /// made absolute because `Command` would look up a bare name in `PATH`, and might find a different program.
-fn named_program(path: &Path) -> Result<PathBuf, Failure> {
+fn resolve_program(path: &Path) -> Result<PathBuf, Failure> {
     let find = || {
         let program = path.canonicalize()?;
         if program.is_dir() {
@@ -374,16 +381,16 @@ fn named_program(path: &Path) -> Result<PathBuf, Failure> {
 }
 
 /// Finds the server's program: in the directory of the generator, or in PATH.
-fn server_program() -> Result<PathBuf, Failure> {
-    let own = std::env::current_exe()
+fn find_server_program() -> Result<PathBuf, Failure> {
+    let own_path = std::env::current_exe()
         .map_err(|error| Failure::of_io("find the directory of this program", &error))?;
-    let beside = own.with_file_name(SERVER);
+    let beside = own_path.with_file_name(SERVER);
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path).map(|folder| folder.join(SERVER));
-    let mut candidates = std::iter::once(beside).chain(found);
+    let in_path = std::env::split_paths(&path).map(|folder| folder.join(SERVER));
+    let mut candidates = std::iter::once(beside).chain(in_path);
     candidates
         .find(|candidate| candidate.is_file())
-        .ok_or_else(|| no_server(&own))
+        .ok_or_else(|| no_server(&own_path))
 }
 
 /// The name of the server's program.
@@ -391,11 +398,13 @@ const SERVER: &str = "margay";
 
 /// Returns the failure for a missing server program. The suggested remedy depends on whether the generator was built
 /// from source or installed.
-fn no_server(own: &Path) -> Failure {
+fn no_server(own_path: &Path) -> Failure {
     let title = "the server `margay` is neither beside loadgen nor in PATH";
-    let failure = Failure::new(Exit::Configuration, title).with("loadgen", own.display());
-    let is_built_here = own.ancestors().any(|folder| folder.ends_with("target"));
-    let failure = if is_built_here {
+    let failure = Failure::new(Exit::Configuration, title).with("loadgen", own_path.display());
+    let is_source_build = own_path
+        .ancestors()
+        .any(|folder| folder.ends_with("target"));
+    let failure = if is_source_build {
         failure.remedy("cargo build --release   builds both")
     } else {
         failure.remedy(
@@ -427,7 +436,7 @@ mod tests {
             nodes: vec![node],
             program: PathBuf::from("sh"),
             settings: Vec::new(),
-            variables: Vec::new(),
+            tls_env: Vec::new(),
             _owner: own(directory.path()).expect("it is new"),
             directory,
         }
@@ -446,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_ended_is_named_with_its_last_words() {
+    fn an_exited_node_is_reported_with_its_last_output() {
         let processes = processes("echo M114 another cluster");
         processes.started().next().expect("it was started").wait();
         let failure = processes.check_alive().expect_err("it has ended");
@@ -454,14 +463,16 @@ mod tests {
     }
 
     #[test]
-    fn whoever_installed_the_generator_alone_is_not_told_to_build() {
-        let told = |own: &str| no_server(Path::new(own)).to_string();
-        let installed = told("/home/me/.cargo/bin/loadgen");
+    fn cargo_build_is_suggested_only_for_a_source_build() {
+        let message_for = |own_path: &str| no_server(Path::new(own_path)).to_string();
+        let installed = message_for("/home/me/.cargo/bin/loadgen");
         assert!(!installed.contains("cargo build"), "{installed}");
         assert!(
             installed.contains("cargo install --locked --git URL margay"),
             "{installed}"
         );
-        assert!(told("/src/margay/target/release/loadgen").contains("cargo build --release"));
+        assert!(
+            message_for("/src/margay/target/release/loadgen").contains("cargo build --release")
+        );
     }
 }

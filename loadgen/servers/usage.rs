@@ -18,7 +18,7 @@ pub(crate) fn cpu_time(process: &str) -> Option<Duration> {
 }
 
 /// Returns the peak resident memory of a process, in bytes.
-pub(crate) fn resident_bytes_max(process: &str) -> Option<u64> {
+pub(crate) fn peak_resident_bytes(process: &str) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     field(&status, "VmHWM:").map(|kib| kib * 1_024)
 }
@@ -48,7 +48,7 @@ pub(crate) struct CoreTimes {
     busy: u64,
     /// Time in which the hypervisor ran something else.
     stolen: u64,
-    all: u64,
+    total: u64,
 }
 
 impl CoreTimes {
@@ -63,8 +63,11 @@ impl CoreTimes {
     /// Returns `(busy, stolen)`, each as a fraction of the cores' total time since `before`. Returns `None` if no tick
     /// has passed.
     pub(crate) fn shares_since(self, before: Self) -> Option<(f64, f64)> {
-        let all = self.all.checked_sub(before.all).filter(|all| *all > 0)?;
-        let share = |now: u64, then| now.saturating_sub(then) as f64 / all as f64;
+        let total = self
+            .total
+            .checked_sub(before.total)
+            .filter(|total| *total > 0)?;
+        let share = |now: u64, earlier| now.saturating_sub(earlier) as f64 / total as f64;
         Some((
             share(self.busy, before.busy),
             share(self.stolen, before.stolen),
@@ -79,11 +82,11 @@ impl CoreTimes {
             .filter_map(|line| line.strip_prefix("cpu")?.split_once(' '));
         for (_, ticks) in lines.filter(|(core, _)| core.parse().is_ok_and(&is_allowed)) {
             let ticks: Vec<u64> = ticks.split(' ').flat_map(str::parse).collect();
-            if let [user, nice, system, idle, io, hard, soft, stolen, ..] = ticks[..] {
-                let busy = user + nice + system + hard + soft;
+            if let [user, nice, system, idle, iowait, irq, softirq, stolen, ..] = ticks[..] {
+                let busy = user + nice + system + irq + softirq;
                 cores.busy += busy;
                 cores.stolen += stolen;
-                cores.all += busy + idle + io + stolen;
+                cores.total += busy + idle + iowait + stolen;
             }
         }
         cores
@@ -93,8 +96,8 @@ impl CoreTimes {
 fn parse_cpu_time(stat: &str) -> Option<Duration> {
     // The command name is in parentheses, and may itself contain spaces and parentheses. So split at the last closing
     // parenthesis.
-    let (_, behind) = stat.rsplit_once(") ")?;
-    let fields: Vec<&str> = behind.split_ascii_whitespace().collect();
+    let (_, after_name) = stat.rsplit_once(") ")?;
+    let fields: Vec<&str> = after_name.split_ascii_whitespace().collect();
     let ticks = |field: usize| fields.get(field)?.parse::<u64>().ok();
     let ticks = ticks(USER_FIELD)? + ticks(SYSTEM_FIELD)?;
     Some(Duration::from_millis(ticks * 1_000 / TICKS_PER_SECOND))
@@ -119,15 +122,15 @@ mod tests {
     }
 
     #[test]
-    fn user_and_system_time_are_found_behind_any_name() {
+    fn cpu_time_is_parsed_after_any_command_name() {
         let stat = "12 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 250 50 0 0 20 0 1 0 99";
         assert_eq!(parse_cpu_time(stat), Some(Duration::from_secs(3)));
     }
 
     #[test]
-    fn this_process_has_used_something() {
+    fn usage_of_this_process_can_be_read() {
         assert!(cpu_time("self").is_some());
-        assert!(resident_bytes_max("self") > Some(0));
+        assert!(peak_resident_bytes("self") > Some(0));
         assert!(written_bytes("self").is_some());
         assert_eq!(cpu_time("no such process"), None);
     }

@@ -121,7 +121,7 @@ pub(crate) fn table(options: &Compare) -> Option<String> {
 /// Reads the runs of one side. Fails if a run has left no report, or if there are fewer than two runs. Also fails if
 /// two runs belong to the same round, because the directory then holds both sides.
 fn read_side(directory: &Path) -> Result<Vec<SavedRun>, Failure> {
-    let runs = SavedRun::all_in(directory)?;
+    let runs = SavedRun::read_all_in(directory)?;
     if let Some(failed) = SavedRun::find_failed_run(&runs, directory) {
         return Err(Failure::new(Exit::Invalid, "a run has left no report")
             .with("run", failed.display())
@@ -159,8 +159,9 @@ impl Comparison {
     ) -> Result<Self, Failure> {
         let all = || base.iter().chain(new);
         let differences = differences::between(base, new, &options.vary)?;
-        let is_one_round = |(a, b): (&SavedRun, &SavedRun)| a.round.is_some() && a.round == b.round;
-        let paired = base.len() == new.len() && base.iter().zip(new).all(is_one_round);
+        let is_same_round =
+            |(a, b): (&SavedRun, &SavedRun)| a.round.is_some() && a.round == b.round;
+        let paired = base.len() == new.len() && base.iter().zip(new).all(is_same_round);
         let method = if paired {
             Ratio::paired
         } else {
@@ -175,7 +176,7 @@ impl Comparison {
             Ok(row)
         };
         let metrics = if options.metrics.is_empty() {
-            &Metric::MAIN.map(Figure::Of)[..]
+            &Metric::SUMMARY.map(Figure::Of)[..]
         } else {
             &options.metrics
         };
@@ -248,10 +249,10 @@ impl Comparison {
             ));
         }
         if self.durable.len() > 1 {
-            let answers: Vec<&str> = self.durable.iter().map(String::as_str).collect();
+            let durabilities: Vec<&str> = self.durable.iter().map(String::as_str).collect();
             lines.push(format!(
                 "durable  differs between the runs ({}): the disk is noisy, or it is not the same one",
-                answers.join(", ")
+                durabilities.join(", ")
             ));
         }
         lines.join("\n")
@@ -260,7 +261,7 @@ impl Comparison {
 
 impl Row {
     fn new(metric: Figure, ratio: Ratio, fail_below: Option<f64>) -> Self {
-        let [worst, middle, best] = ratio.gains(metric);
+        let [worst, estimate, best] = ratio.gains(metric);
         let verdict = if worst > 1.0 {
             "better"
         } else if best < 1.0 {
@@ -273,7 +274,7 @@ impl Row {
         let limit = fail_below.map(|limit| {
             if best < limit {
                 LimitVerdict::Missed
-            } else if middle < limit {
+            } else if estimate < limit {
                 LimitVerdict::Doubtful
             } else if worst < limit {
                 LimitVerdict::Undecided
@@ -325,7 +326,7 @@ fn row_keys(operations: &Operations, metrics: &[Figure]) -> Vec<(Option<&'static
 /// Returns the value of `metric` in each run. `kind` ("read" or "write") selects the operations, and `None` selects
 /// all. Fails if a value is 0 or missing.
 fn values(runs: &[SavedRun], kind: Option<&str>, metric: Figure) -> Result<Vec<f64>, Failure> {
-    let of = |run: &SavedRun| {
+    let value_of = |run: &SavedRun| {
         run.figure(metric, kind).ok_or_else(|| {
             let title = format!(
                 "{} has no ratio: it is 0 or missing in a run",
@@ -334,7 +335,7 @@ fn values(runs: &[SavedRun], kind: Option<&str>, metric: Figure) -> Result<Vec<f
             Failure::new(Exit::Usage, title).with("run", run.directory.display())
         })
     };
-    runs.iter().map(of).collect()
+    runs.iter().map(value_of).collect()
 }
 
 #[cfg(test)]
@@ -368,7 +369,7 @@ mod tests {
         (out, options)
     }
 
-    fn exit(change: fn(&mut Report)) -> Result<(), Exit> {
+    fn compare_exit(change: fn(&mut Report)) -> Result<(), Exit> {
         let (_out, options) = rounds(change);
         execute(&options).map_err(|failure| failure.exit())
     }
@@ -378,30 +379,36 @@ mod tests {
     }
 
     #[test]
-    fn the_exit_code_tells_a_loss_from_runs_that_cannot_be_compared() {
-        assert_eq!(exit(|it| scale(it, 0.98)), Ok(()));
-        assert_eq!(exit(|it| scale(it, 0.96)), Err(Exit::ConditionFalse));
-        assert_eq!(exit(|it| scale(it, 0.0)), Err(Exit::Usage));
-        assert_eq!(exit(|it| it.workload.clients = 1), Err(Exit::Usage));
-        assert_eq!(exit(|it| it.workload.threads = 2), Err(Exit::Usage));
-        assert_eq!(exit(|it| it.durable = Some("no")), Err(Exit::Usage));
-        assert_eq!(exit(|it| it.round = Some("1".to_owned())), Err(Exit::Usage));
-        let one_collapses = |it: &mut Report| match it.round.as_deref() {
+    fn the_exit_code_separates_regressions_from_incomparable_runs() {
+        assert_eq!(compare_exit(|it| scale(it, 0.98)), Ok(()));
+        assert_eq!(
+            compare_exit(|it| scale(it, 0.96)),
+            Err(Exit::ConditionFalse)
+        );
+        assert_eq!(compare_exit(|it| scale(it, 0.0)), Err(Exit::Usage));
+        assert_eq!(compare_exit(|it| it.workload.clients = 1), Err(Exit::Usage));
+        assert_eq!(compare_exit(|it| it.workload.threads = 2), Err(Exit::Usage));
+        assert_eq!(compare_exit(|it| it.durable = Some("no")), Err(Exit::Usage));
+        assert_eq!(
+            compare_exit(|it| it.round = Some("1".to_owned())),
+            Err(Exit::Usage)
+        );
+        let one_bad_round = |it: &mut Report| match it.round.as_deref() {
             Some("1") => scale(it, 0.1),
             _ => scale(it, 0.9),
         };
-        assert_eq!(exit(one_collapses), Err(Exit::Invalid));
-        assert_eq!(exit(|it| it.schema = 2), Err(Exit::Usage));
+        assert_eq!(compare_exit(one_bad_round), Err(Exit::Invalid));
+        assert_eq!(compare_exit(|it| it.schema = 2), Err(Exit::Usage));
         assert_eq!(
-            exit(|it| it.incomplete = Some(String::new())),
+            compare_exit(|it| it.incomplete = Some(String::new())),
             Err(Exit::Invalid)
         );
     }
 
     #[test]
-    fn runs_are_compared_although_only_some_probes_saw_a_flush() {
+    fn proven_and_unproven_durability_are_comparable() {
         let noisy = |it: &mut Report| it.durable = Some("unproven");
-        assert_eq!(exit(noisy), Ok(()));
+        assert_eq!(compare_exit(noisy), Ok(()));
         let text = table(&rounds(noisy).1).unwrap();
         assert!(text.contains("runs (proven, unproven)"), "{text}");
         assert!(!table(&rounds(|_| ()).1).unwrap().contains("durable"));
@@ -417,15 +424,18 @@ mod tests {
             );
             (row.verdict, row.limit.unwrap())
         };
-        assert_eq!(rows(Metric::Done, [1.1; 2]), ("better", LimitVerdict::Kept));
+        assert_eq!(
+            rows(Metric::Throughput, [1.1; 2]),
+            ("better", LimitVerdict::Kept)
+        );
         assert_eq!(rows(Metric::P99, [1.1; 2]), ("worse", LimitVerdict::Missed));
         assert_eq!(rows(Metric::P99, [1.02; 2]), ("worse", LimitVerdict::Kept));
         assert_eq!(
-            rows(Metric::Done, [0.8, 1.0]),
+            rows(Metric::Throughput, [0.8, 1.0]),
             ("unclear", LimitVerdict::Doubtful)
         );
         assert_eq!(
-            rows(Metric::Done, [0.997, 1.002]),
+            rows(Metric::Throughput, [0.997, 1.002]),
             ("same", LimitVerdict::Undecided)
         );
     }
@@ -434,14 +444,14 @@ mod tests {
     fn reads_and_writes_have_latencies_of_their_own() {
         let rows = row_keys(
             &open_report().operations,
-            &[Metric::Done, Metric::P50].map(Figure::Of),
+            &[Metric::Throughput, Metric::P50].map(Figure::Of),
         );
         let kinds: Vec<_> = rows.into_iter().map(|(kind, _)| kind).collect();
         assert_eq!(kinds, [None, Some("write"), Some("read")]);
     }
 
     #[test]
-    fn all_that_differs_is_named_and_the_load_differs_only_on_request() {
+    fn differences_are_listed_and_a_different_load_needs_vary() {
         let (_out, mut options) = rounds(|it| {
             (it.cluster.groups, it.cluster.tls) = (1, true);
             it.settings.insert("log.spares".to_owned(), "4".to_owned());
@@ -466,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn costs_are_judged_only_on_request() {
+    fn fail_below_applies_to_costs_only_if_metrics_names_them() {
         let (_out, mut options) = rounds(|it| it.server_cpu_us_per_operation = Some(9.0));
         assert!(table(&options).unwrap().contains("9.0 us     2.000"));
         assert_eq!(execute(&options), Ok(()));

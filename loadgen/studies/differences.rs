@@ -31,11 +31,13 @@ pub(super) fn between(
     new: &[SavedRun],
     vary: &[String],
 ) -> Result<Vec<Difference>, Failure> {
-    let keys = [base, new].into_iter().flat_map(|it| it[0].conditions());
+    let keys = [base, new]
+        .into_iter()
+        .flat_map(|it| it[0].comparison_basis());
     let keys: BTreeSet<String> = keys.map(|(key, _)| key).collect();
     if let Some(name) = vary
         .iter()
-        .find(|name| !keys.iter().any(|key| is_named(key, name)))
+        .find(|name| !keys.iter().any(|key| matches_key(key, name)))
     {
         return Err(
             Failure::new(Exit::Usage, format!("--vary: the load has no `{name}`"))
@@ -48,7 +50,7 @@ pub(super) fn between(
     }
     require_same_conditions(&base[0], &new[0], vary)
         .map_err(|it| it.remedy("if that is what you compare, name it in --vary"))?;
-    let sides = [base, new].map(|side| Vec::from_iter(side.iter().map(SavedRun::facts)));
+    let sides = [base, new].map(|side| Vec::from_iter(side.iter().map(SavedRun::setup)));
     let names: BTreeSet<&String> = sides.iter().flatten().flat_map(BTreeMap::keys).collect();
     let difference = |name: &String| {
         let value =
@@ -64,7 +66,7 @@ pub(super) fn between(
 
 /// Returns whether `name`, an argument of `--vary`, refers to the condition that `run.json` stores under `key`. The
 /// name may be the key itself. It may also have hyphens for underscores, or omit the unit: `rate` matches `rate_per_s`.
-fn is_named(key: &str, name: &str) -> bool {
+fn matches_key(key: &str, name: &str) -> bool {
     let unit = key.strip_prefix(&name.replace('-', "_"));
     matches!(unit, Some("" | "_s" | "_per_s" | "_bytes"))
 }
@@ -75,17 +77,17 @@ fn require_same_conditions(
     other: &SavedRun,
     vary: &[String],
 ) -> Result<(), Failure> {
-    let others = other.conditions();
-    for (key, value) in first.conditions() {
-        if let Some(differing) = others.get(&key).filter(|it| **it != value)
-            && !vary.iter().any(|name| is_named(&key, name))
+    let other_conditions = other.comparison_basis();
+    for (key, value) in first.comparison_basis() {
+        if let Some(other_value) = other_conditions.get(&key).filter(|it| **it != value)
+            && !vary.iter().any(|name| matches_key(&key, name))
         {
             let title = format!("the runs did not measure the same: `{key}` differs");
             let describe =
                 |value, run: &SavedRun| format!("{value} in {}", run.directory.display());
             return Err(Failure::new(Exit::Usage, title)
                 .with("one", describe(&value, first))
-                .with("other", describe(differing, other)));
+                .with("other", describe(other_value, other)));
         }
     }
     Ok(())

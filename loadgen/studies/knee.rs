@@ -12,9 +12,9 @@ const GAP_DIVISOR: u64 = 20;
 #[derive(Debug)]
 pub(crate) struct KneeSearch {
     /// The rate to try first.
-    first: u64,
+    first_rate: u64,
     /// The highest rate that may be tried.
-    last: u64,
+    max_rate: u64,
     /// The highest rate that held.
     pub(crate) held: Option<u64>,
     /// The lowest rate that failed twice.
@@ -25,10 +25,10 @@ pub(crate) struct KneeSearch {
 }
 
 impl KneeSearch {
-    pub(crate) const fn between(first: u64, last: u64) -> Self {
+    pub(crate) const fn between(first_rate: u64, max_rate: u64) -> Self {
         Self {
-            first,
-            last,
+            first_rate,
+            max_rate,
             held: None,
             failed: None,
             failed_once: None,
@@ -38,9 +38,9 @@ impl KneeSearch {
     /// Returns the next rate to try, or `None` if the search is finished.
     pub(crate) fn next_rate(&self) -> Option<u64> {
         match (self.held, self.failed) {
-            (None, None) => Some(self.first),
+            (None, None) => Some(self.first_rate),
             (None, Some(_)) => None,
-            (Some(held), None) => (held < self.last).then(|| self.last.min(held * 2)),
+            (Some(held), None) => (held < self.max_rate).then(|| self.max_rate.min(held * 2)),
             (Some(held), Some(failed)) => {
                 (failed - held > (held / GAP_DIVISOR).max(1)).then(|| held.midpoint(failed))
             }
@@ -63,8 +63,8 @@ impl KneeSearch {
 mod tests {
     use super::*;
 
-    fn search(first: u64, last: u64, holds: impl Fn(usize, u64) -> bool) -> KneeSearch {
-        let mut knee = KneeSearch::between(first, last);
+    fn search(first_rate: u64, max_rate: u64, holds: impl Fn(usize, u64) -> bool) -> KneeSearch {
+        let mut knee = KneeSearch::between(first_rate, max_rate);
         for step in 0..40 {
             match knee.next_rate() {
                 Some(rate) if holds(step, rate) => knee.on_held(rate),
@@ -76,18 +76,20 @@ mod tests {
     }
 
     #[test]
-    fn the_knee_is_found_to_a_twentieth_despite_a_hiccup_at_any_step() {
-        for truth in [1, 2, 7, 1_000, 1_024, 312_345] {
-            for hiccup in 0..40 {
-                let knee = search(1, 1_000_000, |step, rate| rate <= truth && step != hiccup);
+    fn the_knee_is_found_within_5_percent_despite_one_spurious_failure() {
+        for true_knee in [1, 2, 7, 1_000, 1_024, 312_345] {
+            for failing_step in 0..40 {
+                let knee = search(1, 1_000_000, |step, rate| {
+                    rate <= true_knee && step != failing_step
+                });
                 let held = knee.held.expect("the first rate holds");
-                assert!((held..=held + held / 20).contains(&truth), "{knee:?}");
+                assert!((held..=held + held / 20).contains(&true_knee), "{knee:?}");
             }
         }
     }
 
     #[test]
-    fn the_search_stays_between_its_ends() {
+    fn the_search_stays_within_its_bounds() {
         let all = search(100, 750, |_, _| true);
         assert_eq!((all.held, all.failed), (Some(750), None));
         let none = search(100, 750, |_, _| false);

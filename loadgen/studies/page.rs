@@ -50,10 +50,10 @@ pub(crate) fn execute(options: &Page) -> Result<(), Failure> {
         .try_for_each(|it| Console::new(Output::Table).print_result(&it.to_string_lossy()))
 }
 
-/// Writes a page that begins with the Markdown text `opening`, and its charts. Returns the paths of the written files.
+/// Writes a page that begins with the Markdown text `preamble`, and its charts. Returns the paths of the written files.
 pub(crate) fn write(
     path: &Path,
-    opening: String,
+    preamble: String,
     directories: &[PathBuf],
 ) -> Result<Vec<PathBuf>, Failure> {
     let stem = path
@@ -65,7 +65,7 @@ pub(crate) fn write(
                 .with("path", path.display()),
         );
     };
-    let mut parts = vec![opening];
+    let mut parts = vec![preamble];
     let mut files = Vec::new();
     for (directory, number) in directories.iter().zip(1..) {
         let section = Section::read(directory)?;
@@ -73,7 +73,11 @@ pub(crate) fn write(
         for picture in section.pictures()? {
             if let Some(svg) = picture.svg() {
                 let name = format!("{stem}-{number}-{}.svg", picture.kind.name());
-                parts.push(format!("![{}]({})", picture.kind.title(), link(&name)));
+                parts.push(format!(
+                    "![{}]({})",
+                    picture.kind.title(),
+                    link_target(&name)
+                ));
                 files.push((name, svg));
             }
         }
@@ -88,9 +92,9 @@ pub(crate) fn write(
 
 impl<'a> Section<'a> {
     fn read(directory: &'a Path) -> Result<Self, Failure> {
-        let mut runs = SavedRun::all_in(directory)?;
+        let mut runs = SavedRun::read_all_in(directory)?;
         runs.sort_by_key(SavedRun::rate_per_s);
-        let path = directory.join(sweep::FILE);
+        let path = directory.join(sweep::SUMMARY_FILE);
         let sweep = path.exists().then(|| read_json(&path)).transpose()?;
         Ok(Self {
             directory,
@@ -115,7 +119,7 @@ impl<'a> Section<'a> {
         );
         parts.extend(self.comparison());
         parts.push(self.table());
-        parts.extend(self.write_times());
+        parts.extend(self.write_time_table());
         if self.runs.iter().any(|run| !self.is_drawn_valid(run)) {
             parts.push("In the pictures, invalid runs are dashed or crossed out.".to_owned());
         }
@@ -144,8 +148,8 @@ impl<'a> Section<'a> {
     /// Returns the comparison of the two sides as Markdown, or `None` if the directory does not hold a pair that can be
     /// compared.
     fn comparison(&self) -> Option<String> {
-        let mut known = [pair::SIDES, pair::TUNED_SIDES].into_iter();
-        let [base, new] = known.find(|it| self.directory.join(it[0]).exists())?;
+        let mut side_names = [pair::SIDES, pair::TUNED_SIDES].into_iter();
+        let [base, new] = side_names.find(|it| self.directory.join(it[0]).exists())?;
         let sides = [base, new].map(|side| self.directory.join(side));
         let table = compare::table(&Compare::of(sides, Output::Table))?;
         Some(format!(
@@ -169,8 +173,10 @@ impl<'a> Section<'a> {
             let name = name.replace('|', "\\|");
             let offered = run.rate_per_s().map_or("closed".to_owned(), count);
             let busy = run.client_busy.map_or("-".to_owned(), percent);
-            for (kind, alone) in run.operations.by_kind() {
-                let cells = Metric::ALL.map(|it| value(it, alone.value(it))).join(" | ");
+            for (kind, of_kind) in run.operations.by_kind() {
+                let cells = Metric::ALL
+                    .map(|it| value(it, of_kind.value(it)))
+                    .join(" | ");
                 table +=
                     &format!("\n| {name} | {kind} | {offered} | {cells} | {busy} | {verdict} |");
             }
@@ -180,7 +186,7 @@ impl<'a> Section<'a> {
 
     /// Returns a Markdown table of the time that a write spends in each stage at the leader, or `None` if no run
     /// recorded these times.
-    fn write_times(&self) -> Option<String> {
+    fn write_time_table(&self) -> Option<String> {
         let row = |run: &SavedRun| {
             let (write, name) = (run.write_time.as_ref()?, self.name(run).replace('|', "\\|"));
             let cells = write.stages().map(|(_, us)| time(us)).join(" | ");
@@ -203,12 +209,12 @@ impl<'a> Section<'a> {
     /// Returns the path of the run relative to the section's directory, such as `a/001`. If the two are the same
     /// directory, returns that directory's name.
     fn name(&self, run: &SavedRun) -> String {
-        let below = run
+        let relative = run
             .directory
             .strip_prefix(self.directory)
             .ok()
             .map(Path::as_os_str);
-        let name = below
+        let name = relative
             .filter(|it| !it.is_empty())
             .or(run.directory.file_name());
         name.map_or("run".to_owned(), |it| it.display().to_string())
@@ -230,18 +236,18 @@ impl<'a> Section<'a> {
         };
         let mut runs: Vec<_> = self.runs.iter().map(|run| (label(run), run)).collect();
         if let Some(sweep) = &self.sweep {
-            let held = self
+            let up_to_knee = self
                 .runs
                 .iter()
                 .filter(|run| run.rate_per_s() <= sweep.knee_per_s);
-            let mut names: Vec<String> = held.clone().map(label).collect();
-            let above = self.runs.get(held.count()).map(label);
+            let mut names: Vec<String> = up_to_knee.clone().map(label).collect();
+            let above_knee = self.runs.get(up_to_knee.count()).map(label);
             names.dedup();
-            let gaps = NAMES_MAX / self.runs[0].operations.kinds().count().max(1) - 2;
+            let intervals = NAMES_MAX / self.runs[0].operations.kinds().count().max(1) - 2;
             let last = names.len().saturating_sub(1);
             runs.retain(|(name, _)| {
-                let mut taken = (0..=gaps).map(|at| names.get(at * last / gaps));
-                above.as_ref() == Some(name) || taken.any(|it| it == Some(name))
+                let mut selected = (0..=intervals).map(|at| names.get(at * last / intervals));
+                above_knee.as_ref() == Some(name) || selected.any(|it| it == Some(name))
             });
         }
         runs
@@ -250,14 +256,14 @@ impl<'a> Section<'a> {
     fn pictures(&self) -> Result<[Picture; 4], Failure> {
         let mut pictures = [
             self.rates(),
-            self.percentiles()?,
-            self.seconds(ChartKind::Seconds, |it| it.max_us),
-            self.seconds(ChartKind::Throughput, |it| Some(it.per_s)),
+            self.percentile_chart()?,
+            self.time_chart(ChartKind::MaxLatency, |it| it.max_us),
+            self.time_chart(ChartKind::Throughput, |it| Some(it.per_s)),
         ];
         let objectives = self.sweep.iter().flat_map(|it| &it.slo);
         let limit = |text: &String| {
             Some((
-                Condition::of_objective(text).ok()?.limit,
+                Condition::parse_objective(text).ok()?.limit,
                 format!("--slo {text}"),
             ))
         };
@@ -303,7 +309,7 @@ impl<'a> Section<'a> {
     }
 
     /// Returns the chart of latency by percentile.
-    fn percentiles(&self) -> Result<Picture, Failure> {
+    fn percentile_chart(&self) -> Result<Picture, Failure> {
         let mut lines = Vec::new();
         for (name, run) in self.drawn_runs() {
             for (kind, latencies) in run.latencies()? {
@@ -314,20 +320,20 @@ impl<'a> Section<'a> {
                 });
             }
         }
-        Ok(Picture::new(ChartKind::Nines, lines, Vec::new()))
+        Ok(Picture::new(ChartKind::Percentiles, lines, Vec::new()))
     }
 
-    /// Returns a chart over time. `height` selects the value to plot for each second.
-    fn seconds(&self, axis: ChartKind, height: fn(&PerSecond) -> Option<f64>) -> Picture {
+    /// Returns a chart over time. `y_value` selects the value to plot for each second.
+    fn time_chart(&self, chart_kind: ChartKind, y_value: fn(&PerSecond) -> Option<f64>) -> Picture {
         let mut lines = Vec::new();
-        let point = |it: &PerSecond| Some((it.second as f64, height(it)?));
+        let point = |it: &PerSecond| Some((it.second as f64, y_value(it)?));
         for (name, run) in self.drawn_runs() {
             // Break the line at each second that has no value, because a line across that second would hide an outage.
-            for stretch in run.per_second.split(|it| height(it).is_none()) {
+            for segment in run.per_second.split(|it| y_value(it).is_none()) {
                 lines.push(Line {
                     name: name.clone(),
                     is_valid: self.is_drawn_valid(run),
-                    points: stretch.iter().filter_map(point).collect(),
+                    points: segment.iter().filter_map(point).collect(),
                 });
             }
         }
@@ -336,7 +342,7 @@ impl<'a> Section<'a> {
         // Every round of a pair has the same faults at almost the same times, so mark each fault only once.
         marks.sort_by(|a, b| a.0.total_cmp(&b.0));
         marks.dedup_by(|later, first| later.1 == first.1 && later.0 - first.0 < 0.1);
-        Picture::new(axis, lines, marks)
+        Picture::new(chart_kind, lines, marks)
     }
 }
 
@@ -391,7 +397,7 @@ fn describe_setup(run: &SavedRun) -> String {
 }
 
 /// Percent-encodes a file name for use as the target of a Markdown link.
-fn link(name: &str) -> String {
+fn link_target(name: &str) -> String {
     let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),
@@ -431,7 +437,7 @@ mod tests {
 
     #[test]
     fn any_name_can_be_linked() {
-        assert_eq!(link("r (1)#x.svg"), "r%20%281%29%23x.svg");
+        assert_eq!(link_target("r (1)#x.svg"), "r%20%281%29%23x.svg");
     }
 
     #[test]
@@ -447,7 +453,7 @@ mod tests {
         };
         assert_eq!(
             section
-                .seconds(ChartKind::Seconds, |it| it.max_us)
+                .time_chart(ChartKind::MaxLatency, |it| it.max_us)
                 .lines
                 .len(),
             2

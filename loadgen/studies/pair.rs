@@ -8,7 +8,7 @@ use crate::console::Console;
 use crate::failure::Failure;
 use crate::options::{Compare, Run};
 use crate::reports::directory::{ReportDirectory, wall_time};
-use crate::reports::report_text::brief;
+use crate::reports::report_text::summary_line;
 use crate::run::{prepare, require_within_limits};
 use crate::servers::processes::Processes;
 use crate::stop::StopFlag;
@@ -25,29 +25,29 @@ pub(crate) const fn side_order(round: u16) -> [usize; 2] {
 }
 
 /// Runs all rounds, and compares the second side with the first. `options` holds the options of the whole command, and
-/// `runs` holds the options of each side.
-pub(crate) fn execute(options: &Run, runs: &[Run; 2]) -> Result<(), Failure> {
+/// `side_options` holds the options of each side.
+pub(crate) fn execute(options: &Run, side_options: &[Run; 2]) -> Result<(), Failure> {
     // Validate the program and settings of both sides first, by preparing a cluster of 0 nodes. Otherwise a mistake in
     // side B would show only after a run of side A.
     let describe = |run: &Run| {
-        let tried = Processes::prepare(0, run.server.as_deref(), &run.nodes)?;
-        let program = tried.program().display().to_string();
+        let processes = Processes::prepare(0, run.server.as_deref(), &run.nodes)?;
+        let program = processes.program().display().to_string();
         Ok::<_, Failure>([vec![program], run.nodes.arguments()].concat().join(" "))
     };
-    let servers = [describe(&runs[0])?, describe(&runs[1])?];
+    let descriptions = [describe(&side_options[0])?, describe(&side_options[1])?];
     let console = Console::new(options.output);
     let stop = StopFlag::on_signals()?;
-    let out = ReportDirectory::for_several(options.out.as_deref())?;
+    let out = ReportDirectory::for_series(options.out.as_deref())?;
     let sides = SIDES.map(|side| out.path().join(side));
-    for (side, server) in sides.iter().zip(&servers) {
-        console.print_stage(&format!("report   {}/  for {server}", side.display(),));
+    for (side, server) in sides.iter().zip(&descriptions) {
+        console.print_status(&format!("report   {}/  for {server}", side.display(),));
     }
     let started_us = wall_time().as_micros();
-    let mut limits = Ok(());
+    let mut fail_if_result = Ok(());
     for round in 1..=options.rounds {
         for side in side_order(round) {
             let name = format!("round {round} of {}, {}", options.rounds, SIDES[side]);
-            let named = |failure: Failure| {
+            let on_failure = |failure: Failure| {
                 // After a signal, remove the incomplete round. Otherwise `compare` would refuse to read the complete
                 // rounds.
                 for side in sides.iter().filter(|_| stop.require_no_signal().is_err()) {
@@ -55,19 +55,20 @@ pub(crate) fn execute(options: &Run, runs: &[Run; 2]) -> Result<(), Failure> {
                 }
                 failure.with("in", &name)
             };
-            let run = &runs[side];
-            let mut testbed = prepare(run, console.without_stages(), &stop).map_err(named)?;
+            let run = &side_options[side];
+            let mut testbed = prepare(run, console.without_status(), &stop).map_err(on_failure)?;
             testbed.round = Some(format!("{started_us}-{round}"));
             let directory = ReportDirectory::create_at(sides[side].join(format!("{round:03}")))?;
-            let (report, ended) = testbed
+            let (report, completion) = testbed
                 .measure(run, Some(&directory), console, &stop)
-                .map_err(named)?;
-            ended.map_err(named)?;
-            console.print_stage(&format!("{name}   {}", brief(&report)));
-            limits = limits.and(require_within_limits(options, &report).map_err(named));
+                .map_err(on_failure)?;
+            completion.map_err(on_failure)?;
+            console.print_status(&format!("{name}   {}", summary_line(&report)));
+            fail_if_result =
+                fail_if_result.and(require_within_limits(options, &report).map_err(on_failure));
         }
     }
-    console.print_stage("");
+    console.print_status("");
     let compared = compare::execute(&Compare::of(sides, options.output));
-    Failure::first_of(compared, limits)
+    Failure::first_of(compared, fail_if_result)
 }

@@ -56,11 +56,11 @@ pub(crate) struct Picture {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ChartKind {
     /// Latency by percentile. The x-axis counts nines, so 2 is the 99th percentile.
-    Nines,
+    Percentiles,
     /// Latency by offered rate.
     Rate,
     /// The longest latency of each second.
-    Seconds,
+    MaxLatency,
     /// Operations per second over time.
     Throughput,
 }
@@ -111,19 +111,19 @@ impl Picture {
     /// Draws the chart and its legend. `names` has the distinct names of the lines, in the order of the legend.
     fn draw(&self, area: Area<'_>, names: &[&str]) -> DrawResult {
         area.fill(&WHITE)?;
-        let (above, legend) = area.split_vertically(HEIGHT);
+        let (chart_area, legend) = area.split_vertically(HEIGHT);
         let limits = self.limits.iter().map(|it| it.0.max(1.0));
-        let heights = || self.points().map(|it| it.1).chain(limits.clone());
+        let y_extent = || self.points().map(|it| it.1).chain(limits.clone());
         if self.kind == ChartKind::Throughput {
-            let high = heights().fold(1.0, f64::max) * 1.1;
-            self.draw_chart(&above, names, 0.0..high, 0.0..high)?;
+            let high = y_extent().fold(1.0, f64::max) * 1.1;
+            self.draw_chart(&chart_area, names, 0.0..high, 0.0..high)?;
         } else {
-            let decades = || heights().map(|it| it.log10().floor());
+            let decades = || y_extent().map(|it| it.log10().floor());
             let low = 10_f64.powf(decades().fold(f64::MAX, f64::min));
             let high = 10_f64.powf(decades().fold(0.0, f64::max) + 1.0);
             // Widen the range slightly, or rounding errors would drop the last axis label.
             let scale = (low * 0.99..high * 1.01).log_scale();
-            self.draw_chart(&above, names, scale, low..high)?;
+            self.draw_chart(&chart_area, names, scale, low..high)?;
         }
         for ((name, colour), number) in names.iter().zip(colours()).zip(0..) {
             let columns = i32::from(LEGEND_COLUMNS);
@@ -143,19 +143,19 @@ impl Picture {
     }
 
     /// Draws the chart without its legend. `scale` is the y-axis, which is linear or logarithmic. The vertical lines of
-    /// the marks span the range `heights`.
+    /// the marks span the range `y_extent`.
     fn draw_chart<Scale>(
         &self,
         area: &Area<'_>,
         names: &[&str],
         scale: Scale,
-        heights: Range<f64>,
+        y_extent: Range<f64>,
     ) -> DrawResult
     where
         Scale: AsRangedCoord<Value = f64, CoordDescType: ValueFormatter<f64>>,
     {
         let marks = self.marks.iter().map(|it| it.0);
-        let right = self
+        let x_max = self
             .points()
             .map(|it| it.0)
             .chain(marks)
@@ -167,16 +167,16 @@ impl Picture {
             .margin_right(45)
             .x_label_area_size(45)
             .y_label_area_size(70)
-            .build_cartesian_2d(0.0..right * 1.02, scale)?;
+            .build_cartesian_2d(0.0..x_max * 1.02, scale)?;
         chart
             .configure_mesh()
-            .x_labels(usize::try_from(rounded(right).min(9))? + 1)
+            .x_labels(usize::try_from(rounded(x_max).min(9))? + 1)
             .x_max_light_lines(0)
             .y_labels(8)
             .light_line_style(BLACK.mix(0.06))
             .x_label_formatter(&|position| self.kind.label(*position))
-            .y_label_formatter(&|height| self.kind.height_label(*height))
-            .x_desc(self.kind.unit())
+            .y_label_formatter(&|height| self.kind.y_label(*height))
+            .x_desc(self.kind.x_axis_title())
             .label_style(FONT)
             .draw()?;
         for (name, colour) in names.iter().zip(colours()) {
@@ -192,7 +192,7 @@ impl Picture {
                     ))?,
                 };
                 dot.filled = line.is_valid;
-                if self.kind != ChartKind::Nines {
+                if self.kind != ChartKind::Percentiles {
                     chart.draw_series(line.clamped_points().map(|it| Circle::new(it, 3, dot)))?;
                 }
             }
@@ -203,11 +203,11 @@ impl Picture {
         let marks = self
             .marks
             .iter()
-            .map(|(x, label)| ([(*x, heights.end), (*x, heights.start)], label));
+            .map(|(x, label)| ([(*x, y_extent.end), (*x, y_extent.start)], label));
         let limits = self
             .limits
             .iter()
-            .map(|(y, label)| ([(0.0, *y), (right, *y)], label));
+            .map(|(y, label)| ([(0.0, *y), (x_max, *y)], label));
         for ((ends, label), row) in marks
             .zip((0..4).cycle())
             .chain(limits.zip([0].into_iter().cycle()))
@@ -222,13 +222,13 @@ impl Picture {
     }
 
     /// Labels the lines with their numbers from the legend, if there are more than `NAMES_MAX` names. The numbers are
-    /// staggered along the lines, so that they do not hide each other where lines overlap. `pixel` converts a point of
-    /// the chart to its position in pixels.
+    /// staggered along the lines, so that they do not hide each other where lines overlap. `to_pixel` converts a point
+    /// of the chart to its position in pixels.
     fn draw_numbers(
         &self,
         area: &Area<'_>,
         names: &[&str],
-        pixel: impl Fn((f64, f64)) -> (i32, i32),
+        to_pixel: impl Fn((f64, f64)) -> (i32, i32),
     ) -> DrawResult {
         if names.len() <= NAMES_MAX {
             return Ok(());
@@ -240,7 +240,7 @@ impl Picture {
                 it.clamped_points()
                     .nth(it.points.len() * number / (names.len() + 1))
             };
-            for centre in lines.filter_map(position).map(&pixel) {
+            for centre in lines.filter_map(position).map(&to_pixel) {
                 area.draw(&Circle::new(centre, 9, WHITE.filled()))?;
                 area.draw(&Circle::new(centre, 9, colour))?;
                 area.draw(&Text::new(number.to_string(), centre, &font))?;
@@ -253,9 +253,9 @@ impl Picture {
 /// Returns an endless sequence of colours: first [`COLOURS`], then generated dark colours. Their hue advances by the
 /// golden angle (0.382 of a full turn), which keeps hues from repeating.
 fn colours() -> impl Iterator<Item = RGBAColor> {
-    let more =
+    let generated =
         (0..).map(|step| HSLColor((f64::from(step) * 0.381_966).fract(), 0.7, 0.33).to_rgba());
-    COLOURS.iter().map(Color::to_rgba).chain(more)
+    COLOURS.iter().map(Color::to_rgba).chain(generated)
 }
 
 impl Line {
@@ -272,43 +272,43 @@ impl ChartKind {
     /// Returns the last part of the file name for this kind of chart.
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Nines => "percentiles",
+            Self::Percentiles => "percentiles",
             Self::Rate => "rates",
-            Self::Seconds => "seconds",
+            Self::MaxLatency => "seconds",
             Self::Throughput => "throughput",
         }
     }
 
     pub(crate) const fn title(self) -> &'static str {
         match self {
-            Self::Nines => "Latency by percentile",
+            Self::Percentiles => "Latency by percentile",
             Self::Rate => "Latency by rate",
-            Self::Seconds => "Longest latency of each second",
+            Self::MaxLatency => "Longest latency of each second",
             Self::Throughput => "Operations done in each second",
         }
     }
 
-    const fn unit(self) -> &'static str {
+    const fn x_axis_title(self) -> &'static str {
         match self {
-            Self::Nines => "percentile",
+            Self::Percentiles => "percentile",
             Self::Rate => "offered operations per second",
-            Self::Seconds | Self::Throughput => "seconds of the measured time",
+            Self::MaxLatency | Self::Throughput => "seconds of the measured time",
         }
     }
 
     /// Formats a value on the x-axis.
     fn label(self, position: f64) -> String {
         match self {
-            Self::Nines => {
+            Self::Percentiles => {
                 let digits =
                     usize::try_from(rounded(position).saturating_sub(2)).unwrap_or_default();
                 format!("{:.digits$} %", 100.0 - 100.0 / 10_f64.powf(position))
             }
-            Self::Rate | Self::Seconds | Self::Throughput => count(rounded(position)),
+            Self::Rate | Self::MaxLatency | Self::Throughput => count(rounded(position)),
         }
     }
 
-    fn height_label(self, height: f64) -> String {
+    fn y_label(self, height: f64) -> String {
         match self == Self::Throughput {
             true => count(rounded(height)),
             false => time_label(height),
@@ -339,7 +339,7 @@ mod tests {
 
     #[test]
     fn a_picture_names_its_scales_lines_and_marks() {
-        let svg = svg(ChartKind::Nines, &[(0.0, 300.0), (3.5, 61_000.0)]).unwrap();
+        let svg = svg(ChartKind::Percentiles, &[(0.0, 300.0), (3.5, 61_000.0)]).unwrap();
         for words in [
             "90 %", "99.99 %", "100 us", "100 ms", "a&lt;b", "knee", "</svg>",
         ] {
@@ -366,10 +366,10 @@ mod tests {
     }
 
     #[test]
-    fn one_point_is_drawn_and_none_is_no_picture() {
+    fn a_chart_needs_at_least_one_point() {
         for us in [0.0, 1_000.0, f64::MAX] {
             assert!(
-                svg(ChartKind::Seconds, &[(1.0, us)])
+                svg(ChartKind::MaxLatency, &[(1.0, us)])
                     .unwrap()
                     .contains("<circle")
             );
@@ -384,7 +384,11 @@ mod tests {
             is_valid: true,
             points: vec![(1.0, 20.0), (2.0, 30.0)],
         };
-        let picture = Picture::new(ChartKind::Nines, (1..=20).map(line).collect(), Vec::new());
+        let picture = Picture::new(
+            ChartKind::Percentiles,
+            (1..=20).map(line).collect(),
+            Vec::new(),
+        );
         let svg = picture.svg().unwrap();
         assert!(
             svg.contains("17: run17") && svg.contains(">\n17\n<"),

@@ -8,7 +8,7 @@ use crate::plan::condition::Figure;
 use serde::Serialize;
 
 /// The 97.5th percentile of Student's t-distribution, for 1 to 10 degrees of freedom.
-const STUDENT: [f64; 10] = [
+const T_QUANTILES: [f64; 10] = [
     12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228,
 ];
 
@@ -68,13 +68,13 @@ impl Ratio {
     /// Builds the ratio and its interval. `variance` is the variance of the difference between the two means.
     fn new(base: &LogMean, new: &LogMean, variance: f64, degrees_of_freedom: f64) -> Self {
         let ratio = (new.value - base.value).exp();
-        let margin = (student(degrees_of_freedom) * variance.sqrt()).exp();
+        let margin_factor = (t_quantile(degrees_of_freedom) * variance.sqrt()).exp();
         Self {
             base: base.value.exp(),
             new: new.value.exp(),
             ratio,
-            low: ratio / margin,
-            high: ratio * margin,
+            low: ratio / margin_factor,
+            high: ratio * margin_factor,
         }
     }
 }
@@ -95,13 +95,13 @@ impl LogMean {
 
 /// Returns the 97.5th percentile of Student's t-distribution.
 ///
-/// If the table `STUDENT` covers `degrees_of_freedom`, a fractional value is rounded down, which widens the confidence
-/// interval. Larger values use a series approximation, which is accurate to about 0.002.
-fn student(degrees_of_freedom: f64) -> f64 {
-    let listed = (2..)
-        .zip(STUDENT)
+/// If the table `T_QUANTILES` covers `degrees_of_freedom`, a fractional value is rounded down, which widens the
+/// confidence interval. Larger values use a series approximation, which is accurate to about 0.002.
+fn t_quantile(degrees_of_freedom: f64) -> f64 {
+    let table_entry = (2..)
+        .zip(T_QUANTILES)
         .find(|(next, _)| degrees_of_freedom < f64::from(*next));
-    listed.map_or(
+    table_entry.map_or(
         1.96 + 2.372 / degrees_of_freedom + 2.823 / degrees_of_freedom.powi(2),
         |(_, t)| t,
     )
@@ -116,7 +116,7 @@ mod tests {
     fn quantiles_are_those_of_the_tables() {
         for (degrees_of_freedom, t) in [(1.0, 12.706), (5.9, 2.571), (12.0, 2.179), (120.0, 1.98)] {
             assert!(
-                (student(degrees_of_freedom) - t).abs() < 0.002,
+                (t_quantile(degrees_of_freedom) - t).abs() < 0.002,
                 "{degrees_of_freedom}"
             );
         }
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn nineteen_of_twenty_intervals_hold_the_true_ratio() {
+    fn about_95_percent_of_intervals_contain_the_true_ratio() {
         let mut uniform = (0..).map(|number| mix(number) as f64 / u64::MAX as f64);
         let mut noisy = |value: f64| value * (uniform.by_ref().take(12).sum::<f64>() / 10.0).exp();
         for method in [Ratio::paired, Ratio::unpaired] {

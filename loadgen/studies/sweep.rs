@@ -23,10 +23,10 @@ use crate::studies::knee::KneeSearch;
 use serde::{Deserialize, Serialize};
 
 /// The name of the file with the [`Summary`], which is written next to the directories of the steps.
-pub(crate) const FILE: &str = "sweep.json";
+pub(crate) const SUMMARY_FILE: &str = "sweep.json";
 
 /// A rate holds only if at least this fraction of its operations is answered before the measurement ends.
-const DONE_MIN: f64 = 0.99;
+const DONE_SHARE_MIN: f64 = 0.99;
 
 /// With `--find-knee`, a final step runs at this percentage of the knee. This *working rate* is a realistic load for a
 /// cluster in production.
@@ -65,7 +65,7 @@ struct Step {
 pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
     let console = Console::new(options.run.output);
     let stop = StopFlag::on_signals()?;
-    let out = ReportDirectory::for_several(options.run.out.as_deref())?;
+    let out = ReportDirectory::for_series(options.run.out.as_deref())?;
     let mut testbed = prepare(&options.run, console, &stop)?;
     let mut run = options.run.clone();
     run.patience.get_or_insert(options.steps.queue_timeout());
@@ -76,8 +76,8 @@ pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
         console,
         |rate, directory| {
             run.rate = Some(Rate::new(rate.per_s().max(run.threads.into())));
-            let (report, ended) = testbed.measure(&run, Some(directory), console, &stop)?;
-            ended.map(|()| report)
+            let (report, completion) = testbed.measure(&run, Some(directory), console, &stop)?;
+            completion.map(|()| report)
         },
     )
 }
@@ -85,59 +85,59 @@ pub(crate) fn execute(options: &Sweep) -> Result<(), Failure> {
 /// Runs the steps by calling `measure` for each rate, prints a line for each step, and saves the summary.
 pub(crate) fn run_steps(
     options: &Steps,
-    first: Option<Rate>,
+    first_rate: Option<Rate>,
     out: &ReportDirectory,
     console: Console,
     mut measure: impl FnMut(Rate, &ReportDirectory) -> Result<Report, Failure>,
 ) -> Result<(), Failure> {
-    let first = first.expect("the options of a sweep have a rate");
+    let first_rate = first_rate.expect("the options of a sweep have a rate");
     let mut summary = Summary {
         schema: SCHEMA,
         slo: options.slo.iter().map(|it| it.text.clone()).collect(),
         ..Summary::default()
     };
-    console.print_stage(&format!(
+    console.print_status(&format!(
         "\n{}",
         row("offered", |it| it.name().to_owned(), "result")
     ));
-    let searched = search(options, first, |rate| {
+    let search_result = search(options, first_rate, |rate| {
         let name = format!("{:02}-{rate}", summary.steps.len() + 1);
         let directory = ReportDirectory::create_at(out.path().join(&name))?;
         let report = measure(Rate::new(rate), &directory)?;
         let step = Step::new(name, &report, &options.slo);
         summary.driver.clone_from(&report.driver);
-        console.print_stage(&step.line());
+        console.print_status(&step.line());
         let holds = step.missed.is_empty();
         summary.steps.push(step);
         Ok(holds)
     });
-    let ended = searched
+    let completion = search_result
         .inspect_err(|failure| summary.text = format!("INCOMPLETE: {}", failure.title()))
         .and_then(|knee| summary.conclude(&knee));
     let json = serde_json::to_string(&summary).expect("its keys are text");
-    console.print_stage(&format!("knee     {}", summary.text));
-    out.write(FILE, &json)?;
-    console.print_stage(&format!(
-        "report   {}/  ({FILE}, and each step)",
+    console.print_status(&format!("knee     {}", summary.text));
+    out.write(SUMMARY_FILE, &json)?;
+    console.print_status(&format!(
+        "report   {}/  ({SUMMARY_FILE}, and each step)",
         out.path().display()
     ));
     if console.output() == Output::Json {
         console.print_result(&json)?;
     }
-    ended
+    completion
 }
 
-/// Tries rates, beginning with `first`, and returns the final state of the search. `try_rate` returns whether a rate
-/// holds.
+/// Tries rates, beginning with `first_rate`, and returns the final state of the search. `try_rate` returns whether a
+/// rate holds.
 ///
 /// The rate doubles until it fails twice, or reaches `--to`. With `--find-knee`, a double failure is followed by
 /// bisection, and then by a step at the working rate.
 fn search(
     options: &Steps,
-    first: Rate,
+    first_rate: Rate,
     mut try_rate: impl FnMut(u64) -> Result<bool, Failure>,
 ) -> Result<KneeSearch, Failure> {
-    let mut knee = KneeSearch::between(first.per_s(), options.to.per_s());
+    let mut knee = KneeSearch::between(first_rate.per_s(), options.to.per_s());
     while let Some(rate) = knee.next_rate()
         && (options.find_knee || knee.failed.is_none())
     {
@@ -176,7 +176,7 @@ impl Summary {
     /// bottleneck in every attempt at the lowest failing rate, because the true knee may then be higher.
     fn conclude(&mut self, knee: &KneeSearch) -> Result<(), Failure> {
         self.knee_per_s = knee.held;
-        let at = |rate: Option<u64>| {
+        let steps_at = |rate: Option<u64>| {
             self.steps
                 .iter()
                 .filter(move |it| Some(it.rate_per_s) == rate)
@@ -190,20 +190,21 @@ impl Summary {
             }
             (None, _) => format!("none: the first rate does not hold ({rule})"),
         };
-        if let Some(step) = at(knee.held.map(working_rate)).next_back() {
-            let [p50, p99] = [Metric::P50, Metric::P99].map(|it| step.shown(it));
+        if let Some(step) = steps_at(knee.held.map(working_rate)).next_back() {
+            let [p50, p99] = [Metric::P50, Metric::P99].map(|it| step.metric_text(it));
             text += &format!("; at {WORKING_PERCENT} % of the knee p50 is {p50} and p99 {p99}");
             if !step.missed.is_empty() {
                 text += ", which fails: the knee is not steady";
             }
         }
-        let is_invalid = knee.failed.is_some() && at(knee.failed).all(|it| it.limited_by_generator);
+        let is_invalid =
+            knee.failed.is_some() && steps_at(knee.failed).all(|it| it.limited_by_generator);
         if is_invalid {
             text += "; INVALID: the generator limited the rate that failed";
-        } else if at(knee.failed).any(|it| it.limited_by_host) {
+        } else if steps_at(knee.failed).any(|it| it.limited_by_host) {
             text += "; this host limited the rate that failed";
         }
-        if at(knee.failed).any(|it| it.windows_full) {
+        if steps_at(knee.failed).any(|it| it.windows_full) {
             text += "; no client was free at that rate, so more --in-flight may raise the knee";
         }
         self.text = text;
@@ -225,16 +226,17 @@ impl Summary {
 impl Step {
     fn new(directory: String, report: &Report, slo: &[Condition]) -> Self {
         let operations = report.operations.clone();
-        let mut missed = verdict::missed(slo, &operations);
+        let mut missed = verdict::missed_limits(slo, &operations);
         // Compare with the number of operations that were actually due, and not with the nominal rate. Random arrivals
         // can fall short of that rate by chance.
         let due: u64 = operations
             .kinds()
             .map(|it| it.count + it.errors + it.unanswered)
             .sum();
-        let done = operations.value(Metric::Done).unwrap_or_default() * report.workload.duration_s;
+        let done =
+            operations.value(Metric::Throughput).unwrap_or_default() * report.workload.duration_s;
         let share = done / due.max(1) as f64;
-        if share < DONE_MIN {
+        if share < DONE_SHARE_MIN {
             missed.push(format!(
                 "{:.1} % done in time",
                 (share * 1_000.0).floor() / 10.0
@@ -257,12 +259,16 @@ impl Step {
         }
     }
 
-    fn shown(&self, metric: Metric) -> String {
+    fn metric_text(&self, metric: Metric) -> String {
         value(metric, self.operations.value(metric))
     }
 
     fn line(&self) -> String {
-        row(&count(self.rate_per_s), |it| self.shown(it), &self.result())
+        row(
+            &count(self.rate_per_s),
+            |it| self.metric_text(it),
+            &self.result(),
+        )
     }
 
     fn result(&self) -> String {
@@ -282,7 +288,9 @@ impl Step {
 
 /// Formats a row of the table of steps: the offered rate, a cell for each main metric, and the result.
 fn row(offered: &str, cell: impl Fn(Metric) -> String, result: &str) -> String {
-    let cells = Metric::MAIN.map(|it| format!("{:<10}", cell(it))).concat();
+    let cells = Metric::SUMMARY
+        .map(|it| format!("{:<10}", cell(it)))
+        .concat();
     format!(" {offered:<10} {cells}{result}")
 }
 
@@ -295,7 +303,7 @@ mod tests {
         Step::new(
             String::new(),
             report,
-            &[Condition::of_objective(slo).unwrap()],
+            &[Condition::parse_objective(slo).unwrap()],
         )
     }
 
@@ -309,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_knee_that_the_generator_set_is_invalid() {
+    fn a_knee_limited_by_the_generator_is_invalid() {
         let mut summary = Summary::default();
         summary.steps.push(step(&open_report(), "p99=2ms"));
         let mut knee = KneeSearch::between(1, 200_000);

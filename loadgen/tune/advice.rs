@@ -9,7 +9,7 @@
 
 use super::candidates::hidden_cost;
 use super::search::{CandidateResult, Outcome, Rounds, SearchResult, settings_text};
-use super::trials::{CONFIRMATION, START};
+use super::trials::{CONFIRMATION_FOLDER, START_FOLDER};
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
 use crate::options::{Output, Tune};
@@ -29,7 +29,7 @@ const PAGE: &str = "report.md";
 
 /// A quantity counts as having got worse if its gain is below this value. The *gain* is the factor by which the
 /// quantity improved, so 1 means no change.
-const UNCHANGED_MIN: f64 = 0.95;
+const WORSE_BELOW_GAIN: f64 = 0.95;
 
 /// The result of a search, with the context that is needed to report it.
 pub(super) struct Advice<'a> {
@@ -37,16 +37,16 @@ pub(super) struct Advice<'a> {
     /// The quantity that the search tried to improve.
     goal: Figure,
     /// The first run, which had the starting settings.
-    start: SavedRun,
+    first_run: SavedRun,
     result: SearchResult,
 }
 
 impl<'a> Advice<'a> {
-    pub(super) const fn new(options: &'a Tune, start: SavedRun, result: SearchResult) -> Self {
+    pub(super) const fn new(options: &'a Tune, first_run: SavedRun, result: SearchResult) -> Self {
         Self {
             options,
             goal: options.tuning.goal.figure(options.run.rate),
-            start,
+            first_run,
             result,
         }
     }
@@ -55,34 +55,38 @@ impl<'a> Advice<'a> {
     /// is missed.
     pub(super) fn publish(&self, out: &ReportDirectory, console: Console) -> Result<(), Failure> {
         let (text, json) = (self.text(), self.json().to_string());
-        console.print_stage(&format!("\n{text}"));
+        console.print_status(&format!("\n{text}"));
         let mut opening = format!("# Tuning for {}\n\n```\n{text}\n```", self.goal.name());
         if self.result.is_confirmed {
             let profile = self.profile();
             out.write(PROFILE, &profile)?;
             opening += &format!("\n\n```toml\n{profile}\n```");
-            console.print_stage(&format!(
+            console.print_status(&format!(
                 "use      margay run --profile {}",
                 out.path().join(PROFILE).display()
             ));
         }
         out.write("tune.json", &json)?;
-        let shown = self
+        let page_folder = self
             .result
             .confirmation
             .side(0)
             .next()
-            .map_or(START, |_| CONFIRMATION);
-        page::write(&out.path().join(PAGE), opening, &[out.path().join(shown)])?;
-        console.print_stage(&format!("report   {}", out.path().join(PAGE).display()));
+            .map_or(START_FOLDER, |_| CONFIRMATION_FOLDER);
+        page::write(
+            &out.path().join(PAGE),
+            opening,
+            &[out.path().join(page_folder)],
+        )?;
+        console.print_status(&format!("report   {}", out.path().join(PAGE).display()));
         if console.output() == Output::Json {
             console.print_result(&json)?;
         }
-        self.require_goal()
+        self.require_success()
     }
 
     /// Fails if no candidate could be measured, or if a latency objective is missed.
-    fn require_goal(&self) -> Result<(), Failure> {
+    fn require_success(&self) -> Result<(), Failure> {
         if self
             .result
             .tried
@@ -94,7 +98,7 @@ impl<'a> Advice<'a> {
                 "no candidate could be measured",
             ));
         }
-        let missed = self.missed();
+        let missed = self.missed_objectives();
         if missed.is_empty() {
             return Ok(());
         }
@@ -108,18 +112,18 @@ impl<'a> Advice<'a> {
 
     /// Describes each latency objective that the recommended settings miss, judged by the median of their runs. If no
     /// change is recommended, the starting settings are judged instead.
-    fn missed(&self) -> Vec<String> {
+    fn missed_objectives(&self) -> Vec<String> {
         let result = &self.result;
         let mut runs = Vec::from_iter(result.confirmation.side(result.is_confirmed.into()));
         if runs.is_empty() {
-            let unchanged = result
+            let before_first_win = result
                 .tried
                 .iter()
                 .take_while(|it| it.outcome != Outcome::Won);
             runs.extend(
-                unchanged
+                before_first_win
                     .flat_map(|it| it.rounds.side(0))
-                    .chain([&self.start]),
+                    .chain([&self.first_run]),
             );
         }
         let describe = |slo: &Condition| {
@@ -133,7 +137,7 @@ impl<'a> Advice<'a> {
                 value(slo.metric, median),
                 slo.text
             );
-            median.is_none_or(|it| slo.is_true_of(it)).then_some(text)
+            median.is_none_or(|it| slo.is_true_for(it)).then_some(text)
         };
         self.options
             .tuning
@@ -163,12 +167,12 @@ impl<'a> Advice<'a> {
         let mut lines = Vec::from_iter(self.result.tried.iter().map(line));
         lines.extend(self.confirmation_text().map(|it| format!("again    {it}")));
         lines.extend(self.notes().iter().map(|it| format!("note     {it}")));
-        let is_open = self
+        let may_have_gain = self
             .result
             .tried
             .iter()
             .any(|it| matches!(it.outcome, Outcome::Won | Outcome::NoTime));
-        lines.push(match (self.result.is_confirmed, is_open) {
+        lines.push(match (self.result.is_confirmed, may_have_gain) {
             (true, _) => format!(
                 "result   confirmed; cost: {}",
                 costs(&self.result.confirmation, None)
@@ -200,7 +204,7 @@ impl<'a> Advice<'a> {
 
     /// Returns caveats about the result, such as unoptimised builds or invalid runs.
     fn notes(&self) -> Vec<String> {
-        let unoptimised = Vec::from_iter(self.start.unoptimised.iter().map(String::as_str));
+        let unoptimised = Vec::from_iter(self.first_run.unoptimised.iter().map(String::as_str));
         let mut notes =
             Vec::from_iter(build::warning(&unoptimised).map(|it| format!("NO MEASUREMENT: {it}")));
         let rounds = self
@@ -211,12 +215,12 @@ impl<'a> Advice<'a> {
             .chain([&self.result.confirmation]);
         let runs = Vec::from_iter(rounds.flat_map(|it| it.side(0).chain(it.side(1))));
         let verdicts = runs.iter().flat_map(|it| &it.verdict);
-        let limited = verdicts
+        let suspect_count = verdicts
             .filter(|it| it.limited_by_generator || !it.valid)
             .count();
-        if limited > 0 {
+        if suspect_count > 0 {
             notes.push(format!(
-                "{limited} of {} runs were invalid or limited by the generator",
+                "{suspect_count} of {} runs were invalid or limited by the generator",
                 runs.len()
             ));
         }
@@ -264,7 +268,7 @@ impl<'a> Advice<'a> {
         );
         lines.extend(self.notes().iter().map(|it| format!("# Note: {it}")));
         lines.push(format!("extends = {}\n\n[node]", toml::Value::from(parent)));
-        let given = nodes
+        let user_settings = nodes
             .set
             .iter()
             .map(|(key, value)| (&key[..], (&value[..], "from --set".to_owned())));
@@ -284,7 +288,7 @@ impl<'a> Advice<'a> {
                     ),
                 )
             });
-        for (key, (value, why)) in BTreeMap::from_iter(given.chain(won)) {
+        for (key, (value, why)) in BTreeMap::from_iter(user_settings.chain(won)) {
             let value = value
                 .parse()
                 .map_or_else(|_| value.into(), toml::Value::Integer);
@@ -309,38 +313,38 @@ impl<'a> Advice<'a> {
             "settings": BTreeMap::from_iter(settings),
             "confirmation": self.result.confirmation.ratio(self.goal),
             "tried": Vec::from_iter(tried),
-            "missed": self.missed(),
+            "missed": self.missed_objectives(),
             "notes": self.notes(),
         })
     }
 }
 
 /// Formats the change of a quantity as "NAME BEFORE -> AFTER". Returns `None` if the rounds give no ratio for it.
-fn change_text(rounds: &Rounds, of: Figure) -> Option<String> {
-    let ratio = rounds.ratio(of)?;
+fn change_text(rounds: &Rounds, quantity: Figure) -> Option<String> {
+    let ratio = rounds.ratio(quantity)?;
     Some(format!(
         "{} {} -> {}",
-        of.name(),
-        figure(of, ratio.base),
-        figure(of, ratio.new)
+        quantity.name(),
+        figure(quantity, ratio.base),
+        figure(quantity, ratio.new)
     ))
 }
 
-/// Lists the quantities that got worse in `rounds`. Appends `known`, which describes a cost that the runs cannot
+/// Lists the quantities that got worse in `rounds`. Appends `extra_cost`, which describes a cost that the runs cannot
 /// measure.
-fn costs(rounds: &Rounds, known: Option<&str>) -> String {
-    let figures = [Metric::Done, Metric::P50, Metric::P99]
+fn costs(rounds: &Rounds, extra_cost: Option<&str>) -> String {
+    let figures = [Metric::Throughput, Metric::P50, Metric::P99]
         .map(Figure::Of)
         .into_iter()
         .chain(Figure::COSTS);
-    let worse = figures.filter(|of| {
+    let worse = figures.filter(|quantity| {
         rounds
-            .ratio(*of)
-            .is_some_and(|it| of.gain(it.ratio) < UNCHANGED_MIN)
+            .ratio(*quantity)
+            .is_some_and(|it| quantity.gain(it.ratio) < WORSE_BELOW_GAIN)
     });
     let costs = worse
-        .filter_map(|of| change_text(rounds, of))
-        .chain(known.map(str::to_owned));
+        .filter_map(|quantity| change_text(rounds, quantity))
+        .chain(extra_cost.map(str::to_owned));
     costs
         .reduce(|all, next| format!("{all}, {next}"))
         .unwrap_or("none seen".to_owned())
@@ -378,6 +382,6 @@ mod tests {
         let advice = Advice::new(&options, SavedRun::of(&report()), result);
         let expected = "extends = 'vm'\n[node]\na.b = '8MiB'\na.c = 3";
         assert_eq!(advice.profile().parse::<toml::Table>(), expected.parse());
-        assert_eq!(advice.missed(), ["p99 is 4.8 ms (p99=1ms)"]);
+        assert_eq!(advice.missed_objectives(), ["p99 is 4.8 ms (p99=1ms)"]);
     }
 }

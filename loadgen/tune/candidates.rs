@@ -20,12 +20,12 @@ const SPARES: &str = "log.spares";
 
 /// One candidate limits the node to this percentage of the disk's IOPS and bandwidth. A node that is allowed the full
 /// 100 % may still be throttled by the device.
-const MARGIN_PERCENT: u64 = 80;
+const REDUCED_LIMIT_PERCENT: u64 = 80;
 
 /// Returns the candidates that the user has given: one with the disk limits from `--iops` and `--bandwidth`, if any,
 /// and one for each value of `--try`.
-pub(super) fn named(tuning: &Tuning) -> Vec<Candidate> {
-    let mut candidates = vec![limits(tuning.iops, tuning.bandwidth)];
+pub(super) fn from_user(tuning: &Tuning) -> Vec<Candidate> {
+    let mut candidates = vec![limits_candidate(tuning.iops, tuning.bandwidth)];
     for (key, values) in &tuning.tries {
         candidates.extend(
             values
@@ -37,24 +37,25 @@ pub(super) fn named(tuning: &Tuning) -> Vec<Candidate> {
     candidates
 }
 
-/// Returns the default candidates for `tuning.goal`. `site` is the host on which they will be tried, and `start` is the
-/// run with the starting settings.
+/// Returns the default candidates for `tuning.goal`. `site` is the host on which they will be tried, and `first_run` is
+/// the run with the starting settings.
 ///
 /// A candidate is left out if it changes none of the starting settings, or if the server rejects it. Candidates that
 /// change polling are left out unless the server's worker threads are pinned to cores.
-pub(super) fn usual(
+pub(super) fn defaults(
     tuning: &Tuning,
     site: &Site,
-    start: &SavedRun,
+    first_run: &SavedRun,
     console: Console,
 ) -> Result<Vec<Candidate>, Failure> {
     let mut candidates = Vec::new();
-    if start.node_settings.contains_key(IOPS) {
+    if first_run.node_settings.contains_key(IOPS) {
         let (iops, bandwidth) = disk_limits(tuning, site, console)?;
-        let part = |percent| limits(Some(iops * percent / 100), Some(bandwidth * percent / 100));
-        candidates.extend([100, MARGIN_PERCENT].map(part));
+        let at_percent =
+            |percent| limits_candidate(Some(iops * percent / 100), Some(bandwidth * percent / 100));
+        candidates.extend([100, REDUCED_LIMIT_PERCENT].map(at_percent));
     } else {
-        console.print_stage(
+        console.print_status(
             "note     this server has no disk.iops, so the disk's limits are not tried",
         );
     }
@@ -80,8 +81,8 @@ pub(super) fn usual(
         .iter()
         .filter(|(key, _)| *key != POLL || site.is_pinned());
     candidates.extend(others.map(|(key, value)| vec![((*key).to_owned(), value.to_string())]));
-    let is_new = |(key, value): &Setting| start.node_settings.get(key) != Some(value);
-    candidates.retain(|it| it.iter().any(is_new) && site.require_accepted(it).is_ok());
+    let is_change = |(key, value): &Setting| first_run.node_settings.get(key) != Some(value);
+    candidates.retain(|it| it.iter().any(is_change) && site.require_accepted(it).is_ok());
     Ok(candidates)
 }
 
@@ -113,12 +114,12 @@ fn disk_limits(tuning: &Tuning, site: &Site, console: Console) -> Result<(u64, u
         return Ok(given);
     }
     let (iops, bandwidth) = site.measure_disk()?;
-    console.print_stage(&format!(
+    console.print_status(&format!(
         "disk     {} writes and {} MiB a second",
         count(iops),
         count(bandwidth >> 20)
     ));
-    console.print_stage(
+    console.print_status(
         "note     a volume with burst credit looks faster than it is: give --iops and --bandwidth",
     );
     Ok((
@@ -128,7 +129,7 @@ fn disk_limits(tuning: &Tuning, site: &Site, console: Console) -> Result<(u64, u
 }
 
 /// Returns a candidate that sets the given disk limits. It is empty if both are `None`.
-fn limits(iops: Option<u64>, bandwidth: Option<u64>) -> Candidate {
+fn limits_candidate(iops: Option<u64>, bandwidth: Option<u64>) -> Candidate {
     let both = [(IOPS, iops), (BANDWIDTH, bandwidth)].into_iter();
     both.filter_map(|(key, it)| Some((key.to_owned(), it?.to_string())))
         .collect()

@@ -30,22 +30,24 @@ pub(crate) fn execute(options: &Tune) -> Result<(), Failure> {
     let (tuning, console) = (&options.tuning, Console::new(options.run.output));
     let stop = StopFlag::on_signals()?.with_timeout(tuning.time);
     let site = Site::inspect(options)?;
-    let named = candidates::named(tuning);
-    named.iter().try_for_each(|it| site.require_accepted(it))?;
-    let out = ReportDirectory::for_several(options.run.out.as_deref())?;
+    let user_candidates = candidates::from_user(tuning);
+    user_candidates
+        .iter()
+        .try_for_each(|it| site.require_accepted(it))?;
+    let out = ReportDirectory::for_series(options.run.out.as_deref())?;
     let search = Search::new(tuning.goal.figure(options.run.rate), &tuning.slo);
-    let find = || {
+    let run_search = || {
         let mut trials = Trials::new(&site, &out, &stop);
-        let start = trials.run_first()?;
+        let first_run = trials.run_first()?;
         let candidates = match tuning.tries.is_empty() {
-            true => candidates::usual(tuning, &site, &start, console)?,
-            false => named,
+            true => candidates::defaults(tuning, &site, &first_run, console)?,
+            false => user_candidates,
         };
         trials.divide_time(candidates.len())?;
         let result = search.run(&candidates, &mut trials)?;
-        Ok(Advice::new(options, start, result))
+        Ok(Advice::new(options, first_run, result))
     };
-    find()
+    run_search()
         .inspect_err(|_| out.discard(&trials::FOLDERS))?
         .publish(&out, console)
 }

@@ -22,16 +22,16 @@ const GAIN_MIN: f64 = 1.05;
 
 /// A trial ends at the latest when this many rounds have shown a gain of at least `GAIN_MIN`. The candidate then wins
 /// unless it is `Harmful`, even if the confidence interval is still too wide to prove the gain.
-const WINS: usize = 4;
+const WINS_TO_ACCEPT: usize = 4;
 /// A candidate loses when this many rounds have shown a gain below `GAIN_MIN`. The number is above 1, so that a single
 /// stall of the host does not reject the candidate.
-const LOSSES: usize = 2;
+const LOSSES_TO_REJECT: usize = 2;
 
 /// The smallest number of rounds for which a confidence interval can be computed.
 pub(super) const ROUNDS_MIN: usize = 2;
 
 /// The maximum number of rounds that are reserved for the confirmation before the trials begin.
-const CONFIRMATION_ROUNDS: usize = 6;
+const RESERVED_ROUNDS_MAX: usize = 6;
 /// The maximum number of rounds that the confirmation runs. It can exceed its reserve if the trials leave time unused.
 const CONFIRMATION_ROUNDS_MAX: usize = 10;
 
@@ -103,8 +103,8 @@ pub(super) struct Search<'a> {
 }
 
 /// Returns the number of rounds that a search with this many candidates typically takes.
-pub(super) const fn rounds_for(candidates: usize) -> usize {
-    candidates * (WINS + LOSSES) / 2 + CONFIRMATION_ROUNDS
+pub(super) const fn typical_rounds(candidates: usize) -> usize {
+    candidates * (WINS_TO_ACCEPT + LOSSES_TO_REJECT) / 2 + RESERVED_ROUNDS_MAX
 }
 
 /// Formats settings as `key=value`, separated by spaces.
@@ -123,22 +123,26 @@ impl<'a> Search<'a> {
         candidates: &[Candidate],
         runner: &mut impl RoundRunner,
     ) -> Result<SearchResult, Failure> {
-        let reserve = (runner.rounds_left() / 2).clamp(ROUNDS_MIN, CONFIRMATION_ROUNDS);
+        let reserve = (runner.rounds_left() / 2).clamp(ROUNDS_MIN, RESERVED_ROUNDS_MAX);
         let (mut result, mut best) = (SearchResult::default(), Vec::new());
         for (candidate, number) in candidates.iter().cloned().zip(1..) {
-            let (with, mut rounds) = ([&best[..], &candidate].concat(), Rounds::default());
+            let (combined, mut rounds) = ([&best[..], &candidate].concat(), Rounds::default());
             let outcome = loop {
                 if let Some(outcome) =
                     self.outcome(&rounds, runner.rounds_left().saturating_sub(reserve))
                 {
                     break outcome;
                 }
-                if !rounds.add(runner, Stage::Trial(number, &candidate), [&best, &with])? {
+                if !rounds.run_round(
+                    runner,
+                    Stage::Trial(number, &candidate),
+                    [&best, &combined],
+                )? {
                     break Outcome::Unfinished;
                 }
             };
             if outcome == Outcome::Won {
-                best = with;
+                best = combined;
             }
             result.tried.push(CandidateResult {
                 candidate,
@@ -154,8 +158,8 @@ impl<'a> Search<'a> {
             .rounds_left()
             .clamp(ROUNDS_MIN, CONFIRMATION_ROUNDS_MAX)
         {
-            let is_late = done >= ROUNDS_MIN && runner.rounds_left() == 0;
-            if is_late || !rounds.add(runner, Stage::Confirmation, [&[], &best])? {
+            let is_out_of_time = done >= ROUNDS_MIN && runner.rounds_left() == 0;
+            if is_out_of_time || !rounds.run_round(runner, Stage::Confirmation, [&[], &best])? {
                 break;
             }
         }
@@ -180,9 +184,11 @@ impl<'a> Search<'a> {
             .iter()
             .filter(|it| gain(it) >= Some(GAIN_MIN))
             .count();
-        if count - wins >= LOSSES {
+        if count - wins >= LOSSES_TO_REJECT {
             Some(Outcome::NoGain)
-        } else if self.is_gain_proven(rounds) || wins == WINS || (rounds_left == 0 && wins == count)
+        } else if self.is_gain_proven(rounds)
+            || wins == WINS_TO_ACCEPT
+            || (rounds_left == 0 && wins == count)
         {
             Some(if self.is_harmful(rounds) {
                 Outcome::Harmful
@@ -197,11 +203,11 @@ impl<'a> Search<'a> {
     /// Returns whether the whole confidence interval shows a gain, and the estimated gain is at least `GAIN_MIN`.
     fn is_gain_proven(&self, rounds: &Rounds) -> bool {
         let gains = rounds.ratio(self.goal).map(|it| it.gains(self.goal));
-        gains.is_some_and(|[worst, middle, _]| worst > 1.0 && middle >= GAIN_MIN)
+        gains.is_some_and(|[worst, estimate, _]| worst > 1.0 && estimate >= GAIN_MIN)
     }
 
     /// Returns whether side 1 does harm: either it has more failed operations than side 0, or one of its latencies is
-    /// worse than on side 0 and misses an objective. (`Condition::is_true_of` is true if the objective is missed.)
+    /// worse than on side 0 and misses an objective. (`Condition::is_true_for` is true if the objective is missed.)
     fn is_harmful(&self, rounds: &Rounds) -> bool {
         let errors = |side| {
             rounds
@@ -211,7 +217,7 @@ impl<'a> Search<'a> {
         };
         let is_broken = |slo: &Condition| {
             let ratio = rounds.ratio(Figure::Of(slo.metric));
-            ratio.is_some_and(|it| it.ratio > 1.0 && slo.is_true_of(it.new))
+            ratio.is_some_and(|it| it.ratio > 1.0 && slo.is_true_for(it.new))
         };
         errors(1) > errors(0) || self.slo.iter().any(is_broken)
     }
@@ -236,7 +242,7 @@ impl Rounds {
     }
 
     /// Runs one more round and records it. Returns `false`, and records nothing, if the round did not finish.
-    fn add(
+    fn run_round(
         &mut self,
         runner: &mut impl RoundRunner,
         stage: Stage<'_>,
@@ -258,13 +264,13 @@ mod tests {
 
     /// Simulates noisy runs. Each setting is a factor that multiplies the p99 and divides the p50. About one run in
     /// thirty also has a stall.
-    struct Noise {
+    struct NoisyRunner {
         random: Random,
         run: SavedRun,
         rounds_left: usize,
     }
 
-    impl RoundRunner for Noise {
+    impl RoundRunner for NoisyRunner {
         fn rounds_left(&self) -> usize {
             self.rounds_left
         }
@@ -304,10 +310,10 @@ mod tests {
     }
 
     /// Returns how many of 200 searches recommend a change. `effects` has the p99 factor of each candidate.
-    fn changes(effects: [&str; 5], rounds_left: usize, slo: &[Condition]) -> usize {
+    fn count_confirmed(effects: [&str; 5], rounds_left: usize, slo: &[Condition]) -> usize {
         let candidates = effects.map(|it| vec![("key".to_owned(), it.to_owned())]);
-        let is_changed = |seed: &u64| {
-            let mut noise = Noise {
+        let is_recommended = |seed: &u64| {
+            let mut noise = NoisyRunner {
                 random: Random::new(*seed),
                 run: SavedRun::of(&report()),
                 rounds_left,
@@ -315,13 +321,13 @@ mod tests {
             let result = Search::new(Figure::Of(Metric::P99), slo).run(&candidates, &mut noise);
             result.unwrap().is_confirmed
         };
-        (0..200).filter(is_changed).count()
+        (0..200).filter(is_recommended).count()
     }
 
     #[test]
     fn candidates_that_are_all_the_same_are_hardly_ever_recommended() {
-        for rounds in [4, 7, rounds_for(5), 100] {
-            let count = changes(["1"; 5], rounds, &[]);
+        for rounds in [4, 7, typical_rounds(5), 100] {
+            let count = count_confirmed(["1"; 5], rounds, &[]);
             assert!(count <= 5, "{count} in {rounds} rounds");
         }
     }
@@ -329,9 +335,9 @@ mod tests {
     #[test]
     fn a_true_gain_is_found_unless_it_breaks_an_objective() {
         let effects = ["1", "2", "0.2", "1", "1"];
-        let count = changes(effects, rounds_for(5), &[]);
+        let count = count_confirmed(effects, typical_rounds(5), &[]);
         assert!(count >= 190, "{count}");
-        let slo = [Condition::of_objective("p50=1ms").unwrap()];
-        assert!(changes(effects, rounds_for(5), &slo) <= 5);
+        let slo = [Condition::parse_objective("p50=1ms").unwrap()];
+        assert!(count_confirmed(effects, typical_rounds(5), &slo) <= 5);
     }
 }

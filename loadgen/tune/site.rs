@@ -15,13 +15,13 @@ use std::path::Path;
 const SHARD_BYTES_MIN: u64 = 512 << 20;
 
 /// The key of the server setting that assigns cores to shards.
-const CORES: &str = "shards.cores";
+const CORES_KEY: &str = "shards.cores";
 
 pub(super) struct Site {
     /// The user's options for the load, changed to start one node at this site.
     run: Run,
     /// The cores that this process may run on.
-    allowed: Vec<usize>,
+    allowed_cores: Vec<usize>,
     /// The cores to which the node's shards are pinned. Empty if they are not pinned.
     shard_cores: Vec<usize>,
 }
@@ -34,16 +34,16 @@ impl Site {
         (run.spawn, run.nodes.parent) = (Some(1), Some(options.tuning.data.clone()));
         let set =
             sched_getaffinity(None).map_err(|it| Failure::of_io("find the cores", &it.into()))?;
-        let allowed = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|it| set.is_set(*it)));
-        let shard_cores = match run.nodes.set.iter().rfind(|(key, _)| key == CORES) {
+        let allowed_cores = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|it| set.is_set(*it)));
+        let shard_cores = match run.nodes.set.iter().rfind(|(key, _)| key == CORES_KEY) {
             Some((_, list)) => parse_core_list(list),
             None => {
-                let free = allowed.iter().copied().skip(run.threads.into());
+                let free = allowed_cores.iter().copied().skip(run.threads.into());
                 let cores = Vec::from_iter(free.take(run.groups() as usize));
                 let list = Vec::from_iter(cores.iter().map(usize::to_string)).join(",");
                 run.nodes
                     .set
-                    .extend((!cores.is_empty()).then(|| (CORES.to_owned(), list)));
+                    .extend((!cores.is_empty()).then(|| (CORES_KEY.to_owned(), list)));
                 cores
             }
         };
@@ -53,7 +53,7 @@ impl Site {
         )?;
         let site = Self {
             run,
-            allowed,
+            allowed_cores,
             shard_cores,
         };
         site.require_accepted(&[])?;
@@ -61,9 +61,9 @@ impl Site {
     }
 
     /// Returns the options for a run of the user's load on one node at this site, with `settings` added.
-    pub(super) fn run_with(&self, settings: &[Setting]) -> Run {
+    pub(super) fn run_options(&self, settings: &[Setting]) -> Run {
         let mut run = self.run.clone();
-        run.nodes = run.nodes.with(settings);
+        run.nodes = run.nodes.with_settings(settings);
         run
     }
 
@@ -80,19 +80,19 @@ impl Site {
     /// inherit that affinity. The original affinity is restored afterwards, so that a node that is started later does
     /// not inherit the restriction.
     pub(super) fn run_off_shard_cores<T>(&self, load: impl FnOnce() -> T) -> T {
-        let keep_off = |cores: &[usize]| {
+        let exclude_cores = |cores: &[usize]| {
             let mut set = CpuSet::new();
-            self.allowed
+            self.allowed_cores
                 .iter()
                 .filter(|it| !cores.contains(it))
                 .for_each(|it| set.set(*it));
             // The call fails if no core is left. The generator then shares the cores with the shards.
             let _ = sched_setaffinity(None, &set);
         };
-        keep_off(&self.shard_cores);
-        let done = load();
-        keep_off(&[]);
-        done
+        exclude_cores(&self.shard_cores);
+        let result = load();
+        exclude_cores(&[]);
+        result
     }
 
     /// Measures the disk with `margay check disk`, and returns its writes per second and bytes per second.
@@ -101,9 +101,9 @@ impl Site {
             self.prepare_processes(&[])?
                 .run_check(&["disk", "--measure", "-o", "json"])?;
         // The exit code is ignored, because it reflects the command's other checks and not the measurement.
-        let reported: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        let message: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         let [iops, bandwidth] =
-            ["iops", "bandwidth_bytes"].map(|it| reported["measured"][it].as_u64());
+            ["iops", "bandwidth_bytes"].map(|it| message["measured"][it].as_u64());
         iops.zip(bandwidth).ok_or_else(|| {
             Failure::new(Exit::Configuration, "cannot measure the disk")
                 .with("server", String::from_utf8_lossy(&output.stderr).trim())
@@ -117,7 +117,7 @@ impl Site {
         Processes::prepare(
             0,
             self.run.server.as_deref(),
-            &self.run.nodes.with(settings),
+            &self.run.nodes.with_settings(settings),
         )
     }
 }
@@ -135,11 +135,11 @@ fn parse_core_list(list: &str) -> Vec<usize> {
 fn require_usable_directory(data: &Path, needed_bytes: u64) -> Result<(), Failure> {
     let disk = rustix::fs::statvfs(data)
         .map_err(|error| Failure::of_path("use the directory of --data", data, &error.into()))?;
-    let unfit = |title| Failure::new(Exit::Configuration, title).with("path", data.display());
+    let failure = |title| Failure::new(Exit::Configuration, title).with("path", data.display());
     if let Ok(Err(TryLockError::WouldBlock)) =
         File::open(data.join("lock")).map(|it| it.try_lock_shared())
     {
-        return Err(unfit("a node uses this directory")
+        return Err(failure("a node uses this directory")
             .with(
                 "reason",
                 "the trials would take its disk, and it would disturb them",
@@ -148,7 +148,7 @@ fn require_usable_directory(data: &Path, needed_bytes: u64) -> Result<(), Failur
     }
     let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
     if free_bytes < needed_bytes {
-        return Err(unfit("the disk has too little space")
+        return Err(failure("the disk has too little space")
             .with("free", format!("{} MiB", free_bytes >> 20))
             .with("needed", format!("{} MiB", needed_bytes >> 20)));
     }
@@ -162,20 +162,20 @@ mod tests {
     #[test]
     fn a_directory_that_is_missing_full_or_in_use_is_refused_with_the_cause() {
         let data = tempfile::tempdir().unwrap();
-        let reported = |name, bytes| {
+        let message = |name, bytes| {
             require_usable_directory(&data.path().join(name), bytes)
                 .unwrap_err()
                 .to_string()
         };
         let lock = File::create(data.path().join("lock")).unwrap();
-        assert!(reported("none", 0).contains("No such file"));
-        assert!(reported("", u64::MAX).contains("too little space"));
+        assert!(message("none", 0).contains("No such file"));
+        assert!(message("", u64::MAX).contains("too little space"));
         lock.lock().unwrap();
-        assert!(reported("", 0).contains("a node uses"));
+        assert!(message("", 0).contains("a node uses"));
     }
 
     #[test]
-    fn only_a_list_pins_shards() {
+    fn only_an_explicit_core_list_pins_shards() {
         assert_eq!(
             (parse_core_list("0,2-4"), parse_core_list("anywhere:2")),
             (vec![0, 2, 3, 4], vec![])

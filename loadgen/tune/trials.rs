@@ -9,7 +9,7 @@
 //! where possible, a run keeps the data directory of the previous run, and only restarts the node.
 
 use super::candidates::persistent_settings;
-use super::search::{ROUNDS_MIN, RoundRunner, Stage, rounds_for, settings_text};
+use super::search::{ROUNDS_MIN, RoundRunner, Stage, settings_text, typical_rounds};
 use super::site::Site;
 use crate::console::Console;
 use crate::failure::{Exit, Failure};
@@ -17,7 +17,7 @@ use crate::options::Run;
 use crate::plan::nodes::Setting;
 use crate::reports::directory::ReportDirectory;
 use crate::reports::report::Report;
-use crate::reports::report_text::brief;
+use crate::reports::report_text::summary_line;
 use crate::reports::saved_run::SavedRun;
 use crate::run::{Testbed, prepare};
 use crate::stop::StopFlag;
@@ -25,11 +25,11 @@ use crate::studies::pair::{TUNED_SIDES, side_order};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub(super) const START: &str = "start";
-pub(super) const CONFIRMATION: &str = "confirmation";
-const TRIALS: &str = "trials";
+pub(super) const START_FOLDER: &str = "start";
+pub(super) const CONFIRMATION_FOLDER: &str = "confirmation";
+const TRIALS_FOLDER: &str = "trials";
 /// The folders of the report directory, one for each stage of the search.
-pub(super) const FOLDERS: [&str; 3] = [START, TRIALS, CONFIRMATION];
+pub(super) const FOLDERS: [&str; 3] = [START_FOLDER, TRIALS_FOLDER, CONFIRMATION_FOLDER];
 
 /// The shortest duration of a run's load, including the warm-up. If time is short, fewer candidates are tried instead
 /// of shortening the runs further.
@@ -56,14 +56,14 @@ struct ReusableNode {
     testbed: Testbed,
     /// Those of the node's settings that may leave a lasting change in its data directory. Only a run that agrees in
     /// these settings can reuse the node.
-    made_with: Vec<Setting>,
+    lasting_settings: Vec<Setting>,
     /// How long it took to create the node.
     creation_time: Duration,
 }
 
 impl<'a> Trials<'a> {
     pub(super) fn new(site: &'a Site, out: &'a ReportDirectory, stop: &'a StopFlag) -> Self {
-        let console = Console::new(site.run_with(&[]).output);
+        let console = Console::new(site.run_options(&[]).output);
         Self {
             site,
             out,
@@ -78,16 +78,16 @@ impl<'a> Trials<'a> {
     /// Measures once with the starting settings. Fails if too little time remains afterwards to try and confirm one
     /// candidate.
     pub(super) fn run_first(&mut self) -> Result<SavedRun, Failure> {
-        let first = self.measure(&[], &self.out.path().join(START), None);
+        let first = self.measure(&[], &self.out.path().join(START_FOLDER), None);
         let first = first.map_err(|it| {
             if self.stop.time_left().is_zero() {
-                too_short()
+                time_too_short()
             } else {
                 it
             }
         })?;
         self.console
-            .print_stage(&format!("start    {}", brief(&first)));
+            .print_status(&format!("start    {}", summary_line(&first)));
         if self.rounds_left() < 2 * ROUNDS_MIN {
             self.divide_time(1)?;
         }
@@ -99,21 +99,23 @@ impl<'a> Trials<'a> {
     /// rounds.
     pub(super) fn divide_time(&mut self, candidates: usize) -> Result<(), Failure> {
         self.stop.require_no_signal()?;
-        let share = self
+        let time_per_run = self
             .stop
             .time_left()
-            .div_f64(2.0 * (rounds_for(candidates) + 1) as f64);
-        self.load_duration = share.saturating_sub(self.overhead()).max(LOAD_MIN);
+            .div_f64(2.0 * (typical_rounds(candidates) + 1) as f64);
+        self.load_duration = time_per_run
+            .saturating_sub(self.mean_overhead())
+            .max(LOAD_MIN);
         let run_s = self.run_time().as_secs_f64();
         if self.rounds_left() < 2 * ROUNDS_MIN {
             let runs = 4 * ROUNDS_MIN;
-            return Err(too_short().with(
+            return Err(time_too_short().with(
                 "reason",
                 format!("a run takes {run_s:.1} s, and a result needs {runs} more"),
             ));
         }
         let measured_s = self.run_config(&[]).duration.as_secs_f64();
-        self.console.print_stage(&format!(
+        self.console.print_status(&format!(
             "plan     {candidates} to try; a run measures {measured_s:.1} of its {run_s:.1} s"
         ));
         Ok(())
@@ -122,14 +124,14 @@ impl<'a> Trials<'a> {
     /// Returns the options for a run with `settings`, shortened to `load_duration`. The warm-up gets at most a fifth of
     /// that time.
     fn run_config(&self, settings: &[Setting]) -> Run {
-        let mut run = self.site.run_with(settings);
+        let mut run = self.site.run_options(settings);
         run.warmup = run.warmup.min(self.load_duration / 5);
         run.duration = run.duration.min(self.load_duration - run.warmup);
         run
     }
 
     /// Returns the mean of `overheads`.
-    fn overhead(&self) -> Duration {
+    fn mean_overhead(&self) -> Duration {
         self.overheads
             .iter()
             .sum::<Duration>()
@@ -139,7 +141,7 @@ impl<'a> Trials<'a> {
     /// Returns the expected duration of one run, including its overhead.
     fn run_time(&self) -> Duration {
         let run = self.run_config(&[]);
-        self.overhead() + run.warmup + run.duration
+        self.mean_overhead() + run.warmup + run.duration
     }
 
     /// Performs one run with `settings`, and saves its report in `path`. `round` is the id of the run's round, or
@@ -152,42 +154,48 @@ impl<'a> Trials<'a> {
         path: &Path,
         round: Option<String>,
     ) -> Result<Report, Failure> {
-        let (run, left) = (self.run_config(settings), self.stop.time_left());
+        let (run, left_at_start) = (self.run_config(settings), self.stop.time_left());
         let (console, stop) = match round {
             Some(_) => (
-                self.console.without_stages(),
-                self.stop
-                    .with_timeout((self.run_time() * OVERRUN_FACTOR).max(left / OVERRUN_FACTOR)),
+                self.console.without_status(),
+                self.stop.with_timeout(
+                    (self.run_time() * OVERRUN_FACTOR).max(left_at_start / OVERRUN_FACTOR),
+                ),
             ),
             None => (self.console, self.stop.clone()),
         };
         stop.check()?;
         let directory = ReportDirectory::create_at(path.to_owned())?;
-        let (made_with, is_first) = (persistent_settings(settings), round.is_none());
+        let (lasting_settings, is_first) = (persistent_settings(settings), round.is_none());
         let mut reusable_node = match self
             .reusable_node
             .take()
-            .filter(|it| it.made_with == made_with)
+            .filter(|it| it.lasting_settings == lasting_settings)
         {
             Some(reusable_node) => reusable_node,
             None => ReusableNode {
-                testbed: prepare(&self.run_config(&made_with), console, &stop)?,
-                made_with,
-                creation_time: left - self.stop.time_left(),
+                testbed: prepare(&self.run_config(&lasting_settings), console, &stop)?,
+                lasting_settings,
+                creation_time: left_at_start - self.stop.time_left(),
             },
         };
-        let (testbed, left_when_made) = (&mut reusable_node.testbed, self.stop.time_left());
+        let (testbed, left_after_setup) = (&mut reusable_node.testbed, self.stop.time_left());
         testbed.restart(&run, &stop)?;
         // Once the log has grown, a restart that recovers it may take longer than creating a new node. Keep the node
         // only as long as restarting is the faster of the two.
-        let is_worth_keeping = left_when_made - self.stop.time_left() < reusable_node.creation_time;
+        let is_worth_keeping =
+            left_after_setup - self.stop.time_left() < reusable_node.creation_time;
         testbed.round = round;
-        let (report, ended) = self
+        let (report, completion) = self
             .site
             .run_off_shard_cores(|| testbed.measure(&run, Some(&directory), console, &stop))?;
-        ended?;
+        completion?;
         self.reusable_node = is_worth_keeping.then_some(reusable_node);
-        let took = if is_first { left_when_made } else { left } - self.stop.time_left();
+        let took = if is_first {
+            left_after_setup
+        } else {
+            left_at_start
+        } - self.stop.time_left();
         self.overheads
             .push(took.saturating_sub(run.warmup + run.duration));
         Ok(report)
@@ -207,17 +215,17 @@ impl RoundRunner for Trials<'_> {
         sides: [&[Setting]; 2],
     ) -> Result<Option<[SavedRun; 2]>, Failure> {
         let (folder, title) = match stage {
-            Stage::Trial(at, candidate) => (
-                format!("{TRIALS}/{at}"),
-                format!("try {at:<4} {}", settings_text(candidate)),
+            Stage::Trial(trial, candidate) => (
+                format!("{TRIALS_FOLDER}/{trial}"),
+                format!("try {trial:<4} {}", settings_text(candidate)),
             ),
             Stage::Confirmation => (
-                CONFIRMATION.to_owned(),
+                CONFIRMATION_FOLDER.to_owned(),
                 "confirm  all that has won, against the start".to_owned(),
             ),
         };
         if number == 1 {
-            self.console.print_stage(&format!("\n{title}"));
+            self.console.print_status(&format!("\n{title}"));
         }
         let paths: [PathBuf; 2] =
             TUNED_SIDES.map(|side| self.out.path().join(format!("{folder}/{side}/{number:03}")));
@@ -228,15 +236,17 @@ impl RoundRunner for Trials<'_> {
             match self.measure(sides[side], &paths[side], Some(round)) {
                 Ok(report) => {
                     let left_s = self.stop.time_left().as_secs();
-                    self.console
-                        .print_stage(&format!("{name}  {:<60} [{left_s} s left]", brief(&report)));
+                    self.console.print_status(&format!(
+                        "{name}  {:<60} [{left_s} s left]",
+                        summary_line(&report)
+                    ));
                     runs[side] = Some(SavedRun::of(&report));
                 }
                 Err(failure) if failure.exit() == Exit::ConditionFalse => return Err(failure),
                 Err(failure) => {
                     self.stop.require_no_signal()?;
                     self.console.end_progress();
-                    self.console.print_stage(&format!("{name}  {failure}"));
+                    self.console.print_status(&format!("{name}  {failure}"));
                     // Remove the incomplete round. Otherwise `compare` would refuse to read the complete rounds.
                     paths
                         .iter()
@@ -250,6 +260,6 @@ impl RoundRunner for Trials<'_> {
     }
 }
 
-fn too_short() -> Failure {
+fn time_too_short() -> Failure {
     Failure::new(Exit::Usage, "--time is too short for this disk and load")
 }

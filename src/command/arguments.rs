@@ -24,60 +24,64 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    /// Parses the command line `words`, and reads the environment variables that can replace an option. `own_version`
+    /// Parses the command line `words`, and reads the environment variables that can replace an option. `app_version`
     /// is the version of the application that embeds Margay, if it has one. `--version` then shows both versions.
     ///
     /// # Errors
     /// Returns a `clap::Error` that describes the invalid argument. As usual with clap, a request for the help or the
     /// version is returned as an error too.
-    pub(super) fn read(words: &[OsString], own_version: Option<&str>) -> Result<Self, clap::Error> {
+    pub(super) fn read(words: &[OsString], app_version: Option<&str>) -> Result<Self, clap::Error> {
         let mut command = Self::command();
-        if let Some(own) = own_version {
-            let both: &str = format!("{own}, margay {}", version()).leak();
-            command = command.display_name(program::name()).version(both);
+        if let Some(app) = app_version {
+            let versions: &str = format!("{app}, margay {}", version()).leak();
+            command = command.display_name(program::name()).version(versions);
         }
         let matches = command.try_get_matches_from_mut(words);
-        let mut matches = matches.map_err(|refusal| Self::add_help_headings(refusal, words))?;
+        let mut matches = matches.map_err(|error| Self::add_help_headings(error, words))?;
         let arguments = Self::from_arg_matches_mut(&mut matches);
         let mut arguments = arguments.map_err(|error| error.format(&mut command))?;
         arguments.globals.has_separator = words.iter().any(|word| word == "--");
         arguments.reject_unused_config()?;
         arguments.reject_unused_tls()?;
-        let refused = |text| Self::command().error(ErrorKind::ValueValidation, text);
+        let invalid_value = |text| Self::command().error(ErrorKind::ValueValidation, text);
         let Self { globals, verb } = &mut arguments;
         if verb.asks_cluster() {
-            let named = std::env::var_os(ENDPOINTS_VARIABLE);
-            globals.take_endpoints(named).map_err(refused)?;
+            let from_env = std::env::var_os(ENDPOINTS_VARIABLE);
+            globals
+                .apply_endpoints_variable(from_env)
+                .map_err(invalid_value)?;
         }
         // Most `node` subcommands use the endpoints. `node move --all` does not, but it still needs the name of the
         // cluster.
         if verb.asks_cluster() || matches!(verb, Verb::Node(_)) {
             let cluster = std::env::var_os(CLUSTER_VARIABLE);
-            globals.take_cluster(cluster).map_err(refused)?;
+            globals
+                .apply_cluster_variable(cluster)
+                .map_err(invalid_value)?;
         }
         Ok(arguments)
     }
 
     /// If the error is a help page, renders it again with the subcommands grouped under headings. Returns any other
     /// error unchanged.
-    fn add_help_headings(refusal: clap::Error, words: &[OsString]) -> clap::Error {
-        let helps = [
+    fn add_help_headings(error: clap::Error, words: &[OsString]) -> clap::Error {
+        let help_kinds = [
             ErrorKind::DisplayHelp,
             ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
         ];
-        if !helps.contains(&refusal.kind()) {
-            return refusal;
+        if !help_kinds.contains(&error.kind()) {
+            return error;
         }
-        let again = help::with_headings(Self::command()).try_get_matches_from(words);
-        again.err().unwrap_or(refusal)
+        let with_headings = help::with_headings(Self::command()).try_get_matches_from(words);
+        with_headings.err().unwrap_or(error)
     }
 
     /// Rejects the TLS options if the subcommand connects to no node. They configure a client, and the user might
     /// otherwise believe that they protect a node. `dev` and `generate` are exempt, because they read these options.
     fn reject_unused_tls(&self) -> Result<(), clap::Error> {
-        let reads_them =
-            self.verb.connects() || matches!(self.verb, Verb::Dev(_) | Verb::Generate(_));
-        if reads_them || self.globals.tls.explicit() == Choice::default() {
+        let reads_tls_options =
+            self.verb.is_client() || matches!(self.verb, Verb::Dev(_) | Verb::Generate(_));
+        if reads_tls_options || self.globals.tls.explicit() == Choice::default() {
             return Ok(());
         }
         let text = "this command connects to no node, so the options of TLS have no effect\n\n  \
@@ -88,7 +92,7 @@ impl Arguments {
     /// Rejects `--config` for subcommands that do not read the file, because the option would have no effect.
     fn reject_unused_config(&self) -> Result<(), clap::Error> {
         match &self.globals.config {
-            Some(path) if !self.verb.reads_file() => {
+            Some(path) if !self.verb.reads_config_file() => {
                 let text = format!(
                     "this command reads no configuration, so `--config {}` has no effect\n\n  \
                      It applies to: format, run, dev, inspect, check config|host|disk, config show, generate systemd",

@@ -8,15 +8,17 @@ use std::process::Command;
 fn main() {
     // Without a `rerun-if` instruction, Cargo would rerun this script and rebuild the crate whenever any file changes.
     print_instruction("rerun-if-env-changed=MARGAY_REPOSITORY");
-    let here = std::env::var("CARGO_MANIFEST_DIR").unwrap_or_default();
-    let sources = here.strip_suffix("/src/command").unwrap_or(&here);
-    let named = std::env::var("MARGAY_REPOSITORY").ok();
-    if let Some(address) = named.or_else(|| repository(Path::new(sources))) {
+    let manifest_dir = std::env::var("CARGO_MANIFEST_DIR").unwrap_or_default();
+    let sources = manifest_dir
+        .strip_suffix("/src/command")
+        .unwrap_or(&manifest_dir);
+    let from_env = std::env::var("MARGAY_REPOSITORY").ok();
+    if let Some(address) = from_env.or_else(|| repository(Path::new(sources))) {
         print_instruction(&format!("rustc-env=MARGAY_BUILT_FROM={}", url(&address)));
     }
     print_instruction("rerun-if-env-changed=MARGAY_COMMIT");
-    let named = std::env::var("MARGAY_COMMIT").ok();
-    if let Some(commit) = named.or_else(|| commit(sources)) {
+    let from_env = std::env::var("MARGAY_COMMIT").ok();
+    if let Some(commit) = from_env.or_else(|| commit(sources)) {
         print_instruction(&format!("rustc-env=MARGAY_BUILT_AT={commit}"));
     }
 }
@@ -64,11 +66,14 @@ fn repository(sources: &Path) -> Option<String> {
     let origin = origin.unwrap_or_else(|| sources.display().to_string());
     // If Cargo fetched Margay as a git dependency, `origin` is Cargo's local clone in `git/db`. The real URL is then at
     // the end of that clone's `FETCH_HEAD`.
-    let copy = Path::new(origin.trim().trim_start_matches("file://"));
-    if !copy.parent().is_some_and(|it| it.ends_with("git/db")) {
+    let origin_path = Path::new(origin.trim().trim_start_matches("file://"));
+    if !origin_path
+        .parent()
+        .is_some_and(|it| it.ends_with("git/db"))
+    {
         return Some(origin.trim().to_owned());
     }
-    let fetched = std::fs::read_to_string(copy.join("FETCH_HEAD")).ok()?;
+    let fetched = std::fs::read_to_string(origin_path.join("FETCH_HEAD")).ok()?;
     Some(fetched.split_whitespace().last()?.to_owned())
 }
 

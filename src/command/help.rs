@@ -19,7 +19,9 @@ const HEADINGS: [(&str, &str); 4] = [
 /// clap cannot group subcommands, so this function hides them from clap and lists them in the help template. Use the
 /// result only to print help: completion scripts and manual pages generated from it would lack the subcommands.
 pub(super) fn with_headings(command: Command) -> Command {
-    let names = command.get_subcommands().map(|verb| verb.get_name().len());
+    let names = command
+        .get_subcommands()
+        .map(|subcommand| subcommand.get_name().len());
     let width = names.max().unwrap_or_default();
     let (header, literal) = (
         command.get_styles().get_header(),
@@ -29,13 +31,13 @@ pub(super) fn with_headings(command: Command) -> Command {
     for (heading, names) in HEADINGS {
         page += &format!("{header}{heading}:{header:#}\n");
         // Skip names that clap does not know: a build without the feature `etcd` lacks that subcommand.
-        for verb in names
+        for subcommand in names
             .split(' ')
             .filter_map(|it| command.find_subcommand(it))
         {
             let (name, about) = (
-                verb.get_name(),
-                verb.get_about().cloned().unwrap_or_default(),
+                subcommand.get_name(),
+                subcommand.get_about().cloned().unwrap_or_default(),
             );
             page += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
         }
@@ -46,7 +48,7 @@ pub(super) fn with_headings(command: Command) -> Command {
         program::name()
     );
     command
-        .mut_subcommands(|verb| verb.hide(true))
+        .mut_subcommands(|subcommand| subcommand.hide(true))
         .override_usage(usage)
         .help_template(page + "{all-args}{after-help}")
 }
@@ -58,7 +60,7 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn each_verb_is_under_one_heading() {
+    fn each_subcommand_is_under_one_heading() {
         let command = Arguments::command();
         let mut verbs: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
         verbs.extend((!cfg!(feature = "etcd")).then_some("etcd"));

@@ -44,13 +44,13 @@ const ERROR_PRINT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Parses the command line, runs the subcommand, prints its failure if there is one, and returns the exit code. The
 /// first argument is the name of the program.
 pub fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>) -> Exit {
-    let words: Vec<OsString> = arguments.into_iter().collect();
-    if let Some(name) = words.first() {
+    let raw_arguments: Vec<OsString> = arguments.into_iter().collect();
+    if let Some(name) = raw_arguments.first() {
         program::set_started_as(name);
     }
-    let arguments = match Arguments::read(&words, program.version) {
+    let arguments = match Arguments::read(&raw_arguments, program.version) {
         Ok(arguments) => arguments,
-        Err(refusal) => return print_usage_error(&refusal, &words),
+        Err(clap_error) => return print_clap_message(&clap_error, &raw_arguments),
     };
     let console = Console::new(&arguments.globals);
     let is_server = arguments.verb.is_server();
@@ -59,7 +59,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>)
     match outcome {
         Ok(exit) => exit,
         Err(failure) => {
-            let _printed = is_server.then(|| start_exit_watchdog(failure.exit()));
+            let _watchdog = is_server.then(|| start_exit_watchdog(failure.exit()));
             if is_server {
                 margay_node::runtime::host::systemd::notify_status(&failure.summary());
             }
@@ -72,15 +72,15 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, program: Program<'_>)
 /// Starts a thread that exits the process after `ERROR_PRINT_TIMEOUT`, unless the returned sender is dropped first. A
 /// failed server must exit even if printing blocks because its output is not being read.
 fn start_exit_watchdog(exit: Exit) -> Sender<()> {
-    let (printed, dropped) = channel();
+    let (cancel_sender, cancel_receiver) = channel();
     let wait = move || {
-        if dropped.recv_timeout(ERROR_PRINT_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+        if cancel_receiver.recv_timeout(ERROR_PRINT_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             std::process::exit(exit.number().into());
         }
     };
     // If the thread cannot be started, the error is printed without a time limit.
     let _ = thread::Builder::new().spawn(wait);
-    printed
+    cancel_sender
 }
 
 /// Applies the global options, and runs the subcommand.
@@ -92,9 +92,9 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
         console.reserve_output();
     }
     if let Some(parent) = globals.parent {
-        parent::end_with(parent)?;
+        parent::exit_with_parent(parent)?;
     }
-    if verb.connects() {
+    if verb.is_client() {
         globals.tls.apply()?;
     }
     // Selecting the cluster may contact it. Servers skip this step, because they must first set up their signal
@@ -105,24 +105,24 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     let asks_cluster = verb.asks_cluster();
     let outcome = verb.execute(console, &globals, program, Arguments::command);
     match asks_cluster {
-        true => outcome.map_err(|it| cluster::name_full_nodes(it, &globals)),
+        true => outcome.map_err(|it| cluster::with_full_nodes(it, &globals)),
         false => outcome,
     }
 }
 
 /// Prints clap's message and returns the exit code. clap reports `--help` and `--version` as errors too, with the exit
 /// code 0.
-fn print_usage_error(refusal: &clap::Error, words: &[OsString]) -> Exit {
+fn print_clap_message(clap_error: &clap::Error, raw_arguments: &[OsString]) -> Exit {
     // A write error is ignored: if the reader is gone, the text is not needed.
-    let _ = refusal.print();
-    if refusal.exit_code() == 0 {
+    let _ = clap_error.print();
+    if clap_error.exit_code() == 0 {
         return Exit::Done;
     }
-    let text = refusal.to_string();
+    let text = clap_error.to_string();
     let reason = text.split("\n\nUsage:").next().unwrap_or_default();
     let reason = reason.split("\n\nFor more").next().unwrap_or_default();
     let failure = Failure::new(Code::Misused).with("reason", reason.trim_start_matches("error: "));
-    if arguments::requests_json(words) {
+    if arguments::requests_json(raw_arguments) {
         print_error_object(&failure);
     }
     failure.exit()

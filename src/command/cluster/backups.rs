@@ -23,17 +23,21 @@ pub(crate) fn last_backups(snapshot: &ClusterSnapshot, deadline: Deadline) -> Ve
 
 /// Returns a line that names the keyspace whose last backup is the oldest, and counts the keyspaces that have no
 /// backup. Returns `None` if no keyspace has a backup.
-pub(crate) fn backup_line(all: &[LastBackup]) -> Option<String> {
-    let (seconds, name) = all
+pub(crate) fn backup_line(backups: &[LastBackup]) -> Option<String> {
+    let (seconds, name) = backups
         .iter()
         .filter_map(|it| Some((it.taken_seconds?, &it.keyspace)))
         .min()?;
-    let never = match all.iter().filter(|it| it.taken_seconds.is_none()).count() {
+    let never_saved = match backups
+        .iter()
+        .filter(|it| it.taken_seconds.is_none())
+        .count()
+    {
         0 => String::new(),
         count => format!("; {} never saved", counted(count, "keyspace")),
     };
     Some(format!(
-        "backups: least recently saved is {name}, at {}{never}",
+        "backups: least recently saved is {name}, at {}{never_saved}",
         date(seconds)
     ))
 }

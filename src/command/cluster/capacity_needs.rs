@@ -66,7 +66,7 @@ impl CapacityNeeds {
         replicas: usize,
     ) {
         let mut nodes: Vec<NodeId> = map.nodes.iter().map(|it| it.node).collect();
-        let left = |node: &NodeId| {
+        let remaining_bytes = |node: &NodeId| {
             let FreeCapacity {
                 memory_bytes,
                 disk_bytes,
@@ -75,7 +75,7 @@ impl CapacityNeeds {
                 .min(disk_bytes)
                 .saturating_sub(self.0.get(node).copied().unwrap_or(0))
         };
-        nodes.sort_by_key(|node| std::cmp::Reverse(left(node)));
+        nodes.sort_by_key(|node| std::cmp::Reverse(remaining_bytes(node)));
         nodes
             .into_iter()
             .take(replicas)

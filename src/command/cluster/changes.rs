@@ -12,7 +12,7 @@
 //! interrupted at any time and run again.
 
 use super::capacity_needs::CapacityNeeds;
-use super::cluster_choice::with_members;
+use super::cluster_choice::with_fallback_nodes;
 use super::handle::Cluster;
 use super::leader_error::LeaderError;
 use super::map::read_map;
@@ -171,7 +171,7 @@ fn is_hopeless(change: &Change) -> bool {
 
 /// Returns whether this change is the departure of a node, and only its last step remains: leaving group 0. That step
 /// waits until the node holds no replica of any other group.
-fn awaits_empty_node(change: &Change) -> bool {
+fn waits_for_node_to_empty(change: &Change) -> bool {
     matches!(change.cause, Cause::Leave(_)) && (change.left_count, change.stuck_count) == (1, 0)
 }
 
@@ -185,8 +185,9 @@ pub(crate) fn progress_of(changes: &[Change], count: u64) -> (u64, String) {
     let done_count = count.saturating_sub(sum(|it| it.left_count.into()));
     let (done_bytes, left_bytes) = (sum(|it| it.done_bytes), sum(|it| it.left_bytes));
     let bytes = done_bytes + left_bytes;
-    let filled = (done_bytes * 1_000).checked_div(bytes).unwrap_or(0);
-    let permille = (done_count * 1_000 + filled * sum(|it| it.filling_count.into())) / count.max(1);
+    let copied_permille = (done_bytes * 1_000).checked_div(bytes).unwrap_or(0);
+    let permille =
+        (done_count * 1_000 + copied_permille * sum(|it| it.filling_count.into())) / count.max(1);
     let mut text = format!(
         "{done_count} of {count} {}",
         if count == 1 { "group" } else { "groups" }
@@ -210,7 +211,7 @@ pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Re
     let deadline = Deadline::after(globals.timeout.unwrap_or(Duration::MAX));
     let (mut progress, mut count, mut last_progress) = (Progress::new(console), 0, Duration::ZERO);
     // A survey may reveal that a group lacks a member, so waiting for a refill includes waiting for the survey.
-    let is_meant = |it: &Change| {
+    let is_awaited = |it: &Change| {
         causes.contains(&it.cause) || (it.cause == Cause::Survey && causes.contains(&Cause::Refill))
     };
     let mut reported = BTreeSet::new();
@@ -218,7 +219,7 @@ pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Re
         let mut failure = Failure::new(Code::ChangeUnfinished);
         match list(globals) {
             Ok(mut changes) => {
-                changes.retain(is_meant);
+                changes.retain(is_awaited);
                 let stuck = changes.iter().filter_map(|it| Some((it, it.stuck_text()?)));
                 for (change, text) in stuck {
                     if reported.insert((
@@ -235,11 +236,11 @@ pub(crate) fn wait(console: &Console, globals: &Globals, causes: &[Cause]) -> Re
                 };
                 if changes
                     .iter()
-                    .any(|it| it.stuck_count < it.left_count && !awaits_empty_node(it))
+                    .any(|it| it.stuck_count < it.left_count && !waits_for_node_to_empty(it))
                 {
                     last_progress = deadline.elapsed();
                 }
-                if changes.iter().any(awaits_empty_node) {
+                if changes.iter().any(waits_for_node_to_empty) {
                     let why = "the node still holds a replica that no group counts on; margay health   names it";
                     failure = failure.with("stuck", why);
                 }
@@ -304,12 +305,18 @@ pub(crate) fn moves_text(moves: &[Move]) -> String {
         let numbers: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
         numbers.join(" ")
     };
-    let words = |members: &Members| match list(&members.passive) {
+    let members_text = |members: &Members| match list(&members.passive) {
         none if none.is_empty() => list(&members.voters),
         passive => format!("{}, passive {passive}", list(&members.voters)),
     };
     let shown = moves.iter().take(MOVES_SHOWN_MAX);
-    let rows = shown.map(|it| vec![it.group.to_string(), words(&it.before), words(&it.after)]);
+    let rows = shown.map(|it| {
+        vec![
+            it.group.to_string(),
+            members_text(&it.before),
+            members_text(&it.after),
+        ]
+    });
     let text = table(&["GROUP", "NODES BEFORE", "NODES AFTER"], rows);
     match moves.len().saturating_sub(MOVES_SHOWN_MAX) {
         0 => text,
@@ -340,17 +347,18 @@ impl ChangeJob {
         globals: &Globals,
         options: ChangeOptions,
     ) -> Outcome {
-        let globals = &with_members(globals)?;
+        let globals = &with_fallback_nodes(globals)?;
         let planned = self.send(console, globals, Intent::Plan, options)?;
-        let is_only_leader = |it: &Move| self.order == Order::Rebalance && it.before == it.after;
+        let changes_only_leader =
+            |it: &Move| self.order == Order::Rebalance && it.before == it.after;
         let (leader_changes, moves): (Vec<_>, Vec<_>) =
-            planned.into_iter().partition(is_only_leader);
+            planned.into_iter().partition(changes_only_leader);
         if !moves.is_empty() {
             let map = read_map(globals)?;
             let usage = Usage::of_map(&map);
             CapacityNeeds::of_moves(&usage, &moves).require_capacity(&usage, &map)?;
         }
-        let is_under_way = |it: &Change| it.cause == self.cause;
+        let is_this_change = |it: &Change| it.cause == self.cause;
         let mut state = "planned";
         if !options.dry_run {
             self.send(console, globals, Intent::Begin, options)?;
@@ -361,7 +369,7 @@ impl ChangeJob {
             self.require_not_cancelled(globals)?;
             state = "done";
         } else if moves.is_empty() && (leader_changes.is_empty() || !options.dry_run) {
-            let is_begun = list(globals)?.iter().any(is_under_way);
+            let is_begun = list(globals)?.iter().any(is_this_change);
             state = if is_begun { "begun" } else { "done" };
         }
         let report = Report {
@@ -419,7 +427,7 @@ impl ChangeJob {
     /// Formats the result for people. `state` is that of `Report`, and `leader_count` is the number of groups that only
     /// get another preferred leader.
     fn text(&self, state: &str, moves: &[Move], leader_count: usize) -> String {
-        let last = match state {
+        let conclusion = match state {
             "planned" => format!(
                 "{} would change; nothing was changed",
                 counted(moves.len() + leader_count, "group")
@@ -440,7 +448,11 @@ impl ChangeJob {
             let groups = counted(leader_count, "group");
             format!("another preferred leader, on the same nodes: {groups}")
         });
-        let lines: Vec<String> = table.into_iter().chain(leaders).chain([last]).collect();
+        let lines: Vec<String> = table
+            .into_iter()
+            .chain(leaders)
+            .chain([conclusion])
+            .collect();
         lines.join("\n")
     }
 }
@@ -451,7 +463,7 @@ mod tests {
     use margay_types::GroupId;
 
     #[test]
-    fn a_group_that_is_being_filled_counts_by_its_bytes() {
+    fn progress_includes_the_bytes_of_a_partial_copy() {
         let mut change = Change::new(Cause::Rebalance);
         (change.left_count, change.filling_count) = (2, 1);
         (change.done_bytes, change.left_bytes) = (3 << 19, 3 << 19);
@@ -460,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn only_replicas_that_are_lost_anyway_may_stay_without_a_node() {
+    fn a_stuck_removal_is_hopeless_only_without_a_target_node() {
         let stuck = |cause, obstacle| {
             let mut change = Change::new(cause);
             (change.left_count, change.stuck_count) = (1, 1);

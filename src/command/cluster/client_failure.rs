@@ -11,12 +11,12 @@ use margay_wire::Refusal;
 
 /// Converts the error of a call on `client`, like [`client_failure`]. For a timeout, the failure also names the nodes
 /// that the client cannot reach.
-pub(crate) fn call_failure(client: &Client, asked: &[String], error: ClientError) -> Failure {
+pub(crate) fn call_failure(client: &Client, endpoints: &[String], error: ClientError) -> Failure {
     let contact = (error == ClientError::TimedOut).then(|| client.contact().ok());
     let unreached = contact.flatten().map(|it| it.unreached).unwrap_or_default();
     match unreached.is_empty() {
-        true => client_failure(asked, error),
-        false => timed_out(&asked.join(","), &unreached)
+        true => client_failure(endpoints, error),
+        false => timed_out(&endpoints.join(","), &unreached)
             .remedy("if ports are forwarded, name one for each node in --endpoints"),
     }
 }
@@ -25,15 +25,15 @@ fn timed_out(nodes: &str, unreached: &[String]) -> Failure {
     let failure = Failure::new(Code::TimedOut).with("nodes", nodes);
     let unreached = unreached.iter();
     unreached
-        .fold(failure, |all, it| all.with("unreachable", it))
+        .fold(failure, |failure, it| failure.with("unreachable", it))
         .with("changed", "nothing")
         .remedy("repeat the command, with a longer --timeout;")
         .remedy("margay health   shows what the cluster waits for")
 }
 
-/// Converts a client error into a `Failure`. `asked` holds the addresses of the nodes that were contacted.
-pub(crate) fn client_failure(asked: &[String], error: ClientError) -> Failure {
-    let nodes = asked.join(",");
+/// Converts a client error into a `Failure`. `endpoints` holds the addresses of the nodes that were contacted.
+pub(crate) fn client_failure(endpoints: &[String], error: ClientError) -> Failure {
+    let nodes = endpoints.join(",");
     match error {
         ClientError::NotReached { addresses, reason } if is_refusal(&reason) => {
             tls_failure(&addresses, &reason)

@@ -15,7 +15,7 @@ use margay_engine::codes::{Code, Failure};
 use margay_wire::admin::{Formation, KnownNodesRequest, MapNode, NodeInfo};
 use std::time::Duration;
 
-/// How long `with_members` waits for a node to identify itself.
+/// How long `with_fallback_nodes` waits for a node to identify itself.
 const IDENTITY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Asks the endpoints which cluster they belong to, and records in `globals` which of them the subcommand may use. If
@@ -29,14 +29,14 @@ pub(crate) fn select_cluster(console: &Console, globals: &mut Globals) -> Result
     let expected = globals.cluster.clone();
     let chosen = choose_cluster(&globals.addresses(), expected.as_deref(), globals.timeout());
     let chosen = chosen.map_err(|error| choice_failure(error, &expected.unwrap_or_default()))?;
-    for stranger in &chosen.strangers {
-        console.note(&format!("passing over {stranger}"));
+    for foreign_node in &chosen.strangers {
+        console.note(&format!("passing over {foreign_node}"));
     }
     let given_up = given_up_endpoints(&chosen.members, globals.timeout());
     for address in &given_up {
         console.note(&format!("passing over {address}, which a recovery gave up"));
     }
-    globals.take_choice(chosen, given_up);
+    globals.set_chosen_cluster(chosen, given_up);
     Ok(())
 }
 
@@ -50,12 +50,15 @@ fn given_up_endpoints(endpoints: &[String], timeout: Duration) -> Vec<String> {
         return Vec::new();
     }
     let deadline = Deadline::after(timeout).share(4);
-    let known = in_parallel(endpoints, |at| {
-        Some((at.clone(), ask(at, &KnownNodesRequest, deadline).ok()?))
+    let tables = in_parallel(endpoints, |endpoint| {
+        Some((
+            endpoint.clone(),
+            ask(endpoint, &KnownNodesRequest, deadline).ok()?,
+        ))
     });
-    let known: Vec<_> = known.into_iter().flatten().collect();
-    let gone = known.iter().filter(|(_, node)| {
-        known.iter().any(|(_, other)| {
+    let tables: Vec<_> = tables.into_iter().flatten().collect();
+    let gone = tables.iter().filter(|(_, node)| {
+        tables.iter().any(|(_, other)| {
             let row = other.table.row_of(node.incarnation);
             other.table.revision.history > node.table.revision.history
                 && row.is_some_and(|it| it.is_gone())
@@ -93,7 +96,7 @@ pub(crate) fn require_expected_cluster(
 ///
 /// # Errors
 /// Fails if no endpoint answers.
-pub(crate) fn with_members(globals: &Globals) -> Result<Globals, Failure> {
+pub(crate) fn with_fallback_nodes(globals: &Globals) -> Result<Globals, Failure> {
     let (mut nodes, endpoints) = (read_map(globals)?.nodes, globals.addresses());
     nodes.retain(|node| !endpoints.contains(&node.address));
     let address = |node: &MapNode| {

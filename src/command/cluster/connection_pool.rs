@@ -17,14 +17,14 @@ pub(crate) fn ask_pooled<Q: Question>(
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    let kept = lock_idle()
+    let pooled = lock_idle()
         .extract_if(.., |it| it.address() == address)
         .next();
-    let was_kept = kept.is_some();
-    let mut line = kept.unwrap_or_else(|| Line::to(address.to_owned()));
+    let is_reused = pooled.is_some();
+    let mut line = pooled.unwrap_or_else(|| Line::to(address.to_owned()));
     let mut answer = line.ask(question, deadline);
     // Retry once, because the pooled connection is dead if the node has restarted since the last request.
-    if was_kept
+    if is_reused
         && answer.as_ref().is_err_and(|it| it.refusal().is_none())
         && deadline.left().is_some()
     {

@@ -10,7 +10,7 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// If `failure` has the code `LittleSpace`, asks the nodes which of them are full, and adds these nodes and the
 /// resource that they lack to the failure. Returns any other failure unchanged.
-pub(crate) fn name_full_nodes(failure: Failure, globals: &Globals) -> Failure {
+pub(crate) fn with_full_nodes(failure: Failure, globals: &Globals) -> Failure {
     if failure.code() != Code::LittleSpace {
         return failure;
     }

@@ -48,7 +48,7 @@ pub(crate) enum GroupState {
     /// The group has a leader, but a member's node does not answer or lacks the replica.
     Degraded,
     /// Enough voters for a quorum answer, but the group has no leader.
-    NotLed,
+    NoLeader,
     /// The state machine of a replica has stopped.
     Stopped,
     /// There is no leader, and too few voters answer to elect one.
@@ -98,9 +98,9 @@ impl<'a> GroupOverview<'a> {
                 let reports = reports.remove(&group.group).unwrap_or_default();
                 let mut overview = Self::new(group, keyspaces.get(&group.group).copied(), &reports);
                 // If no forwarded port leads to the leader's node, accept the leader that the followers name.
-                let mut followed = reports.iter().filter_map(|(_, replica)| replica.leader);
-                let unasked = followed.find(|node| snapshot.is_out_of_reach(*node));
-                overview.leader = overview.leader.or(unasked);
+                let mut named_leaders = reports.iter().filter_map(|(_, replica)| replica.leader);
+                let unreachable_leader = named_leaders.find(|node| snapshot.is_out_of_reach(*node));
+                overview.leader = overview.leader.or(unreachable_leader);
                 overview.state = overview.state();
                 overview
             })
@@ -114,15 +114,19 @@ impl<'a> GroupOverview<'a> {
         keyspace: Option<&'a Keyspace>,
         reports: &ReplicaReports<'a>,
     ) -> Self {
-        let leads = |(_, replica): &&(NodeId, &GroupStatus)| replica.role == ReplicaRole::Leader;
-        let leader = reports.iter().filter(leads).max_by_key(|(_, it)| it.term);
+        let is_leader =
+            |(_, replica): &&(NodeId, &GroupStatus)| replica.role == ReplicaRole::Leader;
+        let leader = reports
+            .iter()
+            .filter(is_leader)
+            .max_by_key(|(_, it)| it.term);
         let members = reports.iter().filter(|it| !is_removed(it, group, reports));
-        let best = leader.or_else(|| members.max_by_key(|(_, it)| (it.term, it.commit)));
+        let freshest = leader.or_else(|| members.max_by_key(|(_, it)| (it.term, it.commit)));
         let commit = reports.iter().map(|(_, it)| it.commit).max();
         let commit = commit.unwrap_or_default();
-        let mut members = match best {
-            Some((_, best)) => members_by_replica(best, reports),
-            None => members_by_map(group),
+        let mut members = match freshest {
+            Some((_, freshest)) => members_from_report(freshest, reports),
+            None => members_from_map(group),
         };
         for member in &mut members {
             member.lag_entries = member.status.map(|it| commit.since(it.applied));
@@ -144,19 +148,19 @@ impl<'a> GroupOverview<'a> {
                 .max()
                 .unwrap_or_default(),
             commit,
-            sessions: best.map_or(0, |(_, it)| it.sessions),
+            sessions: freshest.map_or(0, |(_, it)| it.sessions),
             members,
         }
     }
 
     fn state(&self) -> GroupState {
-        let is_led = self.leader.is_some();
-        if !is_led && self.voters_present().count() < self.quorum() {
+        let has_leader = self.leader.is_some();
+        if !has_leader && self.voters_present().count() < self.quorum() {
             GroupState::NoQuorum
         } else if self.has_stopped_replica() {
             GroupState::Stopped
-        } else if !is_led {
-            GroupState::NotLed
+        } else if !has_leader {
+            GroupState::NoLeader
         } else if self.members.iter().any(|member| member.status.is_none()) {
             GroupState::Degraded
         } else {
@@ -200,7 +204,7 @@ impl GroupState {
         match self {
             Self::Ok => "ok",
             Self::Degraded => "degraded",
-            Self::NotLed => "not-led",
+            Self::NoLeader => "not-led",
             Self::Stopped => "stopped",
             Self::NoQuorum => "no-quorum",
         }
@@ -216,17 +220,17 @@ fn is_removed(
 ) -> bool {
     // Replica numbers are assigned in increasing order, so the configuration with the higher maximum is the later one.
     // The replica was removed if a later configuration lacks it.
-    let is_later = |other: &GroupStatus| {
-        let greatest = |it: &GroupStatus| it.members.iter().map(|it| it.replica).max();
-        greatest(other) > greatest(own).max(Some(own.replica))
+    let supersedes = |other: &GroupStatus| {
+        let max_number = |it: &GroupStatus| it.members.iter().map(|it| it.replica).max();
+        max_number(other) > max_number(own).max(Some(own.replica))
             && other.members.iter().all(|it| it.replica != own.replica)
     };
-    !group.members.contains(node) || reports.iter().any(|(_, other)| is_later(other))
+    !group.members.contains(node) || reports.iter().any(|(_, other)| supersedes(other))
 }
 
-/// Returns the members according to the configuration that the replica `best` reports.
-fn members_by_replica<'a>(
-    best: &GroupStatus,
+/// Returns the members according to the configuration that the replica `freshest` reports.
+fn members_from_report<'a>(
+    freshest: &GroupStatus,
     reports: &ReplicaReports<'a>,
 ) -> Vec<MemberOverview<'a>> {
     let member = |member: &MemberStatus| {
@@ -244,12 +248,12 @@ fn members_by_replica<'a>(
             lag_entries: None,
         }
     };
-    best.members.iter().map(member).collect()
+    freshest.members.iter().map(member).collect()
 }
 
 /// Returns the members according to the cluster map. This is the fallback if no member has reported on the group. All
 /// members are then assumed to be voters, as they are in a new group.
-fn members_by_map<'a>(group: &MapGroup) -> Vec<MemberOverview<'a>> {
+fn members_from_map<'a>(group: &MapGroup) -> Vec<MemberOverview<'a>> {
     let member = |node: &NodeId| MemberOverview {
         node: *node,
         replica: None,

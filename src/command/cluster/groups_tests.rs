@@ -39,7 +39,7 @@ fn the_state_tells_apart_who_is_missing_and_whether_that_matters() {
     assert_eq!(state(leader(), follower(TWO)), GroupState::Ok);
     assert_eq!(state(leader(), down()), GroupState::Degraded);
     assert_eq!(state(leader(), up(TWO, Vec::new())), GroupState::Degraded);
-    assert_eq!(state(follower(ONE), follower(TWO)), GroupState::NotLed);
+    assert_eq!(state(follower(ONE), follower(TWO)), GroupState::NoLeader);
     assert_eq!(state(follower(ONE), down()), GroupState::NoQuorum);
     assert_eq!(state(down(), down()), GroupState::NoQuorum);
     let stopped = GroupStatus {

@@ -19,8 +19,8 @@ pub(super) type HistoryConflict = (Code, String);
 /// Returns the history of the node at `address`, or `None` if the node does not report one or belongs to another
 /// cluster.
 pub(super) fn history_at(address: &str, cluster: ClusterId, deadline: Deadline) -> Option<History> {
-    let known = fetch_table(address, deadline).ok()??;
-    (known.cluster == cluster).then_some(known.table.revision.history)
+    let reply = fetch_table(address, deadline).ok()??;
+    (reply.cluster == cluster).then_some(reply.table.revision.history)
 }
 
 /// Returns the conflict between two histories, or `None` if they are equal. `own` is the history of the nodes whose

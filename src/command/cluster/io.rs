@@ -2,7 +2,7 @@
 
 use super::parallel::in_parallel;
 use super::snapshot::ClusterSnapshot;
-use super::timing::by_nodes;
+use super::timing::merge_node_lines;
 use super::warning::Warning;
 use margay_client::operator::{Deadline, ask};
 use margay_engine::codes::Code;
@@ -47,7 +47,7 @@ impl IoOverview {
     /// Returns one line of text for each distinct driver report. The line lists the nodes that sent this report, unless
     /// all `node_count` nodes did.
     pub(crate) fn lines(all: &[Self], node_count: usize) -> Vec<String> {
-        by_nodes(
+        merge_node_lines(
             all.iter()
                 .map(|it| (it.node.number(), format!("driver {}", it.report))),
             node_count,

@@ -21,7 +21,10 @@ use margay_wire::admin::{Keyspace, SlotMap, Slots};
 ///
 /// # Errors
 /// Returns `Refused`, with the names that exist, if there is no such keyspace.
-pub(crate) fn named<'a>(keyspaces: &'a [Keyspace], name: &str) -> Result<&'a Keyspace, Failure> {
+pub(crate) fn find_keyspace<'a>(
+    keyspaces: &'a [Keyspace],
+    name: &str,
+) -> Result<&'a Keyspace, Failure> {
     if let Some(found) = keyspaces.iter().find(|keyspace| keyspace.name == name) {
         return Ok(found);
     }
@@ -62,10 +65,10 @@ pub(crate) fn connect_to_any<'a>(
     options: Options,
     deadline: Deadline,
 ) -> Result<(Client, Slots, &'a str), Failure> {
-    let (client, known) = connect_with_map(console, globals, name, options, deadline)?;
-    let keyspace = named(&known.map.keyspaces, name)?;
+    let (client, map_and_slots) = connect_with_map(console, globals, name, options, deadline)?;
+    let keyspace = find_keyspace(&map_and_slots.map.keyspaces, name)?;
     let machine = machines.iter().find(|it| keyspace.machine == **it);
-    if let Some((slots, machine)) = known.slots_of(name).zip(machine) {
+    if let Some((slots, machine)) = map_and_slots.slots_of(name).zip(machine) {
         return Ok((client, slots, machine));
     }
     Err(refused::keyspace(name)
@@ -87,21 +90,21 @@ pub(crate) fn connect_with_map(
     options: Options,
     deadline: Deadline,
 ) -> Result<(Client, SlotMap), Failure> {
-    let mut known = find_slot_map(&globals.addresses(), name, deadline)?;
+    let mut map_and_slots = find_slot_map(&globals.addresses(), name, deadline)?;
     let (cluster, endpoints) = globals.addresses_for_client();
-    let failed = |error| client_failure(&endpoints, error);
+    let to_failure = |error| client_failure(&endpoints, error);
     let left = deadline.left().unwrap_or_default();
     let client = match cluster {
         Some(cluster) => Client::connect_to(cluster, &endpoints.join(","), options, left),
         None => Client::connect_with(&endpoints.join(","), options, left),
     };
-    let client = client.map_err(failed)?;
+    let client = client.map_err(to_failure)?;
     // While connecting, the client fetched its own map. If that map is newer than the one above, use it: the keyspace
     // may have been deleted meanwhile, or its name reused.
-    if client.driver().map().version > known.map.version {
-        known = client.driver().slot_map(name).map_err(failed)?;
+    if client.driver().map().version > map_and_slots.map.version {
+        map_and_slots = client.driver().slot_map(name).map_err(to_failure)?;
     }
-    named(&known.map.keyspaces, name)?;
+    find_keyspace(&map_and_slots.map.keyspaces, name)?;
     let contact = client.driver().contact();
     if contact.is_ok_and(|it| it.is_map_unconfirmed) {
         console.note(&format!(
@@ -109,7 +112,7 @@ pub(crate) fn connect_with_map(
              if keyspace {name} was deleted meanwhile, this uses what is left of it"
         ));
     }
-    Ok((client.within(globals.timeout()), known))
+    Ok((client.within(globals.timeout()), map_and_slots))
 }
 
 /// Returns the typed handle of a keyspace that [`connect`] has found.
@@ -148,7 +151,7 @@ pub(crate) fn retry_lookup<T>(
         // The lookup asks the keyspace's first group which machine it runs. That request times out if the machine has
         // stopped. So after a timeout, ask the nodes whether it has.
         let map = client.driver().map();
-        let keyspace = named(&map.keyspaces, name)
+        let keyspace = find_keyspace(&map.keyspaces, name)
             .ok()
             .filter(|_| error == ClientError::TimedOut);
         let trouble = keyspace.and_then(|it| machine_trouble(endpoints, *it.groups.first()?));
@@ -180,19 +183,19 @@ pub(crate) fn machine_call_failure(
 /// If the keyspace exists, a node's map may still lack it, because the keyspace is new or the node is partitioned. This
 /// function then retries, and starts each attempt with the next endpoint.
 fn find_slot_map(endpoints: &[String], name: &str, deadline: Deadline) -> Result<SlotMap, Failure> {
-    let (mut is_there, mut in_turn) = (false, endpoints.to_vec());
+    let (mut is_listed, mut rotated) = (false, endpoints.to_vec());
     for () in attempts(deadline, PAUSE) {
         let left = deadline.left().unwrap_or_default();
-        let known = slot_map(&in_turn, left).map_err(endpoint_failure)?;
-        if known.slots_of(name).is_some() {
-            return Ok(known);
+        let map_and_slots = slot_map(&rotated, left).map_err(endpoint_failure)?;
+        if map_and_slots.slots_of(name).is_some() {
+            return Ok(map_and_slots);
         }
-        if !is_there {
+        if !is_listed {
             let list = keyspace_list(endpoints, left).map_err(endpoint_failure)?;
-            named(&list.keyspaces, name)?;
-            is_there = true;
+            find_keyspace(&list.keyspaces, name)?;
+            is_listed = true;
         }
-        in_turn.rotate_left(1);
+        rotated.rotate_left(1);
     }
     Err(client_failure(endpoints, ClientError::TimedOut))
 }

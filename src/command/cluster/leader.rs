@@ -74,26 +74,26 @@ mod tests {
     use margay_engine::codes::Failure;
 
     #[test]
-    fn a_group_without_a_leader_is_named_with_its_members_and_nothing_is_to_be_deleted() {
+    fn a_leaderless_failure_lists_members_and_suggests_no_deletion() {
         let mut map = samples::map(&[0, 4]);
         map.keyspaces.push(samples::keyspace("users", &[4]));
         let error = OperatorError::Refused {
             address: "n1:7400".to_owned(),
             refusal: Refusal::UnknownGroup,
         };
-        let tell = |is_restored: bool| {
+        let failure_text = |is_restoring: bool| {
             Failure::from(classify_error(&map, GroupId::new(4), error.clone(), || {
-                is_restored
+                is_restoring
             }))
             .to_string()
         };
-        let told = tell(true);
-        assert!(told.contains("M185") && !told.contains("recover"), "{told}");
-        let told = tell(false);
+        let text = failure_text(true);
+        assert!(text.contains("M185") && !text.contains("recover"), "{text}");
+        let text = failure_text(false);
         assert!(
-            told.contains("node 1 (n1:7400), node 2 (n2:7400)"),
-            "{told}"
+            text.contains("node 1 (n1:7400), node 2 (n2:7400)"),
+            "{text}"
         );
-        assert!(!told.contains("delete"), "{told}");
+        assert!(!text.contains("delete"), "{text}");
     }
 }

@@ -54,17 +54,17 @@ impl<'a> MachineOffers<'a> {
     /// * The cluster still runs under `Rules::FIRST`.
     /// * No majority of the nodes answers.
     /// * A node does not answer while an upgrade is in progress. That node may still run the old binary.
-    pub(crate) fn first_version(&self, machine: &str) -> u32 {
-        let is_open = |report: &Upgrade| {
+    pub(crate) fn default_version(&self, machine: &str) -> u32 {
+        let allows_choice = |report: &Upgrade| {
             let is_unused = offer(report, machine).is_some_and(|it| it.in_force.is_none());
             is_unused && report.rules_in_force != Rules::FIRST
         };
         let is_upgraded = |report: &Upgrade| report.rules_in_force == report.rules_newest;
         let is_majority = self.reports.len() > self.map.nodes.len() / 2;
-        let is_known =
+        let are_offers_known =
             self.silent_nodes().is_empty() || is_majority && self.reports.iter().all(is_upgraded);
         let newest = self.newest(machine);
-        let newest = newest.filter(|_| is_known && self.reports.iter().all(is_open));
+        let newest = newest.filter(|_| are_offers_known && self.reports.iter().all(allows_choice));
         newest.unwrap_or(CHOSEN_BY_CLUSTER)
     }
 
@@ -72,16 +72,16 @@ impl<'a> MachineOffers<'a> {
     /// nothing to add. The note either says that a newer version exists, or names the nodes that did not answer.
     pub(crate) fn version_note(&self, machine: &str, version: u32) -> Option<String> {
         let silent_nodes = node_names(self.map, self.silent_nodes());
-        let is_first = self.first_version(machine) != CHOSEN_BY_CLUSTER;
-        let raise = program::rename_commands("margay upgrade finalize");
+        let is_chosen_here = self.default_version(machine) != CHOSEN_BY_CLUSTER;
+        let raise_command = program::rename_commands("margay upgrade finalize");
         match self.newest(machine) {
             Some(newest) if newest > version => Some(format!(
-                "{machine} has a version {newest}, which is not in force: `{raise}` raises all its keyspaces"
+                "{machine} has a version {newest}, which is not in force: `{raise_command}` raises all its keyspaces"
             )),
             None if !silent_nodes.is_empty() && version == CHOSEN_BY_CLUSTER => Some(format!(
-                "no answer from {silent_nodes}: if {machine} has a newer version, `{raise}` raises all its keyspaces"
+                "no answer from {silent_nodes}: if {machine} has a newer version, `{raise_command}` raises all its keyspaces"
             )),
-            Some(_) if !silent_nodes.is_empty() && is_first => Some(format!(
+            Some(_) if !silent_nodes.is_empty() && is_chosen_here => Some(format!(
                 "no answer from {silent_nodes}: a binary with version {version} of {machine} is needed there"
             )),
             Some(_) | None => None,
@@ -114,12 +114,12 @@ impl<'a> MachineOffers<'a> {
 
     /// Returns the answering nodes that lack the machine, or do not support all its versions from `oldest` to `newest`.
     pub(crate) fn nodes_lacking(&self, machine: &str, oldest: u32, newest: u32) -> Vec<NodeId> {
-        let has = |report: &Upgrade| {
+        let supports = |report: &Upgrade| {
             offer(report, machine).is_some_and(|it| it.oldest <= oldest && newest <= it.newest)
         };
         self.reports
             .iter()
-            .filter(|report| !has(report))
+            .filter(|report| !supports(report))
             .map(|report| report.node)
             .collect()
     }
@@ -194,17 +194,17 @@ mod tests {
         let map = three_nodes();
         let all = offers(&map, &[4, 3, 4], Rules::HEALING);
         assert_eq!(
-            (all.first_version("map"), all.version_note("map", 3)),
+            (all.default_version("map"), all.version_note("map", 3)),
             (3, None)
         );
-        assert_eq!(all.first_version("Map"), CHOSEN_BY_CLUSTER);
+        assert_eq!(all.default_version("Map"), CHOSEN_BY_CLUSTER);
     }
 
     #[test]
-    fn a_node_that_is_away_lowers_no_version_and_is_named() {
+    fn a_silent_node_is_named_and_does_not_lower_the_version() {
         let map = three_nodes();
         let two = offers(&map, &[4, 4], Rules::NEWEST);
-        assert_eq!(two.first_version("map"), 4);
+        assert_eq!(two.default_version("map"), 4);
         assert!(
             two.version_note("map", 4)
                 .unwrap()
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn during_an_upgrade_or_without_a_majority_the_operator_is_told_how_to_raise() {
+    fn the_cluster_chooses_during_an_upgrade_or_without_a_majority() {
         let map = three_nodes();
         for (newest, rules) in [
             (&[4, 4][..], Rules::HEALING),
@@ -221,7 +221,7 @@ mod tests {
             (&[], Rules::NEWEST),
         ] {
             let unsure = offers(&map, newest, rules);
-            assert_eq!(unsure.first_version("map"), CHOSEN_BY_CLUSTER);
+            assert_eq!(unsure.default_version("map"), CHOSEN_BY_CLUSTER);
             assert!(
                 unsure
                     .version_note("map", 1)

@@ -39,7 +39,10 @@ impl NodeTypes {
     }
 
     /// Returns the types of `machine` on each node that has reported them.
-    pub(crate) fn of(&self, machine: &str) -> impl Iterator<Item = (NodeId, &MachineTypes)> {
+    pub(crate) fn of_machine(
+        &self,
+        machine: &str,
+    ) -> impl Iterator<Item = (NodeId, &MachineTypes)> {
         self.0
             .iter()
             .filter_map(move |(node, all)| Some((*node, all.iter().find(|it| it.name == machine)?)))
@@ -48,22 +51,22 @@ impl NodeTypes {
     /// Returns the fingerprint of `machine` if it is ready to be put in force: all nodes report the same one, and at
     /// least one node reports that it is not in force yet.
     pub(crate) fn new_fingerprint(&self, machine: &str) -> Option<&str> {
-        let first = &self.of(machine).next()?.1.fingerprint;
+        let first = &self.of_machine(machine).next()?.1.fingerprint;
         let is_common = self
-            .of(machine)
+            .of_machine(machine)
             .filter(|it| it.1.fingerprint == *first)
             .count()
             == self.0.len();
-        let is_new = !first.is_empty() && self.of(machine).any(|it| !it.1.is_in_force);
+        let is_new = !first.is_empty() && self.of_machine(machine).any(|it| !it.1.is_in_force);
         (is_common && is_new).then_some(first)
     }
 
     /// Returns a sentence that names the nodes whose types for `machine` differ from those of the first node, or `None`
     /// if all agree.
-    pub(crate) fn difference(&self, map: &Map, machine: &str) -> Option<String> {
-        let (first, types) = self.of(machine).next()?;
+    pub(crate) fn mismatch_text(&self, map: &Map, machine: &str) -> Option<String> {
+        let (first, types) = self.of_machine(machine).next()?;
         let others = self
-            .of(machine)
+            .of_machine(machine)
             .filter(|it| it.1.fingerprint != types.fingerprint);
         let others: Vec<NodeId> = others.map(|it| it.0).collect();
         (!others.is_empty()).then(|| {

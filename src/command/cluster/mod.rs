@@ -53,9 +53,9 @@ mod warning;
 pub(crate) use backups::{backup_line, last_backups};
 pub(crate) use capacity_needs::CapacityNeeds;
 pub(crate) use client_failure::{call_failure, client_failure};
-pub(crate) use cluster_choice::{require_expected_cluster, select_cluster, with_members};
+pub(crate) use cluster_choice::{require_expected_cluster, select_cluster, with_fallback_nodes};
 pub(crate) use connection_pool::ask_pooled;
-pub(crate) use full_nodes::name_full_nodes;
+pub(crate) use full_nodes::with_full_nodes;
 pub(crate) use group_number::require_known_group;
 pub(crate) use groups::{GroupOverview, GroupSummary, MemberOverview};
 pub(crate) use handle::Cluster;
@@ -68,9 +68,11 @@ pub(crate) use machine_types::{
     NodeTypes, flaws_failure, flaws_of, incompatible_replicas, machine_trouble, with_stop_reason,
 };
 pub(crate) use map::read_map;
-pub(crate) use named_node::{NamedNode, node_at, node_name, node_names, reject_wildcard_address};
+pub(crate) use named_node::{
+    NamedNode, node_label, node_name, node_names, reject_wildcard_address,
+};
 pub(crate) use operator_failure::{AddressSource, endpoint_failure, operator_failure};
-pub(crate) use outage::{LossPolicy, Outage, copy_data_loss, outage};
+pub(crate) use outage::{LossPolicy, Outage, copy_data_loss, find_outages};
 pub(crate) use overview::{NodeOverview, Overview, UNKNOWN_CELL, leader_cell, member_label};
 pub use page::describe_cluster;
 pub(crate) use parallel::in_parallel;

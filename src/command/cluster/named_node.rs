@@ -54,12 +54,16 @@ impl NamedNode {
     /// # Errors
     /// Returns `ValueRefused`, with a list of all nodes, if the cluster has no such node.
     pub(crate) fn resolve<'a>(&self, map: &'a Map) -> Result<&'a MapNode, Failure> {
-        self.resolve_or(map, Code::ValueRefused)
+        self.resolve_with_code(map, Code::ValueRefused)
     }
 
     /// Works like `resolve`, but an unknown node gives a failure with `code`. The code determines the subcommand's exit
     /// status.
-    pub(crate) fn resolve_or<'a>(&self, map: &'a Map, code: Code) -> Result<&'a MapNode, Failure> {
+    pub(crate) fn resolve_with_code<'a>(
+        &self,
+        map: &'a Map,
+        code: Code,
+    ) -> Result<&'a MapNode, Failure> {
         let found = match self {
             Self::Number(node) => map.node(*node),
             Self::Address(address) => at_address(map, &address.to_string()),
@@ -76,8 +80,8 @@ impl NamedNode {
 
 /// Finds the node with this address in the map. If no address matches as text, asks the node at `address` who it is.
 fn at_address<'a>(map: &'a Map, address: &str) -> Option<&'a MapNode> {
-    let spelled_so = map.nodes.iter().find(|node| node.address == address);
-    spelled_so.or_else(|| {
+    let exact_match = map.nodes.iter().find(|node| node.address == address);
+    exact_match.or_else(|| {
         let incarnation = node_info(address, IDENTITY_TIMEOUT).ok()?.incarnation;
         map.nodes.iter().find(|it| it.incarnation == incarnation)
     })
@@ -90,10 +94,10 @@ fn at_address<'a>(map: &'a Map, address: &str) -> Option<&'a MapNode> {
 /// the node.
 pub(crate) fn reject_wildcard_address(endpoint: &Endpoint) -> Result<(), Failure> {
     let text = endpoint.to_string();
-    let is_any = |it: SocketAddr| it.ip().to_canonical().is_unspecified();
+    let is_wildcard = |it: SocketAddr| it.ip().to_canonical().is_unspecified();
     // The system's name resolver also treats the hosts `0` and `0.0` as the wildcard address.
     let is_zeros = text.trim_start_matches(['0', '.']).starts_with(':');
-    if !is_zeros && !text.parse().is_ok_and(is_any) {
+    if !is_zeros && !text.parse().is_ok_and(is_wildcard) {
         return Ok(());
     }
     let reason =
@@ -105,14 +109,14 @@ pub(crate) fn reject_wildcard_address(endpoint: &Endpoint) -> Result<(), Failure
 }
 
 /// Formats a node as `node 2 (10.0.0.2:7400)`.
-pub(crate) fn node_at(node: NodeId, address: &str) -> String {
+pub(crate) fn node_label(node: NodeId, address: &str) -> String {
     format!("node {node} ({address})")
 }
 
 /// Formats a node with its address from the map, or with only its number if the map lacks the node.
 pub(crate) fn node_name(map: &Map, node: NodeId) -> String {
     match map.node(node) {
-        Some(known) => node_at(node, &known.address),
+        Some(known) => node_label(node, &known.address),
         None => format!("node {node}"),
     }
 }
@@ -127,17 +131,17 @@ pub(crate) fn node_names(map: &Map, nodes: impl IntoIterator<Item = NodeId>) -> 
 /// This is for texts that the nodes report, which name nodes only by number because addresses may change.
 pub(super) fn with_addresses(map: &Map, text: &str) -> String {
     let mut pieces = text.split("node ");
-    let mut whole = pieces.next().unwrap_or_default().to_owned();
+    let mut expanded = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
         let rest = piece.trim_start_matches(|it: char| it.is_ascii_digit());
         let number = piece.strip_suffix(rest).and_then(|it| it.parse().ok());
         let is_bare = !rest.starts_with(" (") && !rest.starts_with(char::is_alphanumeric);
-        whole += &match number.filter(|_| is_bare) {
+        expanded += &match number.filter(|_| is_bare) {
             Some(number) => node_name(map, NodeId::new(number)) + rest,
             None => format!("node {piece}"),
         };
     }
-    whole
+    expanded
 }
 
 #[cfg(test)]
@@ -170,26 +174,29 @@ mod tests {
     fn a_text_gets_the_address_of_each_node_once() {
         let map = map(&[]);
         let text = with_addresses(&map, "this node lacks what node 2 has; node 9, node 1");
-        let whole = "this node lacks what node 2 (n2:7400) has; node 9, node 1 (n1:7400)";
-        assert_eq!((&*text, &*with_addresses(&map, &text)), (whole, whole));
-    }
-
-    #[test]
-    fn no_node_gets_the_address_of_every_machine() {
-        let is_taken =
-            |text: &str| reject_wildcard_address(&text.parse().expect("it parses")).is_ok();
-        for text in ["0.0.0.0", "0:7400", "0.0:1", "[::]:1", "[::ffff:0.0.0.0]"] {
-            assert!(!is_taken(text), "{text}");
-        }
-        assert!(
-            ["10.0.0.0", "[::1]", "0.rack:7400"]
-                .into_iter()
-                .all(is_taken)
+        let expanded = "this node lacks what node 2 (n2:7400) has; node 9, node 1 (n1:7400)";
+        assert_eq!(
+            (&*text, &*with_addresses(&map, &text)),
+            (expanded, expanded)
         );
     }
 
     #[test]
-    fn what_is_no_number_of_a_node_is_not_taken_for_a_host() {
+    fn wildcard_addresses_are_rejected() {
+        let is_accepted =
+            |text: &str| reject_wildcard_address(&text.parse().expect("it parses")).is_ok();
+        for text in ["0.0.0.0", "0:7400", "0.0:1", "[::]:1", "[::ffff:0.0.0.0]"] {
+            assert!(!is_accepted(text), "{text}");
+        }
+        assert!(
+            ["10.0.0.0", "[::1]", "0.rack:7400"]
+                .into_iter()
+                .all(is_accepted)
+        );
+    }
+
+    #[test]
+    fn an_invalid_node_number_is_not_parsed_as_a_host() {
         for text in ["", "65536", "2130706433"] {
             assert!(text.parse::<NamedNode>().is_err(), "{text}");
         }

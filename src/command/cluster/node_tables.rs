@@ -7,7 +7,7 @@
 //! be changed only from version 6 (`Rules::MEMBERS`) on.
 
 use super::changes;
-use super::named_node::node_at;
+use super::named_node::node_label;
 use super::operator_failure::{AddressSource, endpoint_failure, operator_failure};
 use crate::terminal::refused;
 use margay_client::operator::{Deadline, OperatorError, ask, ask_cluster};
@@ -49,8 +49,8 @@ pub(crate) fn leader_table(
     endpoints: &[String],
     deadline: Deadline,
 ) -> Result<Option<NodeTable>, Failure> {
-    let nothing = NodeChangeRequest::Plan(NodeChange::Move(Vec::new()));
-    let answer = ask_for_change(endpoints, &nothing, deadline)?;
+    let empty_change = NodeChangeRequest::Plan(NodeChange::Move(Vec::new()));
+    let answer = ask_for_change(endpoints, &empty_change, deadline)?;
     Ok(answer.ok().map(|changed| changed.table))
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn change_table(
         // failed, these connections close within seconds, so retry.
         let is_transient = answer == Err(NodeRefusal::Connected);
         if !is_transient || deadline.left() < Some(2 * POLL_PAUSE) || !deadline.pause(POLL_PAUSE) {
-            return answer.map_err(|refusal| node_refused(&refusal));
+            return answer.map_err(|refusal| refusal_failure(&refusal));
         }
     }
 }
@@ -116,11 +116,11 @@ pub(crate) fn merge_tables(
 
 /// Formats the node of a row as `node 2 (10.0.0.2:7400)`.
 pub(crate) fn row_name(row: &NodeRow) -> String {
-    node_at(row.node, &row.address)
+    node_label(row.node, &row.address)
 }
 
 /// Converts the cluster's refusal of a change of the table into a `Failure`.
-pub(crate) fn node_refused(refusal: &NodeRefusal) -> Failure {
+pub(crate) fn refusal_failure(refusal: &NodeRefusal) -> Failure {
     const LIST_NODES: &str = "margay node list   shows all nodes";
     let (reason, remedy) = match refusal {
         NodeRefusal::Invalid(text) => return Failure::new(Code::ValueRefused).with("reason", text),

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn each_error_has_the_exit_code_of_what_it_lets_conclude() {
+    fn each_error_maps_to_its_exit_code() {
         let address = || "n1:7400".to_owned();
         let reason = || "so".to_owned();
         let (leader, term) = (None, Term::new(2));

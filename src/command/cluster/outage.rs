@@ -31,7 +31,7 @@ pub(crate) struct Outage {
     /// The name of the keyspace (a set of groups) to which the group belongs. Empty for group 0, the metadata group.
     pub(crate) keyspace: String,
     /// The size of a majority in the *failing set*, which is the set of voters that would lose its quorum.
-    pub(crate) needed: usize,
+    pub(crate) quorum: usize,
     /// The most votes that a candidate could still get in the failing set: the best-connected ready voter, and the
     /// ready voters connected to it.
     pub(crate) connected_ready: Vec<NodeId>,
@@ -45,14 +45,14 @@ pub(crate) struct Outage {
 
 /// Returns the groups that have a voter on the nodes in `away`, and would have no quorum without these nodes.
 /// `is_ready` is the caller's additional test for a voter.
-pub(crate) fn outage(
+pub(crate) fn find_outages(
     snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],
     away: &[NodeId],
     is_ready: impl Fn(&GroupOverview<'_>, &MemberOverview<'_>) -> bool,
 ) -> Vec<Outage> {
     let reports = || snapshot.quorums.values();
-    let wanted: BTreeMap<_, _> = reports().flat_map(|it| &it.wanted).cloned().collect();
+    let future_voters: BTreeMap<_, _> = reports().flat_map(|it| &it.wanted).cloned().collect();
     let of_group = |group: &GroupOverview<'_>| {
         // A group that is still being restored serves no clients, and its state is still in the backup.
         if group.leader.is_none() && awaits_restore(snapshot, group) {
@@ -66,14 +66,16 @@ pub(crate) fn outage(
         let evaluate = |set: &Vec<NodeId>| voters.evaluate(set, |it| is_ready(group, it));
         // The future voters of a pending change have not acknowledged any write as voters, and the change can be
         // cancelled. If only they lack a quorum, no recovery is needed and no write is lost.
-        let later = wanted.get(&group.group).and_then(evaluate);
-        let later = later.map(|it| Outage {
+        let future_outage = future_voters.get(&group.group).and_then(evaluate);
+        let future_outage = future_outage.map(|it| Outage {
             needs_recovery: false,
             may_lose_writes: false,
             ..it
         });
         let sets = voters.sets();
-        let outages = later.into_iter().chain(sets.iter().filter_map(evaluate));
+        let outages = future_outage
+            .into_iter()
+            .chain(sets.iter().filter_map(evaluate));
         outages.max_by_key(|it| (it.may_lose_writes, it.needs_recovery))
     };
     groups.iter().filter_map(of_group).collect()
@@ -95,8 +97,8 @@ pub(crate) fn copy_data_loss<'a>(
     groups: &[GroupOverview<'a>],
     node: NodeId,
 ) -> CopyDataLoss<'a> {
-    let outages = outage(snapshot, groups, &[node], |_, _| true).into_iter();
-    let needing: BTreeSet<GroupId> = outages
+    let outages = find_outages(snapshot, groups, &[node], |_, _| true).into_iter();
+    let at_risk: BTreeSet<GroupId> = outages
         .filter(|it| it.may_lose_writes)
         .map(|it| it.group)
         .collect();
@@ -104,23 +106,23 @@ pub(crate) fn copy_data_loss<'a>(
     // `CommandsMayBeLost`.
     let codes = [Code::OlderDiskInUse, Code::CommandsMayBeLost].map(Code::number);
     let reasons = snapshot.status(node).into_iter().flat_map(|it| &it.health);
-    let older: BTreeSet<GroupId> = reasons
+    let outdated: BTreeSet<GroupId> = reasons
         .filter(|it| codes.contains(&it.code))
         .filter_map(|it| it.group)
         .collect();
-    let mut lost = CopyDataLoss::default();
+    let mut loss = CopyDataLoss::default();
     for group in groups {
         let has_replica = group
             .voters()
             .any(|it| it.node == node && is_intact(snapshot, group.group, it));
-        let is_needed = needing.contains(&group.group);
-        if older.contains(&group.group) || is_needed && !has_replica {
-            lost.known.push((group.group, group.keyspace));
-        } else if is_needed {
-            lost.possible.push((group.group, group.keyspace));
+        let is_at_risk = at_risk.contains(&group.group);
+        if outdated.contains(&group.group) || is_at_risk && !has_replica {
+            loss.known.push((group.group, group.keyspace));
+        } else if is_at_risk {
+            loss.possible.push((group.group, group.keyspace));
         }
     }
-    lost
+    loss
 }
 
 /// Returns whether the member is intact: its node answers, has the replica, and reports none of the problems listed
@@ -131,15 +133,15 @@ pub(super) fn is_intact(
     member: &MemberOverview<'_>,
 ) -> bool {
     let forgot = (!mutant::is(Mutant::ForgetfulVoterCounted)).then_some(Code::ReplicaForgot);
-    let flaws = [Code::GroupSplit, Code::DamagedReplica, Code::ReplicasLeft]
+    let bad_codes = [Code::GroupSplit, Code::DamagedReplica, Code::ReplicasLeft]
         .into_iter()
         .chain(forgot);
     let mut reasons = snapshot
         .status(member.node)
         .into_iter()
         .flat_map(|it| &it.health);
-    let is_flaw = |code| flaws.clone().any(|it| it.number() == code);
-    member.status.is_some() && !reasons.any(|it| it.group == Some(group) && is_flaw(it.code))
+    let is_bad_code = |code| bad_codes.clone().any(|it| it.number() == code);
+    member.status.is_some() && !reasons.any(|it| it.group == Some(group) && is_bad_code(it.code))
 }
 
 /// The voters of one group, under the assumption that the nodes in `away` are gone.
@@ -153,9 +155,9 @@ impl Voters<'_> {
     /// Returns the group's current sets of voters: two in a joint configuration, and otherwise one. If the group has a
     /// leader, only the leader's report of a joint configuration counts.
     fn sets(&self) -> Vec<Vec<NodeId>> {
-        let informed = self.snapshot.quorums.iter();
-        let informed = informed.filter(|(node, _)| self.group.leader.is_none_or(|it| it == **node));
-        let mut joint = informed.flat_map(|(_, report)| &report.joint);
+        let reports = self.snapshot.quorums.iter();
+        let reports = reports.filter(|(node, _)| self.group.leader.is_none_or(|it| it == **node));
+        let mut joint = reports.flat_map(|(_, report)| &report.joint);
         match joint.find(|it| it.group == self.group.group) {
             Some(joint) => joint.halves.to_vec(),
             None => vec![self.group.voters().map(|it| it.node).collect()],
@@ -177,39 +179,39 @@ impl Voters<'_> {
         // A node that is not a voter yet will become one only after it has caught up. So it counts as intact and ready
         // if `is_available` holds.
         let intact_where = |predicate: &dyn Fn(&MemberOverview<'_>) -> bool| -> Vec<NodeId> {
-            let counts = |node: &NodeId| match self.voter(*node) {
+            let qualifies = |node: &NodeId| match self.voter(*node) {
                 Some(it) => is_intact(self.snapshot, self.group.group, it) && predicate(it),
                 None => self.is_available(*node),
             };
-            staying.iter().copied().filter(counts).collect()
+            staying.iter().copied().filter(qualifies).collect()
         };
-        let (intact, ready, needed) = (
+        let (intact, ready, quorum) = (
             intact_where(&|_| true),
             intact_where(&is_ready),
             set.len() / 2 + 1,
         );
-        let reached = |leader: &NodeId| -> Vec<NodeId> {
+        let reachable_from = |leader: &NodeId| -> Vec<NodeId> {
             let is_linked = |it: &NodeId| self.hears(*leader, *it) && self.hears(*it, *leader);
             ready.iter().copied().filter(is_linked).collect()
         };
         let connected_ready = ready
             .iter()
-            .map(reached)
+            .map(reachable_from)
             .max_by_key(Vec::len)
             .unwrap_or_default();
         let keeps_leader = self.group.leader.is_some_and(|it| intact.contains(&it));
-        (staying.len() < set.len() && connected_ready.len() < needed).then(|| Outage {
+        (staying.len() < set.len() && connected_ready.len() < quorum).then(|| Outage {
             group: self.group.group,
             keyspace: self.group.keyspace.to_owned(),
-            needed,
+            quorum,
             unready: staying
                 .iter()
                 .copied()
                 .filter(|it| !connected_ready.contains(it))
                 .collect(),
             connected_ready,
-            needs_recovery: intact.len() < needed,
-            may_lose_writes: !keeps_leader && intact.len() + needed <= set.len(),
+            needs_recovery: intact.len() < quorum,
+            may_lose_writes: !keeps_leader && intact.len() + quorum <= set.len(),
         })
     }
 
@@ -225,8 +227,8 @@ impl Voters<'_> {
     /// Returns the group's voter on `node`. While a replica is being replaced, the configuration may have two voters on
     /// that node. The one whose status the node has reported is then preferred.
     fn voter(&self, node: NodeId) -> Option<&MemberOverview<'_>> {
-        let there = self.group.voters().filter(|it| it.node == node);
-        there.max_by_key(|it| it.status.is_some())
+        let on_node = self.group.voters().filter(|it| it.node == node);
+        on_node.max_by_key(|it| it.status.is_some())
     }
 
     /// Returns whether `node` receives messages from `other`. Each shard (worker thread) of a node has its own

@@ -53,7 +53,7 @@ fn voting(count: u16, first: ReplicaRole) -> ClusterSnapshot {
 }
 
 fn without(snapshot: &ClusterSnapshot, away: &[NodeId]) -> Option<Outage> {
-    outage(snapshot, &GroupOverview::all(snapshot), away, |_, _| true).pop()
+    find_outages(snapshot, &GroupOverview::all(snapshot), away, |_, _| true).pop()
 }
 
 #[test]

@@ -74,9 +74,9 @@ impl Overview {
         let node = |node: &MapNode| match snapshot.status(node.node) {
             Some(status) => {
                 let lag_entries = lag.get(&node.node).copied().unwrap_or_default();
-                node_up(snapshot, node, status, lag_entries)
+                up_node_overview(snapshot, node, status, lag_entries)
             }
-            None => node_down(node),
+            None => down_node_overview(node),
         };
         Self {
             cluster: snapshot.map.cluster.to_string(),
@@ -125,21 +125,21 @@ pub(crate) fn leader_cell(node: Option<u16>, address: Option<&str>) -> String {
 
 impl GroupsOverview {
     fn new(groups: &[GroupOverview]) -> Self {
-        let numbers = |is_meant: &dyn Fn(&GroupOverview) -> bool| {
-            let meant = groups.iter().filter(|group| is_meant(group));
-            meant.map(|group| group.group.number()).collect()
+        let numbers_where = |predicate: &dyn Fn(&GroupOverview) -> bool| {
+            let matching = groups.iter().filter(|group| predicate(group));
+            matching.map(|group| group.group.number()).collect()
         };
         Self {
             count: groups.len(),
-            without_leader: numbers(&|group| group.leader.is_none()),
-            without_quorum: numbers(&|group| group.state == GroupState::NoQuorum),
-            stopped: numbers(&|group| group.has_stopped_replica()),
+            without_leader: numbers_where(&|group| group.leader.is_none()),
+            without_quorum: numbers_where(&|group| group.state == GroupState::NoQuorum),
+            stopped: numbers_where(&|group| group.has_stopped_replica()),
         }
     }
 }
 
 /// Builds the record of a node that has answered with `status`.
-fn node_up(
+fn up_node_overview(
     snapshot: &ClusterSnapshot,
     node: &MapNode,
     status: &Status,
@@ -174,7 +174,7 @@ fn node_up(
 }
 
 /// Builds the record of a node that does not answer. Values that only the node could report are zero or empty.
-fn node_down(node: &MapNode) -> NodeOverview {
+fn down_node_overview(node: &MapNode) -> NodeOverview {
     NodeOverview {
         node: node.node.number(),
         address: node.address.clone(),

@@ -35,10 +35,10 @@ pub fn describe_cluster(
     if snapshot.map.cluster != cluster {
         return Err("this node does not answer, and another cluster does".to_owned());
     }
-    let up = snapshot
+    let up_addresses = snapshot
         .up()
         .map(|(node, _)| snapshot.contact_address(node).to_owned());
-    let mut page = describe(&snapshot);
+    let mut page = page_from_snapshot(&snapshot);
     let usage = snapshot.usage();
     page["usage"] = json!({ "nodes": usage.nodes(), "keyspaces": usage.keyspaces(&snapshot.map) });
     let deadline = Deadline::after(PAGE_CHANGES_TIMEOUT);
@@ -60,7 +60,7 @@ pub fn describe_cluster(
     page["backups"] = json!(last_backups(&snapshot, deadline));
     let io = IoOverview::all(&snapshot, deadline);
     page["drivers"] = json!(IoOverview::lines(&io, snapshot.map.nodes.len()));
-    page["changes"] = fetch_changes(&up.collect::<Vec<_>>());
+    page["changes"] = fetch_changes(&up_addresses.collect::<Vec<_>>());
     Ok(ClusterDescription {
         json: page.to_string(),
         group_count: snapshot.map.groups.len(),
@@ -68,7 +68,7 @@ pub fn describe_cluster(
 }
 
 /// Builds the part of the page's JSON that needs no further requests to the nodes.
-fn describe(snapshot: &ClusterSnapshot) -> Value {
+fn page_from_snapshot(snapshot: &ClusterSnapshot) -> Value {
     let (overview, groups) = (Overview::new(snapshot), GroupOverview::all(snapshot));
     let keyspaces = snapshot.map.keyspaces.iter();
     let keyspaces = keyspaces.map(|it| json!({ "name": it.name, "machine": it.machine }));
@@ -128,8 +128,8 @@ fn limited_rows(reasons: &[Reason]) -> (Vec<Vec<String>>, usize) {
 
 /// Returns the help text for each known message code that occurs in `reasons`, keyed by the code.
 fn explanations(reasons: &[Reason]) -> Map<String, Value> {
-    let is_there = |code: &&Code| reasons.iter().any(|it| it.code == code.number());
-    let explained = Code::ALL.iter().filter(is_there).map(|code| {
+    let is_reported = |code: &&Code| reasons.iter().any(|it| it.code == code.number());
+    let explained = Code::ALL.iter().filter(is_reported).map(|code| {
         let it = code.explanation();
         let parts = json!({
             "meaning": program::short_commands(it.meaning),
@@ -174,7 +174,7 @@ mod tests {
         let replicas = numbers
             .iter()
             .map(|it| group(*it, ReplicaRole::Follower, 5, 5));
-        let page = describe(&snapshot(&numbers, up(ONE, replicas.collect()), down()));
+        let page = page_from_snapshot(&snapshot(&numbers, up(ONE, replicas.collect()), down()));
         assert_eq!(page["groups"][9_999][2], "no-quorum");
         assert_eq!(page["reasons"].as_array().unwrap().len(), 2);
         assert!(page["explanations"]["M305"]["remedy"].is_string());
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn many_reasons_of_one_code_hide_no_other() {
+    fn a_frequent_problem_does_not_hide_the_others() {
         let reason = |code, number: usize| Reason {
             code,
             node: None,

@@ -31,14 +31,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_one_attempt_without_time_and_none_after_a_final_result() {
-        let (none, much) = (Duration::ZERO, Duration::from_secs(3_600));
-        assert_eq!(attempts(Deadline::after(none), none).count(), 1);
-        assert_eq!(attempts(Deadline::after(much), none).take(3).count(), 3);
-        for (time, last) in [(none, Some(1)), (much, Some(3))] {
+    fn always_tries_once_and_stops_at_a_final_result() {
+        let (zero, hour) = (Duration::ZERO, Duration::from_secs(3_600));
+        assert_eq!(attempts(Deadline::after(zero), zero).count(), 1);
+        assert_eq!(attempts(Deadline::after(hour), zero).take(3).count(), 3);
+        for (time, last) in [(zero, Some(1)), (hour, Some(3))] {
             let mut results = 1..;
             let (next, is_transient) = (|| results.next(), |it: &Option<u8>| *it < Some(3));
-            assert_eq!(retry(Deadline::after(time), none, next, is_transient), last);
+            assert_eq!(retry(Deadline::after(time), zero, next, is_transient), last);
         }
     }
 }

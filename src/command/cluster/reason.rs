@@ -11,8 +11,8 @@
 //! * The *doors* (etcd proxies) of the nodes serve different keyspaces.
 
 use super::groups::{GroupOverview, GroupState, MemberOverview};
-use super::named_node::{node_at, node_name, node_names, with_addresses};
-use super::outage::{is_intact, outage};
+use super::named_node::{node_label, node_name, node_names, with_addresses};
+use super::outage::{find_outages, is_intact};
 use super::restores::awaits_restore;
 use super::services::door_disagreement;
 use super::snapshot::ClusterSnapshot;
@@ -80,25 +80,29 @@ impl Reason {
 
 /// Returns all problems of the cluster. Problems of nodes come before problems of groups.
 pub(crate) fn reasons(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
-    let rivals = snapshot.history_conflicts.iter();
-    let rivals = rivals.map(|(code, text)| Reason::new(*code, text.clone()));
-    let mut reasons: Vec<Reason> = rivals.collect();
+    let conflicts = snapshot.history_conflicts.iter();
+    let conflicts = conflicts.map(|(code, text)| Reason::new(*code, text.clone()));
+    let mut reasons: Vec<Reason> = conflicts.collect();
     for node in &snapshot.map.nodes {
-        reasons.extend(of_node(snapshot, node.node));
+        reasons.extend(node_reasons(snapshot, node.node));
     }
     let doors = door_disagreement(snapshot.services.iter().map(|(node, it)| (*node, it)));
     reasons.extend(doors.map(|text| Reason::new(Code::DoorsDisagree, text)));
-    reasons.extend(of_links(snapshot, groups));
-    reasons.extend(of_unsynced_nodes(snapshot, groups));
-    reasons.extend(groups.iter().filter_map(|group| of_group(snapshot, group)));
+    reasons.extend(link_reasons(snapshot, groups));
+    reasons.extend(unsynced_node_reasons(snapshot, groups));
+    reasons.extend(
+        groups
+            .iter()
+            .filter_map(|group| group_reason(snapshot, group)),
+    );
     for reason in &mut reasons {
-        name_nodes(snapshot, reason);
+        complete_node_names(snapshot, reason);
     }
     reasons
 }
 
 /// Fills in a missing `node_number`, and adds the address after each `node N` in the text.
-fn name_nodes(snapshot: &ClusterSnapshot, reason: &mut Reason) {
+fn complete_node_names(snapshot: &ClusterSnapshot, reason: &mut Reason) {
     let mut nodes = snapshot.map.nodes.iter();
     let node = nodes.find(|node| Some(&node.address) == reason.node.as_ref());
     let number = node.map(|node| node.node.number());
@@ -110,7 +114,7 @@ fn name_nodes(snapshot: &ClusterSnapshot, reason: &mut Reason) {
 }
 
 /// Returns why the node counts as down or, if it is up, the problems that it reports.
-fn of_node(snapshot: &ClusterSnapshot, node: NodeId) -> Vec<Reason> {
+fn node_reasons(snapshot: &ClusterSnapshot, node: NodeId) -> Vec<Reason> {
     let address = Some(snapshot.address(node));
     if let Some(failure) = snapshot.failure(node) {
         let mut text = failure.summary();
@@ -149,7 +153,7 @@ pub(super) fn own_reasons(
     snapshot: &ClusterSnapshot,
     node: NodeId,
 ) -> impl Iterator<Item = &HealthReason> {
-    let is_of_hung_disk = move |reason: &HealthReason| {
+    let is_due_to_hung_disk = move |reason: &HealthReason| {
         let mut hung = snapshot
             .map
             .nodes
@@ -159,21 +163,21 @@ pub(super) fn own_reasons(
             && hung.any(|it| reason.text.starts_with(&format!("node {} is ", it.node)))
     };
     let reported = snapshot.status(node).into_iter().flat_map(|it| &it.health);
-    reported.filter(move |reason| !is_of_hung_disk(reason))
+    reported.filter(move |reason| !is_due_to_hung_disk(reason))
 }
 
 /// Returns the problem of a group that has no leader or lacks a voter's replica. Returns `None` for a leaderless group
 /// that is being restored from a backup, or whose quorum may merely be unreachable from this host.
-fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Reason> {
+fn group_reason(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Reason> {
     let names = |members: &mut dyn Iterator<Item = &MemberOverview<'_>>| {
         node_names(&snapshot.map, members.map(|it| it.node))
     };
     let (present, voters) = (group.voters_present().count(), group.voters().count());
-    let fit = group
+    let intact_count = group
         .voters()
         .filter(|it| is_intact(snapshot, group.group, it))
         .count();
-    let is_unseen = group.voters().all(|it| snapshot.is_out_of_reach(it.node));
+    let all_out_of_reach = group.voters().all(|it| snapshot.is_out_of_reach(it.node));
     let hung = group
         .voters_present()
         .filter(|it| has_hung_disk(snapshot, it.node));
@@ -184,8 +188,8 @@ fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Rea
     );
     let voters = counted(voters, "voter");
     let (code, text) = match group.state {
-        GroupState::NoQuorum if is_unseen => return None,
-        GroupState::NotLed if awaits_restore(snapshot, group) => return None,
+        GroupState::NoQuorum if all_out_of_reach => return None,
+        GroupState::NoLeader if awaits_restore(snapshot, group) => return None,
         GroupState::NoQuorum => {
             let here = match names(&mut group.voters_present()) {
                 none if none.is_empty() => "none".to_owned(),
@@ -195,22 +199,22 @@ fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Rea
             let needed = group.quorum();
             let reached = group
                 .voters()
-                .filter(|it| it.status.is_some() || is_only_heard(snapshot, it.node));
+                .filter(|it| it.status.is_some() || is_heard_only_by_peers(snapshot, it.node));
             if reached.count() >= needed {
                 return None;
             }
             let text = format!("needs {needed} of {voters}, has {here}; missing: {missing}");
             (Code::NoQuorum, text)
         }
-        GroupState::NotLed if fit < group.quorum() => {
+        GroupState::NoLeader if intact_count < group.quorum() => {
             let needed = group.quorum();
             let text = format!(
-                "needs {needed} of {voters} that are whole, has {fit}: see `margay recover plan {}`",
+                "needs {needed} of {voters} that are whole, has {intact_count}: see `margay recover plan {}`",
                 group.group
             );
             (Code::NoQuorum, text)
         }
-        GroupState::NotLed if present - hung.count() < group.quorum() => {
+        GroupState::NoLeader if present - hung.count() < group.quorum() => {
             let mut hung = group
                 .voters_present()
                 .filter(|it| has_hung_disk(snapshot, it.node));
@@ -218,7 +222,7 @@ fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Rea
             let text = format!("needs {needed} of {voters}; the disks of {hung} hang");
             (Code::NoQuorum, text)
         }
-        GroupState::NotLed => {
+        GroupState::NoLeader => {
             let text = format!(
                 "{present} of {voters} answer, but none leads: an election is running, or they cannot reach \
                  each other"
@@ -242,7 +246,7 @@ fn of_group(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Rea
 ///
 /// * The node reports the lost or damaged replica itself.
 /// * The member has been silent for less than `CUT_OFF_MS`. Its replica may be about to be created.
-/// * The group is group 0 (the metadata group), which `of_unsynced_nodes` checks.
+/// * The group is group 0 (the metadata group), which `unsynced_node_reasons` checks.
 fn lacks_replica(
     snapshot: &ClusterSnapshot,
     group: &GroupOverview<'_>,
@@ -269,7 +273,7 @@ fn has_hung_disk(snapshot: &ClusterSnapshot, node: NodeId) -> bool {
 ///
 /// * The node has no replica of group 0 (the metadata group).
 /// * The node has not heard from the leaders of some of its groups yet.
-fn of_unsynced_nodes(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
+fn unsynced_node_reasons(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let mut waiting: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut empty: BTreeSet<NodeId> = BTreeSet::new();
     for group in groups {
@@ -290,7 +294,7 @@ fn of_unsynced_nodes(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -
     }
     let mut reasons: Vec<Reason> = empty
         .into_iter()
-        .map(|node| of_empty_node(snapshot, node))
+        .map(|node| empty_node_reason(snapshot, node))
         .collect();
     reasons.extend(waiting.into_iter().map(|(node, count)| {
         let groups = counted(count, "group");
@@ -304,7 +308,7 @@ fn of_unsynced_nodes(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -
 }
 
 /// Returns the problem of a node that answers, but has no replica of group 0.
-fn of_empty_node(snapshot: &ClusterSnapshot, node: NodeId) -> Reason {
+fn empty_node_reason(snapshot: &ClusterSnapshot, node: NodeId) -> Reason {
     let is_new = snapshot
         .member_rows()
         .any(|it| it.node == node && it.state == NodeState::Joining);
@@ -329,9 +333,10 @@ fn has_no_leader(status: &GroupStatus) -> bool {
 
 /// Returns problems for pairs of nodes that both answer this command, but do not hear each other.
 ///
-/// This function finds the pairs in which a leader gets no answer from a member. `of_dead_links` adds the other pairs.
-fn of_links(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
-    let mut cut: BTreeMap<(NodeId, NodeId), (u64, usize)> = BTreeMap::new();
+/// This function finds the pairs in which a leader gets no answer from a member. `silent_link_reasons` adds the other
+/// pairs.
+fn link_reasons(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
+    let mut silent_pairs: BTreeMap<(NodeId, NodeId), (u64, usize)> = BTreeMap::new();
     for group in groups {
         let Some(leader) = group.leader else { continue };
         let present = group
@@ -341,14 +346,16 @@ fn of_links(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Rea
         for member in present {
             let silent_ms = member.silent_ms.unwrap_or_default();
             if silent_ms >= CUT_OFF_MS && !has_hung_disk(snapshot, member.node) {
-                let (longest_ms, count) = cut.entry((leader, member.node)).or_default();
+                let (longest_ms, count) = silent_pairs.entry((leader, member.node)).or_default();
                 *longest_ms = silent_ms.max(*longest_ms);
                 *count += 1;
             }
         }
     }
-    let between_followers = of_dead_links(snapshot, groups, |pair| cut.contains_key(&pair));
-    cut.into_iter()
+    let other_links =
+        silent_link_reasons(snapshot, groups, |pair| silent_pairs.contains_key(&pair));
+    silent_pairs
+        .into_iter()
         .map(|((leader, member), (longest_ms, count))| {
             let member = node_name(&snapshot.map, member);
             let groups = counted(count, "group");
@@ -359,13 +366,13 @@ fn of_links(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Rea
                 ..Reason::new(Code::PeerUnreachable, text)
             }
         })
-        .chain(between_followers)
+        .chain(other_links)
         .collect()
 }
 
 /// Returns a problem for each pair of nodes that are up, but whose connection one of them reports as silent. Skips the
 /// pairs for which `is_reported` returns `true`.
-fn of_dead_links(
+fn silent_link_reasons(
     snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],
     is_reported: impl Fn((NodeId, NodeId)) -> bool,
@@ -375,7 +382,7 @@ fn of_dead_links(
         .iter()
         .flat_map(|(node, it)| it.silent.iter().map(|(_, other)| (*node, *other)));
     // A node that has just started, or whose disk hangs, may be silent although the network works.
-    let is_well = |node| {
+    let should_answer = |node| {
         snapshot
             .status(node)
             .is_some_and(|it| it.up_ms >= CUT_OFF_MS)
@@ -388,7 +395,7 @@ fn of_dead_links(
             .is_some_and(|it| !it.groups.is_empty())
     };
     let pairs = silent.filter(|(node, other)| {
-        is_well(*other)
+        should_answer(*other)
             && has_log(*node)
             && has_log(*other)
             && !is_reported((*node, *other))
@@ -400,15 +407,15 @@ fn of_dead_links(
     if pairs.is_empty() {
         return Vec::new();
     }
-    let stopping = snapshot.up().map(|(node, _)| {
-        let outages = outage(snapshot, groups, &[node.node], |_, _| true);
+    let outage_counts = snapshot.up().map(|(node, _)| {
+        let outages = find_outages(snapshot, groups, &[node.node], |_, _| true);
         (
             outages.iter().filter(|it| !it.needs_recovery).count(),
             node.node,
         )
     });
-    let worst = stopping.max().filter(|(count, _)| *count > 0);
-    let then = worst.map(|(count, node)| {
+    let worst = outage_counts.max().filter(|(count, _)| *count > 0);
+    let consequence = worst.map(|(count, node)| {
         format!(
             "; {} would stop without node {node}",
             counted(count, "group")
@@ -417,7 +424,7 @@ fn of_dead_links(
     let reason = |(node, other)| {
         let text = format!(
             "node {other} is up, but the two do not hear each other{}",
-            then.as_deref().unwrap_or_default()
+            consequence.as_deref().unwrap_or_default()
         );
         Reason {
             node: Some(snapshot.address(node)),
@@ -430,19 +437,19 @@ fn of_dead_links(
 /// Formats problems as table rows with four cells: the code (such as `M212`), its title, the location, and the details.
 /// Problems that differ only in their group or their duration share a row.
 pub(crate) fn rows(reasons: &[Reason]) -> Vec<Vec<String>> {
-    let mut folded: Vec<(&Reason, Vec<u32>)> = Vec::new();
+    let mut merged: Vec<(&Reason, Vec<u32>)> = Vec::new();
     for reason in reasons {
-        let is_same = |(known, groups): &&mut (&Reason, Vec<u32>)| {
+        let can_share_row = |(known, groups): &&mut (&Reason, Vec<u32>)| {
             let known = (known.code, &known.node, known.shard, &known.text);
             let same = known == (reason.code, &reason.node, reason.shard, &reason.text);
             same && !groups.is_empty() && reason.group.is_some()
         };
-        match folded.iter_mut().rev().find(is_same) {
+        match merged.iter_mut().rev().find(can_share_row) {
             Some((_, groups)) => groups.extend(reason.group),
-            None => folded.push((reason, reason.group.into_iter().collect())),
+            None => merged.push((reason, reason.group.into_iter().collect())),
         }
     }
-    folded
+    merged
         .iter()
         .map(|(reason, groups)| row(reason, groups))
         .collect()
@@ -451,12 +458,12 @@ pub(crate) fn rows(reasons: &[Reason]) -> Vec<Vec<String>> {
 /// Formats one table row. `groups` lists the groups of all problems that share the row.
 fn row(reason: &Reason, groups: &[u32]) -> Vec<String> {
     let node = reason.node.iter().map(|address| match reason.node_number {
-        Some(number) => node_at(NodeId::new(number), address),
+        Some(number) => node_label(NodeId::new(number), address),
         None => address.clone(),
     });
     let mut location: Vec<String> = node.collect();
     location.extend(reason.shard.map(|shard| format!("shard {shard}")));
-    location.extend(groups_named(groups));
+    location.extend(format_groups(groups));
     let mut facts = reason.facts().to_owned();
     if let Some(since_ms) = reason.since_ms.filter(|since_ms| *since_ms > 0) {
         facts += &format!(", for {}", time(since_ms));
@@ -470,7 +477,7 @@ fn row(reason: &Reason, groups: &[u32]) -> Vec<String> {
 }
 
 /// Formats a list of groups, as in `groups 1 2 3`. Returns `None` if the list is empty.
-fn groups_named(groups: &[u32]) -> Option<String> {
+fn format_groups(groups: &[u32]) -> Option<String> {
     let named: Vec<String> = groups
         .iter()
         .take(GROUPS_NAMED_MAX)
@@ -490,7 +497,7 @@ fn groups_named(groups: &[u32]) -> Option<String> {
 
 /// Returns whether the node does not answer this command, although other nodes hear it. Its replicas may then be
 /// working.
-fn is_only_heard(snapshot: &ClusterSnapshot, node: NodeId) -> bool {
+fn is_heard_only_by_peers(snapshot: &ClusterSnapshot, node: NodeId) -> bool {
     snapshot.status(node).is_none() && snapshot.is_heard(node)
 }
 

@@ -126,9 +126,9 @@ fn smallest_voter_set(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> 
     let halves = joint
         .flat_map(|it| &it.halves)
         .map(|half| half.iter().copied().collect());
-    let present: BTreeSet<NodeId> = group.voters().map(|it| it.node).collect();
+    let current_voters: BTreeSet<NodeId> = group.voters().map(|it| it.node).collect();
     halves
-        .chain([present])
+        .chain([current_voters])
         .min_by_key(BTreeSet::len)
         .unwrap_or_default()
 }
@@ -136,7 +136,7 @@ fn smallest_voter_set(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> 
 impl Shortage {
     /// Returns the text of the warning. `keyspace` is empty for group 0.
     fn text(&self, keyspace: &str, node_count: usize) -> String {
-        let has = format!(
+        let voter_count = format!(
             "has {} in a cluster of {node_count} nodes",
             counted(self.voters.len(), "voting replica")
         );
@@ -148,23 +148,23 @@ impl Shortage {
         let alter = format!("`margay keyspace alter {keyspace} --replicas {needed}{passive}`");
         program::rename_commands(&if keyspace.is_empty() {
             format!(
-                "group 0 {has}; other nodes vote once they are active and have caught up: `margay change list`"
+                "group 0 {voter_count}; other nodes vote once they are active and have caught up: `margay change list`"
             )
         } else if self.is_catching_up {
             format!(
-                "keyspace {keyspace} {has}; more are catching up: \
+                "keyspace {keyspace} {voter_count}; more are catching up: \
                  `margay change list` shows them, and {alter} waits for them"
             )
         } else if self.passive_limit.is_some() {
             format!(
-                "keyspace {keyspace} {has}; passive replicas occupy the nodes for more; to let them vote: {alter}"
+                "keyspace {keyspace} {voter_count}; passive replicas occupy the nodes for more; to let them vote: {alter}"
             )
         } else if needed < REPLICAS_DEFAULT.into() {
             format!(
-                "keyspace {keyspace} {has}; a default number grows with a third node, or add a replica now: {alter}"
+                "keyspace {keyspace} {voter_count}; a default number grows with a third node, or add a replica now: {alter}"
             )
         } else {
-            format!("keyspace {keyspace} {has}; to add replicas: {alter}")
+            format!("keyspace {keyspace} {voter_count}; to add replicas: {alter}")
         })
     }
 }
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_short_until_no_voter_has_a_joint_configuration() {
+    fn a_shortage_lasts_until_the_joint_configuration_ends() {
         let (mut snapshot, id) = (cluster(2, MemberType::Active), GroupId::new(1));
         let mut report = QuorumsReport::default();
         report

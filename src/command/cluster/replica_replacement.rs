@@ -82,24 +82,24 @@ impl ReplaceTarget<'_> {
         let (mut last_progress, mut pause) = (String::new(), POLL_PAUSE_MIN);
         let mut creation = Deadline::after(timeouts.creation);
         loop {
-            let left = timeouts.overall.left().unwrap_or_default();
+            let time_left = timeouts.overall.left().unwrap_or_default();
             let poll_deadline =
-                Deadline::after(self.globals.timeout().min(left.max(POLL_PAUSE_MAX)));
+                Deadline::after(self.globals.timeout().min(time_left.max(POLL_PAUSE_MAX)));
             let replacement = match self.ask(Some(old), Intent::Begin, poll_deadline) {
                 Ok(Replacement::Done { replica }) => return Ok(replica),
                 // The overall deadline was near when this poll began, so the poll may just have run out of time. Report
                 // the last progress instead of the error.
                 Err(LeaderError::Failed(_))
-                    if !last_progress.is_empty() && left < self.globals.timeout() =>
+                    if !last_progress.is_empty() && time_left < self.globals.timeout() =>
                 {
-                    return Err(self.unfinished(&last_progress));
+                    return Err(self.unfinished_error(&last_progress));
                 }
                 replacement => replacement?,
             };
-            let now = format!("group {}   {}", self.group, progress(replacement));
-            if now != last_progress {
-                on_progress(&now);
-                last_progress = now;
+            let progress_text = format!("group {}   {}", self.group, format_progress(replacement));
+            if progress_text != last_progress {
+                on_progress(&progress_text);
+                last_progress = progress_text;
             }
             // `Birth` is the step in which the new replica is created. After that step, each poll renews the creation
             // deadline, so that it does not limit the copying.
@@ -109,7 +109,7 @@ impl ReplaceTarget<'_> {
                 creation = Deadline::after(timeouts.creation);
             }
             if creation.left().is_none() || !timeouts.overall.pause(pause) {
-                return Err(self.unfinished(&last_progress));
+                return Err(self.unfinished_error(&last_progress));
             }
             pause = POLL_PAUSE_MAX.min(pause * 2);
         }
@@ -129,13 +129,19 @@ impl ReplaceTarget<'_> {
             replica,
             intent,
         };
-        let mut last = None;
+        let mut last_refusal = None;
         loop {
             // A retry gets the full timeout, even beyond `deadline`. Otherwise it could time out, and the user would
             // see "outcome unknown" instead of the earlier refusal.
-            let time = last.map_or(deadline, |_| self.globals.deadline());
-            let answer = ask_leader(self.globals, self.map, self.group, &request, time);
-            let refusal = match (answer, last) {
+            let attempt_deadline = last_refusal.map_or(deadline, |_| self.globals.deadline());
+            let answer = ask_leader(
+                self.globals,
+                self.map,
+                self.group,
+                &request,
+                attempt_deadline,
+            );
+            let refusal = match (answer, last_refusal) {
                 (Ok(Replacement::Refused(refusal)), _) => refusal,
                 (Err(LeaderError::NotUnderstood), _) => ReplaceRefusal::RulesNeeded(Rules::HEALING),
                 (Err(LeaderError::Failed(it)), Some(refusal))
@@ -152,7 +158,7 @@ impl ReplaceTarget<'_> {
             if !is_transient || self.needs_all_voters(refusal) || !deadline.pause(POLL_PAUSE_MAX) {
                 return Err(LeaderError::Failed(self.refused(refusal)));
             }
-            last = Some(refusal);
+            last_refusal = Some(refusal);
         }
     }
 
@@ -164,7 +170,7 @@ impl ReplaceTarget<'_> {
     }
 
     /// Builds the error for a replacement that is still running when the caller stops waiting.
-    fn unfinished(&self, last_progress: &str) -> LeaderError {
+    fn unfinished_error(&self, last_progress: &str) -> LeaderError {
         let remedy = format!(
             "the group continues by itself: `margay group show {}` tells how far it is",
             self.group
@@ -206,7 +212,7 @@ impl ReplaceTarget<'_> {
 }
 
 /// Formats the progress of a replacement as one line.
-fn progress(replacement: Replacement) -> String {
+fn format_progress(replacement: Replacement) -> String {
     match replacement {
         Replacement::UnderWay {
             new,
@@ -215,14 +221,14 @@ fn progress(replacement: Replacement) -> String {
             commit,
             ..
         } => {
-            let how = match step {
+            let step_text = match step {
                 ReplaceStep::Birth => {
                     "waiting until its node runs, and the other voters answer".to_owned()
                 }
                 ReplaceStep::Filling => format!("has {match_index} of {commit} entries"),
                 ReplaceStep::Voters => "has the log, and is about to vote".to_owned(),
             };
-            format!("replica {new}   {how}")
+            format!("replica {new}   {step_text}")
         }
         Replacement::Possible { new, .. } => format!("replica {new}   about to be added"),
         Replacement::Done { replica } => format!("replica {replica}   votes"),
@@ -277,8 +283,8 @@ mod tests {
             match_index: margay_types::Index::new(5),
             commit: margay_types::Index::new(9),
         };
-        let filling = progress(under_way(ReplaceStep::Filling));
+        let filling = format_progress(under_way(ReplaceStep::Filling));
         assert_eq!(filling, "replica 4   has 5 of 9 entries");
-        assert!(progress(under_way(ReplaceStep::Birth)).contains("its node runs"));
+        assert!(format_progress(under_way(ReplaceStep::Birth)).contains("its node runs"));
     }
 }

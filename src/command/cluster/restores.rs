@@ -20,8 +20,8 @@ pub(crate) fn groups_being_restored(globals: &Globals) -> BTreeSet<GroupId> {
         return BTreeSet::new();
     };
     let groups = GroupOverview::all(&snapshot);
-    let closed = groups.iter().filter(|it| awaits_restore(&snapshot, it));
-    closed.map(|it| it.group).collect()
+    let restoring = groups.iter().filter(|it| awaits_restore(&snapshot, it));
+    restoring.map(|it| it.group).collect()
 }
 
 /// Returns whether the group is still being restored.
@@ -29,15 +29,15 @@ pub(crate) fn groups_being_restored(globals: &Globals) -> BTreeSet<GroupId> {
 /// If the group has a leader, the leader's report decides. Otherwise all voters that answer must report the restore. A
 /// follower alone could be wrong, because it may have missed the log entry that ended the restore.
 pub(crate) fn awaits_restore(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> bool {
-    let says = |node: NodeId| {
+    let reports_restore = |node: NodeId| {
         let mut reasons = snapshot.status(node).into_iter().flat_map(|it| &it.health);
         reasons.any(|it| it.code == Code::BeingRestored.number() && it.group == Some(group.group))
     };
-    let asked: Vec<NodeId> = match group.leader {
+    let deciding_nodes: Vec<NodeId> = match group.leader {
         Some(leader) => vec![leader],
         None => group.voters_present().map(|it| it.node).collect(),
     };
-    !asked.is_empty() && asked.into_iter().all(says)
+    !deciding_nodes.is_empty() && deciding_nodes.into_iter().all(reports_restore)
 }
 
 #[cfg(test)]
@@ -46,11 +46,11 @@ mod tests {
     use crate::cluster::samples::{NodeAnswer, ONE, TWO, group, snapshot, up};
     use margay_wire::admin::{HealthReason, ReplicaRole};
 
-    fn node(node: NodeId, role: ReplicaRole, says: bool) -> NodeAnswer {
+    fn node(node: NodeId, role: ReplicaRole, reports_restore: bool) -> NodeAnswer {
         let NodeAnswer::Up(mut status) = up(node, vec![group(1, role, 0, 0)]) else {
             unreachable!("it is up")
         };
-        status.health.extend(says.then(|| HealthReason {
+        status.health.extend(reports_restore.then(|| HealthReason {
             code: Code::BeingRestored.number(),
             since_ms: 0,
             shard: None,
@@ -61,20 +61,20 @@ mod tests {
     }
 
     #[test]
-    fn one_member_that_has_missed_the_opening_does_not_speak_for_its_group() {
-        for (role, says, awaits) in [
+    fn one_stale_follower_does_not_make_its_group_count_as_restoring() {
+        for (role, reports_restore, awaits) in [
             (ReplicaRole::Follower, true, true),
             (ReplicaRole::Follower, false, false),
             (ReplicaRole::Leader, true, true),
             (ReplicaRole::Leader, false, false),
         ] {
             let two = node(TWO, ReplicaRole::Follower, true);
-            let snapshot = snapshot(&[1], node(ONE, role, says), two);
+            let snapshot = snapshot(&[1], node(ONE, role, reports_restore), two);
             let groups = GroupOverview::all(&snapshot);
             assert_eq!(
                 awaits_restore(&snapshot, &groups[0]),
                 awaits,
-                "{role:?} {says}"
+                "{role:?} {reports_restore}"
             );
         }
     }

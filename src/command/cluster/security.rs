@@ -45,9 +45,9 @@ impl SecurityOverview {
                 deadline,
             );
             let report = answer.unwrap_or_else(|error| {
-                let is_older = error.refusal() == Some(&Refusal::BadRequest);
+                let is_too_old = error.refusal() == Some(&Refusal::BadRequest);
                 let mut report = SecurityReport::default();
-                report.mode = if is_older { "off" } else { "unknown" }.to_owned();
+                report.mode = if is_too_old { "off" } else { "unknown" }.to_owned();
                 report
             });
             let state = snapshot.services.get(&node.node);
@@ -66,10 +66,10 @@ impl SecurityOverview {
 
     /// Returns the earliest expiry among the certificates of the node and its child processes, and whether that
     /// certificate belongs to a child.
-    fn first_expiry(&self) -> Option<(u64, bool)> {
-        let of_node = self.report.expiry_seconds.map(|it| (it, false));
-        let of_child = self.door_expiry_seconds.map(|it| (it, true));
-        of_node.into_iter().chain(of_child).min()
+    fn earliest_expiry(&self) -> Option<(u64, bool)> {
+        let node_expiry = self.report.expiry_seconds.map(|it| (it, false));
+        let child_expiry = self.door_expiry_seconds.map(|it| (it, true));
+        node_expiry.into_iter().chain(child_expiry).min()
     }
 
     /// Formats the TLS state of the cluster, with these lines:
@@ -82,7 +82,7 @@ impl SecurityOverview {
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {
         if all
             .iter()
-            .all(|it| it.first_expiry().is_none() && !it.exposed)
+            .all(|it| it.earliest_expiry().is_none() && !it.exposed)
         {
             return Vec::new();
         }
@@ -107,7 +107,7 @@ impl SecurityOverview {
         let mut lines: Vec<String> = modes.iter().map(mode_line).collect();
         let expiries = all
             .iter()
-            .filter_map(|it| Some((it.first_expiry()?, it.node)));
+            .filter_map(|it| Some((it.earliest_expiry()?, it.node)));
         lines.extend(expiries.min().map(|((seconds, is_of_child), node)| {
             let location = if is_of_child {
                 "the door or gateway of "
@@ -119,9 +119,12 @@ impl SecurityOverview {
                 date(seconds)
             )
         }));
-        let plain = all
-            .iter()
-            .flat_map(|it| it.report.plain.iter().map(|who| plain_line(it.node, who)));
+        let plain = all.iter().flat_map(|it| {
+            it.report
+                .plain
+                .iter()
+                .map(|remote| plain_text_line(it.node, remote))
+        });
         let doors = all
             .iter()
             .filter(|it| it.plain_door)
@@ -137,14 +140,17 @@ impl SecurityOverview {
 }
 
 /// Formats the line about a remote host that has, or recently had, connections to `node` without TLS.
-fn plain_line(node: u16, who: &PlainSpeaker) -> String {
-    let when = match who.connections {
-        0 => format!("until {} ago", time(who.closed_ms.next_multiple_of(1_000))),
+fn plain_text_line(node: u16, remote: &PlainSpeaker) -> String {
+    let when = match remote.connections {
+        0 => format!(
+            "until {} ago",
+            time(remote.closed_ms.next_multiple_of(1_000))
+        ),
         count => counted(count as usize, "connection"),
     };
     format!(
         "plain text at node {node}: {} {}, {when}",
-        who.kind, who.host
+        remote.kind, remote.host
     )
 }
 

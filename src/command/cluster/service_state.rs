@@ -20,13 +20,13 @@ pub(crate) struct ServiceAnswer {
 /// # Errors
 /// Fails if the node does not answer, or is older than 0.1.2.
 pub(crate) fn ask_service_state(
-    line: &mut Line,
+    connection: &mut Line,
     deadline: Deadline,
 ) -> Result<ServiceState, OperatorError> {
-    match line.ask(&ServiceStateRequest::default(), deadline) {
+    match connection.ask(&ServiceStateRequest::default(), deadline) {
         Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
             let mut state = ServiceState::default();
-            state.services = line.ask(&ServicesRequest::default(), deadline)?;
+            state.services = connection.ask(&ServicesRequest::default(), deadline)?;
             // Version 0.1.2 does not report `has_listened`. Assume that it is true, or the founding of a cluster would
             // wait for this node forever.
             state.has_listened = true;

@@ -85,7 +85,7 @@ pub(crate) fn mismatch_warnings(snapshot: &ClusterSnapshot, globals: &Globals) -
     let deadline = globals.deadline().share(2).at_most(ENDPOINT_TIMEOUT);
     let outsiders = in_parallel(&endpoints, |endpoint: &String| {
         let text = describe_outsider(endpoint, &snapshot.map, deadline)?;
-        Some(Warning::of_endpoint(
+        Some(Warning::for_endpoint(
             Code::ClusterMismatch,
             endpoint,
             program::rename_commands(&text),
@@ -121,9 +121,17 @@ fn describe_outsider(endpoint: &str, map: &Map, deadline: Deadline) -> Option<St
     }
 }
 
-/// Returns the warning for stopping the last node that has a serving door or gateway. `verb` is `etcd` or `gateway`.
-pub(crate) fn last_child_warning(verb: &str) -> String {
-    let (code, child) = (Code::DoorDown, if verb == "etcd" { "door" } else { verb });
+/// Returns the warning for stopping the last node that has a serving door or gateway. `subcommand` is `etcd` or
+/// `gateway`.
+pub(crate) fn last_child_warning(subcommand: &str) -> String {
+    let (code, child) = (
+        Code::DoorDown,
+        if subcommand == "etcd" {
+            "door"
+        } else {
+            subcommand
+        },
+    );
     format!(
         "warning: {code} no other node has a {child} that serves, so its clients would be shut out"
     )
@@ -142,8 +150,8 @@ pub(crate) fn last_serving_children(
         };
         // A node of version 0.1.2 reports the URL of its door, but not whether the door serves. Assume that it does,
         // unless the node's health report says that the door is down.
-        let is_older = state.services.door_url.is_some() && state.door_keyspace.is_none();
-        match is_older
+        let has_legacy_door = state.services.door_url.is_some() && state.door_keyspace.is_none();
+        match has_legacy_door
             && status
                 .health
                 .iter()
@@ -158,11 +166,11 @@ pub(crate) fn last_serving_children(
         .keys()
         .filter(|it| !nodes.contains(it) && !also_stopped.contains(it));
     let remaining: Vec<String> = remaining.flat_map(|it| serving(*it)).collect();
-    let mut last: Vec<String> = nodes.iter().flat_map(|it| serving(*it)).collect();
-    last.retain(|verb| !remaining.contains(verb));
-    last.sort_unstable();
-    last.dedup();
-    last
+    let mut lost: Vec<String> = nodes.iter().flat_map(|it| serving(*it)).collect();
+    lost.retain(|subcommand| !remaining.contains(subcommand));
+    lost.sort_unstable();
+    lost.dedup();
+    lost
 }
 
 /// Returns a warning if an etcd server may still be running on the port of a door. That is the case if another program

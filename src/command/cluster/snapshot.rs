@@ -101,8 +101,8 @@ impl ClusterSnapshot {
         group: GroupId,
         deadline: Deadline,
     ) -> Result<Self, Failure> {
-        Self::collect_with(endpoints, deadline, |address, share| {
-            fetch_page(address, group, 1, share)
+        Self::collect_with(endpoints, deadline, |address, page_deadline| {
+            fetch_page(address, group, 1, page_deadline)
         })
     }
 
@@ -116,8 +116,8 @@ impl ClusterSnapshot {
         let mut map = ask_cluster(endpoints, &MapRequest, deadline).map_err(endpoint_failure)?;
         let (mut answers, mut alternate_addresses) = (BTreeMap::new(), BTreeMap::new());
         loop {
-            let unseen = |node: &&MapNode| !answers.contains_key(&node.node);
-            let nodes: Vec<MapNode> = map.nodes.iter().filter(unseen).cloned().collect();
+            let is_unasked = |node: &&MapNode| !answers.contains_key(&node.node);
+            let nodes: Vec<MapNode> = map.nodes.iter().filter(is_unasked).cloned().collect();
             if nodes.is_empty() {
                 break;
             }
@@ -135,12 +135,12 @@ impl ClusterSnapshot {
                     Ok((status, own)) => (Ok(status), own),
                     Err(error) => (Err(error), None),
                 };
-                let found = classify_answer(&map, node, status);
-                let is_up = matches!(found, NodeAnswer::Up(_));
+                let classified = classify_answer(&map, node, status);
+                let is_up = matches!(classified, NodeAnswer::Up(_));
                 if let Some(own) = own.filter(|own| is_up && own.version > map.version) {
                     map = own;
                 }
-                answers.insert(node.node, found);
+                answers.insert(node.node, classified);
             }
             addresses.retain(|node, at| asked_map.node(*node).is_some_and(|it| it.address != *at));
             alternate_addresses = addresses;
@@ -158,7 +158,7 @@ impl ClusterSnapshot {
             table: None,
         };
         snapshot.require_access()?;
-        snapshot.check_incarnations();
+        snapshot.mark_wrong_incarnations();
         snapshot.check_alternate_addresses(deadline);
         Ok(snapshot)
     }
@@ -239,7 +239,7 @@ impl ClusterSnapshot {
     ///
     /// Two data directories can have the same node number, for example after a node was replaced. Only the newest map
     /// says which of them is the member.
-    fn check_incarnations(&mut self) {
+    fn mark_wrong_incarnations(&mut self) {
         for node in &self.map.nodes {
             let answering = self.status(node.node).map(|it| it.incarnation);
             if answering.is_some_and(|it| it != node.incarnation) {
@@ -257,26 +257,26 @@ impl ClusterSnapshot {
     /// * The node's port is forwarded. This host may then be unable to reach the other nodes' addresses too, so the
     ///   nodes that did not answer are marked as out of reach.
     fn check_alternate_addresses(&mut self, deadline: Deadline) {
-        let mut is_outside = false;
+        let mut has_forwarded_port = false;
         for (node, endpoint) in &self.alternate_addresses {
             let info = ask(endpoint, &NodeInfoRequest, deadline.share(2));
             let (Some(known), Ok(info)) = (self.map.node(*node), info) else {
                 continue;
             };
             if is_elsewhere(&info.address, &known.address) {
-                let failure = other_address(known, &info.address);
+                let failure = wrong_address_failure(known, &info.address);
                 self.answers.insert(*node, NodeAnswer::Down(failure));
             } else {
-                is_outside = true;
+                has_forwarded_port = true;
             }
         }
-        let silences = [Code::Unreachable, Code::TimedOut, Code::NameNotResolved];
-        for node in self.map.nodes.iter().filter(|_| is_outside) {
+        let no_answer_codes = [Code::Unreachable, Code::TimedOut, Code::NameNotResolved];
+        for node in self.map.nodes.iter().filter(|_| has_forwarded_port) {
             let code = self.failure(node.node).map(Failure::code);
-            let is_silent = code.is_some_and(|code| silences.contains(&code));
+            let is_silent = code.is_some_and(|code| no_answer_codes.contains(&code));
             if is_silent && !self.alternate_addresses.contains_key(&node.node) {
                 self.answers
-                    .insert(node.node, NodeAnswer::Down(out_of_reach(node)));
+                    .insert(node.node, NodeAnswer::Down(out_of_reach_failure(node)));
             }
         }
     }
@@ -294,21 +294,21 @@ impl ClusterSnapshot {
         let is_answering = |it: &&MapNode| {
             self.status(it.node).is_some() || self.alternate_addresses.contains_key(&it.node)
         };
-        let is_other = |at: &&str| nodes.iter().all(|it| self.contact_address(it) != *at);
-        let others: Vec<&str> = endpoints
+        let is_extra_endpoint = |at: &&str| nodes.iter().all(|it| self.contact_address(it) != *at);
+        let extra_endpoints: Vec<&str> = endpoints
             .iter()
             .map(String::as_str)
-            .filter(is_other)
+            .filter(is_extra_endpoint)
             .collect();
         let mut members = nodes
             .iter()
-            .filter(|it| !others.is_empty() && is_answering(it));
+            .filter(|it| !extra_endpoints.is_empty() && is_answering(it));
         let Some(own) =
             members.find_map(|it| history_at(self.contact_address(it), cluster, deadline))
         else {
             return Vec::new();
         };
-        let history_conflicts = in_parallel(&others, |at| {
+        let history_conflicts = in_parallel(&extra_endpoints, |at| {
             compare_histories(&own, at, &history_at(at, cluster, deadline)?)
         });
         history_conflicts.into_iter().flatten().collect()
@@ -369,7 +369,7 @@ fn unless_too_old<T>(answer: Result<T, OperatorError>) -> Result<Option<T>, Oper
     }
 }
 
-fn out_of_reach(node: &MapNode) -> Failure {
+fn out_of_reach_failure(node: &MapNode) -> Failure {
     let reason = "other nodes answer only through forwarded ports, and no endpoint leads to this one: it is down, \
                   or its port is missing in --endpoints";
     Failure::new(Code::OutOfReach)
@@ -378,11 +378,11 @@ fn out_of_reach(node: &MapNode) -> Failure {
 }
 
 /// Builds the failure for a node that listens on another address than the map says.
-fn other_address(known: &MapNode, listens: &str) -> Failure {
+fn wrong_address_failure(known: &MapNode, listen_address: &str) -> Failure {
     let reason = format!(
         "the cluster knows it as {}, but it listens on {}; correct its `listen` and restart it, or if it has \
          moved: margay node move [--all]",
-        known.address, listens
+        known.address, listen_address
     );
     Failure::new(Code::OtherAddress)
         .with("node", &known.address)
@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_else_answers_at_the_address_of_a_node_is_not_taken_for_it() {
+    fn a_different_node_at_the_same_address_is_rejected() {
         let cluster = map(&[0]).cluster;
         assert_eq!(answering(member(cluster, ONE)), None);
         for (formation, code) in [
@@ -492,16 +492,16 @@ mod tests {
     }
 
     #[test]
-    fn another_data_directory_with_the_number_of_a_node_is_not_taken_for_it() {
+    fn another_data_directory_with_the_same_node_number_is_rejected() {
         let mut snapshot = snapshot(&[0], up(ONE, Vec::new()), up(TWO, Vec::new()));
         snapshot.map.nodes[1].incarnation = Incarnation::new([2; 16]);
-        snapshot.check_incarnations();
+        snapshot.mark_wrong_incarnations();
         let codes = [ONE, TWO].map(|node| snapshot.failure(node).map(Failure::code));
         assert_eq!(codes, [None, Some(Code::DuplicateNode)]);
     }
 
     #[test]
-    fn a_node_that_does_not_say_whom_it_hears_counts_as_down() {
+    fn a_node_that_does_not_report_its_connections_counts_as_down() {
         use crate::cluster::samples::{ONE, down, snapshot, up};
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let mut snapshot = snapshot(&[], up(ONE, Vec::new()), down());

@@ -59,13 +59,13 @@ impl TimingOverview {
                 format!("election timeout {timeout}, leases {leases}"),
             )
         };
-        by_nodes(all.iter().map(line), all.len())
+        merge_node_lines(all.iter().map(line), all.len())
     }
 }
 
 /// Takes pairs of a node number and a line, and merges identical lines. Appends the node numbers to each line, unless
 /// all `node_count` nodes have that line.
-pub(super) fn by_nodes(
+pub(super) fn merge_node_lines(
     lines: impl Iterator<Item = (u16, String)>,
     node_count: usize,
 ) -> Vec<String> {
@@ -73,9 +73,9 @@ pub(super) fn by_nodes(
     for (node, line) in lines {
         nodes.entry(line).or_default().push(node.to_string());
     }
-    let named = |(line, nodes): (String, Vec<String>)| match nodes.len() == node_count {
+    let with_node_list = |(line, nodes): (String, Vec<String>)| match nodes.len() == node_count {
         true => line,
         false => format!("{line}: node {}", nodes.join(" ")),
     };
-    nodes.into_iter().map(named).collect()
+    nodes.into_iter().map(with_node_list).collect()
 }

@@ -177,8 +177,8 @@ impl KeyspaceUsage {
     /// larger ones come before smaller ones. After `KEYSPACES_NAMED_MAX` lines, a last line counts the remaining
     /// keyspaces.
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {
-        let mut filled: Vec<&Self> = all.iter().filter(|it| it.state_bytes > 0).collect();
-        filled.sort_by_key(|it| std::cmp::Reverse((it.full_percent > Some(50), it.state_bytes)));
+        let mut non_empty: Vec<&Self> = all.iter().filter(|it| it.state_bytes > 0).collect();
+        non_empty.sort_by_key(|it| std::cmp::Reverse((it.full_percent > Some(50), it.state_bytes)));
         let line = |it: &&Self| {
             format!(
                 "keyspace {}   {}",
@@ -186,8 +186,12 @@ impl KeyspaceUsage {
                 size_text(it.state_bytes, it.full_percent)
             )
         };
-        let mut lines: Vec<String> = filled.iter().take(KEYSPACES_NAMED_MAX).map(line).collect();
-        if let more @ 1.. = filled.len() - lines.len() {
+        let mut lines: Vec<String> = non_empty
+            .iter()
+            .take(KEYSPACES_NAMED_MAX)
+            .map(line)
+            .collect();
+        if let more @ 1.. = non_empty.len() - lines.len() {
             lines.push(format!("and {more} more: margay keyspace show NAME"));
         }
         lines

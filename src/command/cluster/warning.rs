@@ -4,7 +4,7 @@
 //! keep its data only in memory, and a node may be drained for maintenance.
 
 use super::groups::GroupOverview;
-use super::outage::outage;
+use super::outage::find_outages;
 use super::redundancy::shortages;
 use super::snapshot::ClusterSnapshot;
 use crate::terminal::{Console, Globals, counted};
@@ -36,7 +36,7 @@ pub(crate) struct Warning {
 impl Warning {
     /// Returns the warnings about data that is not durable, drained nodes, keyspaces with too few voters, and zones.
     pub(super) fn all(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
-        let disks = snapshot.up().filter_map(|(node, status)| {
+        let not_durable = snapshot.up().filter_map(|(node, status)| {
             let shard = status.shards.first()?;
             let code = match shard.durability {
                 Durability::Memory => Code::DataInMemory,
@@ -57,10 +57,10 @@ impl Warning {
             ));
             Self::new(snapshot, Code::DrainForgotten, row.node, Some(text))
         });
-        disks
+        not_durable
             .chain(drained)
-            .chain(Self::of_shortages(snapshot, groups))
-            .chain(Self::of_zones(snapshot, groups))
+            .chain(Self::shortage_warnings(snapshot, groups))
+            .chain(Self::zone_warnings(snapshot, groups))
             .collect()
     }
 
@@ -69,14 +69,14 @@ impl Warning {
     pub(crate) fn print_shortages(console: &Console, globals: &Globals) {
         let deadline = Deadline::after(globals.timeout().min(SNAPSHOT_TIMEOUT));
         if let Ok(snapshot) = ClusterSnapshot::of(&globals.addresses(), deadline) {
-            for warning in Self::of_shortages(&snapshot, &GroupOverview::all(&snapshot)) {
+            for warning in Self::shortage_warnings(&snapshot, &GroupOverview::all(&snapshot)) {
                 console.warn(&warning.to_string());
             }
         }
     }
 
     /// Returns a warning for each keyspace that has too few voters.
-    fn of_shortages(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
+    fn shortage_warnings(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
         let warning = |(node, text)| Self::new(snapshot, Code::NodeStopsGroups, node, Some(text));
         shortages(snapshot, groups)
             .into_iter()
@@ -86,15 +86,15 @@ impl Warning {
 
     /// Returns a warning for each zone whose failure would cost groups their quorum. Counts only groups for which a
     /// better placement of the voters would avoid that.
-    fn of_zones(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
+    fn zone_warnings(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
         let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
         for NodeRow { zone, node, .. } in snapshot.member_rows().filter(|it| !it.zone.is_empty()) {
             zones.entry(zone).or_default().push(*node);
         }
         // An outage is avoidable if the voters can be placed so that each zone has only a minority of them.
         let is_avoidable = |group| {
-            let at = groups.binary_search_by_key(&group, |it| it.group);
-            let voters = at.map_or(0, |at| groups[at].voters().count());
+            let index = groups.binary_search_by_key(&group, |it| it.group);
+            let voters = index.map_or(0, |index| groups[index].voters().count());
             let minority = voters.saturating_sub(1) / 2;
             minority > 0
                 && zones
@@ -106,9 +106,9 @@ impl Warning {
         let warning = |(zone, nodes): (&&str, &Vec<NodeId>)| {
             // Count only groups that have too few voters outside the zone. `outage` also lists groups that have enough
             // voters there, but unhealthy ones. That problem is reported separately.
-            let outages = outage(snapshot, groups, nodes, |_, _| true).into_iter();
+            let outages = find_outages(snapshot, groups, nodes, |_, _| true).into_iter();
             let misplaced = outages.filter(|it| {
-                it.connected_ready.len() + it.unready.len() < it.needed && is_avoidable(it.group)
+                it.connected_ready.len() + it.unready.len() < it.quorum && is_avoidable(it.group)
             });
             let count = misplaced.count();
             let text = format!(
@@ -128,7 +128,7 @@ impl Warning {
     }
 
     /// Returns a warning about an endpoint that is not a node of the cluster.
-    pub(super) fn of_endpoint(code: Code, endpoint: &str, text: String) -> Self {
+    pub(super) fn for_endpoint(code: Code, endpoint: &str, text: String) -> Self {
         Self {
             code: code.number(),
             title: code.title(),

@@ -16,9 +16,9 @@ pub(crate) struct ShardPlan {
     pub(crate) shards: Vec<ShardPlacement>,
     /// A message for the user if a limit of the host has reduced the number of shards. This happens only with
     /// `shards.cores = auto`.
-    pub(crate) fewer_because: Option<String>,
+    pub(crate) reduction_notice: Option<String>,
     /// The error to report if the disk is too small for the logs that the node's first start must create.
-    pub(crate) shortage: Option<PlacementError>,
+    pub(crate) disk_error: Option<PlacementError>,
 }
 
 impl ShardPlan {
@@ -29,39 +29,39 @@ impl ShardPlan {
         host: &HostCores,
         fixed_count: Option<usize>,
     ) -> Result<Self, PlacementError> {
-        let mut this = Self {
+        let mut plan = Self {
             shards: placements(&config.cores, host, fixed_count)?,
-            fewer_because: None,
-            shortage: None,
+            reduction_notice: None,
+            disk_error: None,
         };
         if fixed_count.is_some() {
-            return Ok(this);
+            return Ok(plan);
         }
         let log_bytes = config.log.options().empty_log_bytes();
         let available = |count| available_bytes(&config.data, count).unwrap_or(u64::MAX);
         if config.cores == Cores::Auto {
             let (limits, reserved) = (raise_limits(), config.http_descriptors());
-            this.limit_shards("the limit of open files", |count| {
+            plan.limit_shards("the limit of open files", |count| {
                 descriptor_shares_reserving(limits, count, reserved).is_ok()
             });
             // The empty logs may take half of the free space, which leaves the other half for data.
-            this.limit_shards("the free disk space", |count| {
+            plan.limit_shards("the free disk space", |count| {
                 count as u64 * log_bytes <= available(count) / 2
             });
         }
-        let needed_bytes = this.shards.len() as u64 * log_bytes;
-        let free_bytes = available(this.shards.len());
-        this.shortage = (needed_bytes > free_bytes).then(|| PlacementError {
+        let needed_bytes = plan.shards.len() as u64 * log_bytes;
+        let free_bytes = available(plan.shards.len());
+        plan.disk_error = (needed_bytes > free_bytes).then(|| PlacementError {
             code: Code::DiskTooSmall,
             reason: format!(
                 "for {}, {} MiB are needed, and only {} MiB are free",
-                counted(this.shards.len(), "shard"),
+                counted(plan.shards.len(), "shard"),
                 needed_bytes >> 20,
                 free_bytes >> 20
             ),
             remedy: "name fewer --cores, lower log.segment_bytes, or use a larger disk".to_owned(),
         });
-        Ok(this)
+        Ok(plan)
     }
 
     /// Reduces the number of shards to the highest count for which `fits` is true, but not below one. If that removes
@@ -70,7 +70,7 @@ impl ShardPlan {
         let count = (1..=self.shards.len()).rfind(|it| fits(*it)).unwrap_or(1);
         if count < self.shards.len() {
             self.shards.truncate(count);
-            self.fewer_because = Some(format!(
+            self.reduction_notice = Some(format!(
                 "`auto` takes only {} because of {cause}, and the directory keeps that number; --cores sets another",
                 counted(count, "shard")
             ));
@@ -85,7 +85,7 @@ fn available_bytes(data: &Path, log_count: usize) -> Option<u64> {
     let disk = data
         .ancestors()
         .find_map(|it| rustix::fs::statvfs(it).ok())?;
-    let left_blocks: u64 = log_files(&data, log_count)
+    let leftover_blocks: u64 = log_files(&data, log_count)
         .flat_map(|it| it.metadata())
         .map(|it| it.blocks())
         .sum();
@@ -93,6 +93,6 @@ fn available_bytes(data: &Path, log_count: usize) -> Option<u64> {
     (disk.f_blocks > 0).then(|| {
         disk.f_bavail
             .saturating_mul(disk.f_frsize)
-            .saturating_add(left_blocks * 512)
+            .saturating_add(leftover_blocks * 512)
     })
 }

@@ -45,8 +45,8 @@ pub(crate) fn days(count: u16) -> Duration {
 /// file.
 pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = (Code, String)> + use<> {
     let mode = config.security.as_ref().map_or("off", |it| it.mode.name());
-    let is_open = mode != "required" && !config.listen.ip().to_canonical().is_loopback();
-    let open = is_open.then(|| {
+    let is_exposed = mode != "required" && !config.listen.ip().to_canonical().is_loopback();
+    let exposed_warning = is_exposed.then(|| {
         format!(
             "`security.mode` is {mode}: whoever reaches {} can do everything",
             config.listen
@@ -58,7 +58,8 @@ pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = (Code, String)> 
             .is_ok_and(|it| it.permissions().mode() & 0o004 != 0)
     });
     let key = key.map(|it| format!("every user may read the key {}: chmod o-r it", it.display()));
-    open.into_iter()
+    exposed_warning
+        .into_iter()
         .chain(key)
         .map(|text| (Code::Unprotected, text))
 }
@@ -66,7 +67,7 @@ pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = (Code, String)> 
 impl CertificateFolder {
     /// Returns the paths of the certificate and the key with this name.
     pub(crate) fn files(&self, name: &str) -> [PathBuf; 2] {
-        ["crt", "key"].map(|end| self.0.join(format!("{name}.{end}")))
+        ["crt", "key"].map(|extension| self.0.join(format!("{name}.{extension}")))
     }
 
     /// Returns the path of the certificate or the key with this name, if either exists.
@@ -75,44 +76,48 @@ impl CertificateFolder {
         files.find(|it| it.symlink_metadata().is_ok())
     }
 
-    /// Creates a new authority that is valid for `time`, and saves it. Creates the folder if it is missing.
-    pub(crate) fn init(&self, cluster: &str, time: Duration) -> Result<IssuedCertificate, Failure> {
-        let made = DirBuilder::new()
+    /// Creates a new authority that is valid for `validity`, and saves it. Creates the folder if it is missing.
+    pub(crate) fn create_authority(
+        &self,
+        cluster: &str,
+        validity: Duration,
+    ) -> Result<IssuedCertificate, Failure> {
+        let created = DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(&self.0);
-        made.map_err(|error| not_written(&self.0, &error))?;
-        let (_, issued) = Authority::create(cluster, valid_for(time)).map_err(not_issued)?;
+        created.map_err(|error| write_failure(&self.0, &error))?;
+        let (_, issued) = Authority::create(cluster, valid_for(validity)).map_err(issue_failure)?;
         self.save(AUTHORITY, &issued)?;
         Ok(issued)
     }
 
-    /// Issues and saves a certificate, replacing any existing one with this name. The certificate is valid for `time`,
-    /// but expires no later than the authority.
+    /// Issues and saves a certificate, replacing any existing one with this name. The certificate is valid for
+    /// `validity`, but expires no later than the authority.
     pub(crate) fn issue(
         &self,
         holder: Holder<'_>,
         name: &str,
         hosts: &[String],
-        time: Duration,
+        validity: Duration,
     ) -> Result<IssuedCertificate, Failure> {
         let [certificate, key] = self.files(AUTHORITY);
         let authority = Authority::read(&certificate, &key).map_err(|error| {
             file_failure(&error).remedy("margay certs init DIR --cluster NAME   makes an authority")
         })?;
-        let (from, until) = valid_for(time).into_inner();
+        let (from, until) = valid_for(validity).into_inner();
         let valid = from..=until.min(authority.certificate().expiry_seconds());
         let issued = match holder {
             Holder::Node(cluster) => {
                 let cluster = cluster_of(&authority, cluster, &certificate)?;
-                let more = LOOPBACK.map(str::to_owned).into_iter();
-                let more = more.filter(|it| !hosts.contains(it));
-                let hosts: Vec<String> = hosts.iter().cloned().chain(more).collect();
+                let loopback_hosts = LOOPBACK.map(str::to_owned).into_iter();
+                let loopback_hosts = loopback_hosts.filter(|it| !hosts.contains(it));
+                let hosts: Vec<String> = hosts.iter().cloned().chain(loopback_hosts).collect();
                 authority.node((cluster, name), &hosts, valid)
             }
             Holder::Client => authority.client(name, hosts, valid),
         };
-        let issued = issued.map_err(not_issued)?;
+        let issued = issued.map_err(issue_failure)?;
         self.save(name, &issued)?;
         Ok(issued)
     }
@@ -137,29 +142,29 @@ impl CertificateFolder {
             }
             std::fs::File::open(&self.0)?.sync_all()
         };
-        save().map_err(|error| not_written(&self.0, &error))
+        save().map_err(|error| write_failure(&self.0, &error))
     }
 }
 
-/// Returns the cluster name for a node certificate: `named` if given, or else the name in the authority's certificate.
-/// `path` is that certificate's file, for the error message.
+/// Returns the cluster name for a node certificate: `given_name` if given, or else the name in the authority's
+/// certificate. `path` is that certificate's file, for the error message.
 fn cluster_of<'a>(
     authority: &'a Authority,
-    named: Option<&'a str>,
+    given_name: Option<&'a str>,
     path: &Path,
 ) -> Result<&'a str, Failure> {
-    named.or(authority.cluster()).ok_or_else(|| {
+    given_name.or(authority.cluster()).ok_or_else(|| {
         Failure::new(Code::Misused)
             .with("reason", format!("{} names no cluster", path.display()))
             .remedy("add --cluster NAME")
     })
 }
 
-fn not_issued(error: IssueError) -> Failure {
+fn issue_failure(error: IssueError) -> Failure {
     Failure::new(Code::CertificateNotMade).with("reason", error)
 }
 
-fn not_written(folder: &Path, error: &io::Error) -> Failure {
+fn write_failure(folder: &Path, error: &io::Error) -> Failure {
     Failure::new(Code::CertificateNotMade)
         .with("folder", folder.display())
         .with("reason", error)

@@ -63,7 +63,7 @@ pub(crate) const PORT_TAKEN_PREFIX: &str = "port-taken-";
 /// The folder that the file system creates at a mount point.
 pub(super) const LOST_AND_FOUND: &str = "lost+found";
 /// The extension of segment files, which belong inside the folder of a log.
-const SEGMENT: &str = "segment";
+const SEGMENT_EXTENSION: &str = "segment";
 /// The maximum number of file names in a message. Further files are only counted.
 const NAMES_MAX: usize = 5;
 
@@ -75,11 +75,11 @@ const NAMES_MAX: usize = 5;
 pub(crate) fn require_empty(directory: &Path) -> Result<(), Failure> {
     fs::create_dir_all(directory).map_err(|error| io_failure(directory, &error))?;
     let names = names(directory)?;
-    let ours = [LOCK_FILE, LOST_AND_FOUND, UNFINISHED_FILE];
+    let ignored = [LOCK_FILE, LOST_AND_FOUND, UNFINISHED_FILE];
     let others: Vec<&str> = names
         .iter()
         .map(String::as_str)
-        .filter(|name| !ours.contains(name) && !is_lock_marker(name))
+        .filter(|name| !ignored.contains(name) && !is_lock_marker(name))
         .collect();
     if others.is_empty() {
         return Ok(());
@@ -121,9 +121,13 @@ pub(crate) fn require_formatted(directory: &Path) -> Result<Option<String>, Fail
     let foreign: Vec<&str> = names
         .iter()
         .map(String::as_str)
-        .filter(|name| !is_ours(name) && !is_lock_marker(name))
+        .filter(|name| !is_expected_entry(name) && !is_lock_marker(name))
         .collect();
-    let is_segment = |name: &&str| Path::new(name).extension().is_some_and(|it| it == SEGMENT);
+    let is_segment = |name: &&str| {
+        Path::new(name)
+            .extension()
+            .is_some_and(|it| it == SEGMENT_EXTENSION)
+    };
     if foreign.iter().any(is_segment) {
         return Err(Failure::new(Code::ForeignFile)
             .with("directory", directory.display())
@@ -167,7 +171,7 @@ fn names(directory: &Path) -> Result<Vec<String>, Failure> {
 }
 
 /// Returns whether `name` is an expected entry of a data directory. The `lock.*` files are not covered.
-pub(super) fn is_ours(name: &str) -> bool {
+pub(super) fn is_expected_entry(name: &str) -> bool {
     let is_log = |id: &str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_digit());
     MANIFEST_FILES.contains(&name)
         || NODES_FILES.contains(&name)
@@ -213,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_margay_makes_is_ours() {
+    fn unknown_file_names_are_foreign() {
         for name in [
             "manifest.a",
             "manifest.b",
@@ -224,10 +228,10 @@ mod tests {
             "log-17",
             "lost+found",
         ] {
-            assert!(is_ours(name), "{name}");
+            assert!(is_expected_entry(name), "{name}");
         }
         for name in ["log-", "log-a", "manifest.c", "core", ".bashrc", "locks"] {
-            assert!(!is_ours(name), "{name}");
+            assert!(!is_expected_entry(name), "{name}");
         }
     }
 

@@ -125,13 +125,14 @@ impl Admission {
         let store = self.certificates()?;
         if let Some(store) = &store {
             store.keep_hosts_of(addresses);
-            let (callers, cluster) = (store.current(), tls::default_store().map(|it| it.current()));
-            let is_shared = cluster.is_some_and(|it| {
+            let (caller_certs, cluster_certs) =
+                (store.current(), tls::default_store().map(|it| it.current()));
+            let shares_authority = cluster_certs.is_some_and(|it| {
                 it.authorities()
                     .iter()
-                    .any(|it| callers.authorities().contains(it))
+                    .any(|it| caller_certs.authorities().contains(it))
             });
-            if is_shared && !self.caller_roles {
+            if shares_authority && !self.caller_roles {
                 tracing::warn!(
                     code = %Code::Unprotected,
                     "every certificate of the cluster gets all rights of this process here, also one whose \
@@ -139,9 +140,9 @@ impl Admission {
                 );
             }
         }
-        let all: Vec<Arc<Store>> = store.iter().cloned().chain(tls::default_store()).collect();
-        if !all.is_empty() {
-            certificates::watch_and_warn(&all).map_err(runtime_failure)?;
+        let stores: Vec<Arc<Store>> = store.iter().cloned().chain(tls::default_store()).collect();
+        if !stores.is_empty() {
+            certificates::watch_and_warn(&stores).map_err(runtime_failure)?;
         }
         Ok(store)
     }
@@ -219,8 +220,8 @@ pub(crate) fn block_stop_signals() -> Result<impl Fn() -> bool, Failure> {
 /// # Errors
 /// Returns a description of the expected format if `text` is not an IP address with a port.
 pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
-    let form = "write an IP address and a port, such as 127.0.0.1:2379 or [::1]:2379";
-    text.parse().map_err(|_| form.to_owned())
+    let format_hint = "write an IP address and a port, such as 127.0.0.1:2379 or [::1]:2379";
+    text.parse().map_err(|_| format_hint.to_owned())
 }
 
 fn parse_budget(text: &str) -> Result<u64, String> {

@@ -10,7 +10,7 @@
 //! * A node may have missed an objection. So it needs answers from a majority of the nodes before it opens the store.
 //! * A recorded objection is *withdrawn* when its node answers again, has a door for the keyspace, and no longer
 //!   objects. A node that was replaced or moved cannot withdraw, because its new host may never have had the etcd.
-//! * A node that times out when the store first appears may be recorded as objecting (see `unchecked_nodes`).
+//! * A node that times out when the store first appears may be recorded as objecting (see `timed_out_objectors`).
 //!
 //! An operator can override the recorded objections and the need for a majority by creating the file `store-permitted`.
 //!
@@ -35,7 +35,7 @@ pub(super) struct FirstOpening {
     /// The file that names the store that this node last served.
     opened_store: Marker,
     /// The file that records the nodes that object to a store.
-    refused_by: Marker,
+    objectors_file: Marker,
     /// The file with which an operator overrides the recorded objections.
     permitted: Marker,
     /// Whether `note_no_store` was called since `open` last asked the nodes. If so, the next store is a new one.
@@ -57,10 +57,10 @@ impl FirstOpening {
             .and_then(|it| it.parse().ok())
             .map(GroupId::new);
         service_state::update(|it| it.opened_store = group);
-        let refused_by = Marker::new(data, REFUSED_BY_FILE);
+        let objectors_file = Marker::new(data, REFUSED_BY_FILE);
         Self {
             opened_store,
-            refused_by,
+            objectors_file,
             permitted: Marker::new(data, PERMITTED_FILE),
             was_store_missing: false,
         }
@@ -98,7 +98,7 @@ impl FirstOpening {
             self.require_consent(&nodes, keyspace, group, is_new_store)?;
         }
         self.opened_store.write(&group.to_string());
-        self.refused_by.remove();
+        self.objectors_file.remove();
         self.permitted.remove();
         service_state::update(|it| it.opened_store = Some(group));
         self.publish_record();
@@ -125,11 +125,11 @@ impl FirstOpening {
             let absent = objectors.filter(|it| why_unwatched(it, nodes, keyspace).is_some());
             absent.cloned().collect()
         };
-        let present: Vec<(Objector, Objection)> = nodes
+        let current_objections: Vec<(Objector, Objection)> = nodes
             .iter()
             .filter_map(|answer| {
                 let state = answer.state.as_ref().ok()?;
-                let objection = objection_of(answer.node.node, state, keyspace, group)?;
+                let objection = current_objection(answer.node.node, state, keyspace, group)?;
                 Some((objector_at(answer), objection))
             })
             .collect();
@@ -140,14 +140,19 @@ impl FirstOpening {
         }
         // Nodes that time out count as objectors only if the store is new. An existing store may have been served for
         // years by an old release, which did not record the opening.
-        let unchecked = unchecked_nodes(nodes).filter(|_| is_new_store);
-        objectors.extend(present.iter().map(|(it, _)| it.clone()).chain(unchecked));
+        let unchecked = timed_out_objectors(nodes).filter(|_| is_new_store);
+        objectors.extend(
+            current_objections
+                .iter()
+                .map(|(it, _)| it.clone())
+                .chain(unchecked),
+        );
         // With a fixed order, the file is written only when the set of objectors changes.
         objectors.sort_unstable();
         objectors.dedup();
         self.save_objectors(group, &objectors);
 
-        if let Some((_, objection)) = present.into_iter().next() {
+        if let Some((_, objection)) = current_objections.into_iter().next() {
             return Err(objection);
         }
         if self.permitted.read().is_some() {
@@ -165,15 +170,15 @@ impl FirstOpening {
 
     /// Reads this node's record of objectors. Returns `None` if the file is missing or invalid.
     fn read_record(&self) -> Option<ObjectionRecord> {
-        serde_json::from_str(&self.refused_by.read()?).ok()
+        serde_json::from_str(&self.objectors_file.read()?).ok()
     }
 
     fn save_objectors(&self, group: GroupId, objectors: &[Objector]) {
         let text = serde_json::json!([group, objectors]).to_string();
         if objectors.is_empty() {
-            self.refused_by.remove();
-        } else if self.refused_by.read().as_ref() != Some(&text) {
-            self.refused_by.write(&text);
+            self.objectors_file.remove();
+        } else if self.objectors_file.read().as_ref() != Some(&text) {
+            self.objectors_file.write(&text);
         }
         self.publish_record();
     }
@@ -227,12 +232,12 @@ fn why_unwatched(
 ///
 /// The result is empty unless some node is waiting for an etcd's data to be imported. Without that, there is no sign of
 /// an etcd.
-fn unchecked_nodes(nodes: &[ServiceAnswer]) -> impl Iterator<Item = Objector> {
+fn timed_out_objectors(nodes: &[ServiceAnswer]) -> impl Iterator<Item = Objector> {
     let mut states = nodes.iter().flat_map(|it| &it.state);
-    let is_import = states.any(|it| it.services.awaits_import);
+    let awaits_import = states.any(|it| it.services.awaits_import);
     let timed_out = nodes
         .iter()
-        .filter(move |it| is_import && matches!(it.state, Err(OperatorError::TimedOut { .. })));
+        .filter(move |it| awaits_import && matches!(it.state, Err(OperatorError::TimedOut { .. })));
     timed_out.map(objector_at)
 }
 
@@ -277,14 +282,17 @@ fn permission_remedy() -> String {
 fn has_opened(state: &ServiceState, keyspace: &str, group: GroupId) -> bool {
     // A door that keeps running while its keyspace is replaced serves the new store without a restart, so
     // `opened_store` still names the old store.
-    let is_serving = state.serving_children.iter().any(|verb| verb == "etcd");
+    let is_serving = state
+        .serving_children
+        .iter()
+        .any(|subcommand| subcommand == "etcd");
     state.opened_store == Some(group)
         || (is_serving && state.door_keyspace.as_deref() == Some(keyspace))
 }
 
 /// Returns the objection of a node whose door's port is taken now, or was taken while this store or a newer one
 /// existed. Newer stores have higher group numbers.
-fn objection_of(
+fn current_objection(
     node: NodeId,
     state: &ServiceState,
     keyspace: &str,

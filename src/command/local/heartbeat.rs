@@ -44,9 +44,9 @@ struct HeartbeatMessage {
 
 impl HeartbeatMessage {
     /// Builds a heartbeat. A `Store` holds TLS certificates, and is unrelated to `missing_store`. Two of them are
-    /// checked: `for_clients`, and the default one, which is used to connect to the cluster.
-    fn new(missing_store: Option<String>, for_clients: Option<&Arc<Store>>) -> Self {
-        let stores: Vec<Arc<Store>> = for_clients
+    /// checked: `server_certs`, and the default one, which is used to connect to the cluster.
+    fn new(missing_store: Option<String>, server_certs: Option<&Arc<Store>>) -> Self {
+        let stores: Vec<Arc<Store>> = server_certs
             .cloned()
             .into_iter()
             .chain(tls::default_store())
@@ -59,7 +59,7 @@ impl HeartbeatMessage {
             .filter_map(|it| Some(it.refusal()?.to_string()));
         Self {
             missing_store: missing_store.map(shorten),
-            server_fault: for_clients
+            server_fault: server_certs
                 .and_then(|it| it.current().certificate().server_fault())
                 .map(|fault| format!("clients refuse its --cert-file, which {fault}")),
             expiring: expiring.map(shorten).collect(),
@@ -81,8 +81,8 @@ impl HeartbeatMessage {
         report.outage = self
             .missing_store
             .map(|why| format!("has no store to serve: {why}"));
-        let unfit = self.server_fault.map(|it| (Code::CertificateUnfit, it));
-        report.certificate_problems = expiring.chain(refused).chain(unfit).collect();
+        let server_problem = self.server_fault.map(|it| (Code::CertificateUnfit, it));
+        report.certificate_problems = expiring.chain(refused).chain(server_problem).collect();
         // Both sets of certificates may contain the same certificate, so a problem may be listed twice.
         report.certificate_problems.dedup();
         report.expiry_seconds = self.expiry_seconds;
@@ -98,11 +98,11 @@ impl HeartbeatReceiver {
     ///
     /// # Errors
     /// Fails if the kernel refuses to create the sockets.
-    pub(crate) fn of(command: &mut Command) -> io::Result<Self> {
-        let (own, other) = UnixDatagram::pair()?;
-        own.set_nonblocking(true)?;
-        command.stdin(OwnedFd::from(other));
-        Ok(Self(own))
+    pub(crate) fn attach_to(command: &mut Command) -> io::Result<Self> {
+        let (node_end, child_end) = UnixDatagram::pair()?;
+        node_end.set_nonblocking(true)?;
+        command.stdin(OwnedFd::from(child_end));
+        Ok(Self(node_end))
     }
 
     /// Returns the latest heartbeat that has arrived since the previous call, and discards the earlier ones.
@@ -118,19 +118,19 @@ impl HeartbeatReceiver {
 /// Wraps `should_stop`, which a serving loop calls in each iteration. If this process is a child (`parent` is set),
 /// each call of the wrapper also sends a heartbeat.
 ///
-/// `missing_store` supplies the heartbeat's field of that name. `for_clients` holds the certificate that this process
+/// `missing_store` supplies the heartbeat's field of that name. `server_certs` holds the certificate that this process
 /// presents to its clients.
 pub(crate) fn with_heartbeat(
     parent: Option<i32>,
     missing_store: impl Fn() -> Option<String>,
-    for_clients: Option<Arc<Store>>,
+    server_certs: Option<Arc<Store>>,
     should_stop: impl Fn() -> bool,
 ) -> impl Fn() -> bool {
     move || {
         if parent.is_some()
             && let Ok(message) = serde_json::to_vec(&HeartbeatMessage::new(
                 missing_store(),
-                for_clients.as_ref(),
+                server_certs.as_ref(),
             ))
         {
             // Do not block, and ignore errors: the child must keep serving even if its node does not read the socket.

@@ -58,11 +58,11 @@ fn stored_nodes(directory: &Path) -> Result<Option<KeptNodes>, Failure> {
 /// Returns the rows of the node table, each with the node's newest address. There are no rows if the cluster's nodes
 /// have never changed. Returns `None` after an I/O error.
 fn node_rows(directory: &Path) -> Option<Vec<NodeRow>> {
-    let mut kept = stored_nodes(directory).ok()?.unwrap_or_default();
-    for address in &kept.addresses {
-        address.apply_to(&mut kept.table.rows);
+    let mut stored = stored_nodes(directory).ok()?.unwrap_or_default();
+    for address in &stored.addresses {
+        address.apply_to(&mut stored.table.rows);
     }
-    Some(kept.table.rows)
+    Some(stored.table.rows)
 }
 
 /// Returns the address under which this node took part in the founding of its cluster. Returns `None` for a blank node,
@@ -137,10 +137,12 @@ pub(crate) fn membership(directory: &Path) -> Result<Option<Membership>, Failure
 /// # Errors
 /// Returns `NodeGone` with the cause, or the error of the file system.
 pub(crate) fn require_not_gone(directory: &Path, node: &NodeManifest) -> Result<(), Failure> {
-    let Some(end) = stored_nodes(directory)?.and_then(|kept| kept.end_of(node.incarnation)) else {
+    let Some(departure) =
+        stored_nodes(directory)?.and_then(|stored| stored.end_of(node.incarnation))
+    else {
         return Ok(());
     };
-    let verb = match end {
+    let subcommand = match departure {
         NodeEnd::GivenUp => format!("replace {}", node.node),
         NodeEnd::Left | NodeEnd::Removed | NodeEnd::Replaced | NodeEnd::Forgotten | _ => {
             "join".to_owned()
@@ -148,10 +150,10 @@ pub(crate) fn require_not_gone(directory: &Path, node: &NodeManifest) -> Result<
     };
     Err(Failure::new(Code::NodeGone)
         .with("node", format!("{} of cluster {}", node.node, node.cluster_name))
-        .with("reason", end)
+        .with("reason", departure)
         .with("directory", format!("{}, kept as it is", directory.display()))
         .remedy("do not start this directory again")
-        .remedy(format!("to use this host again, start it with a new directory, then: margay node {verb} ADDRESS")))
+        .remedy(format!("to use this host again, start it with a new directory, then: margay node {subcommand} ADDRESS")))
 }
 
 /// Returns the number of shards (worker threads, each with its own log) that the node's first start has fixed. Returns

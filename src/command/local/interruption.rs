@@ -16,20 +16,20 @@ const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Whether the handlers of `exit_on_signals_as_init` exit the process. It is cleared when a subcommand handles the
 /// signals itself.
-static ENDS_AT_ONCE: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(true.into()));
+static EXITS_ON_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(true.into()));
 
 /// If this is process 1, installs handlers so that SIGINT and SIGTERM end it like any other process.
 pub(crate) fn exit_on_signals_as_init() {
     for signal in [SIGINT, SIGTERM] {
         if getpid().is_init() && !is_ignored(signal) {
-            end_if(signal, &ENDS_AT_ONCE).expect("it can be caught");
+            exit_on_signal_if(signal, &EXITS_ON_SIGNAL).expect("it can be caught");
         }
     }
 }
 
 /// Disables the handlers of `exit_on_signals_as_init`. The caller must have registered its own handlers first.
 pub(crate) fn disable_default_exit() {
-    ENDS_AT_ONCE.store(false, Ordering::SeqCst);
+    EXITS_ON_SIGNAL.store(false, Ordering::SeqCst);
 }
 
 /// Makes the first SIGINT or SIGTERM set `is_signalled`, so that the subcommand can clean up. A second signal ends the
@@ -37,10 +37,10 @@ pub(crate) fn disable_default_exit() {
 ///
 /// # Errors
 /// Fails if the kernel refuses a handler.
-pub(crate) fn catch_first(is_signalled: &Arc<AtomicBool>) -> io::Result<()> {
+pub(crate) fn catch_first_signal(is_signalled: &Arc<AtomicBool>) -> io::Result<()> {
     for signal in [SIGINT, SIGTERM] {
-        // Handlers run in the order of registration, so `end_if` still sees `false` on the first signal.
-        end_if(signal, is_signalled)?;
+        // Handlers run in the order of registration, so `exit_on_signal_if` still sees `false` on the first signal.
+        exit_on_signal_if(signal, is_signalled)?;
         flag::register(signal, Arc::clone(is_signalled))?;
     }
     disable_default_exit();
@@ -57,7 +57,7 @@ pub(crate) fn is_ignored(signal: i32) -> bool {
 
 /// Registers a handler that ends the process if `condition` is true when `signal` arrives. Process 1 exits explicitly,
 /// and any other process takes the signal's default action.
-fn end_if(signal: i32, condition: &Arc<AtomicBool>) -> io::Result<()> {
+fn exit_on_signal_if(signal: i32, condition: &Arc<AtomicBool>) -> io::Result<()> {
     let condition = Arc::clone(condition);
     match getpid().is_init() {
         true => flag::register_conditional_shutdown(signal, SIGNAL_EXIT_BASE + signal, condition)?,

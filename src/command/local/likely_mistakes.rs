@@ -41,7 +41,7 @@ pub(super) fn likely_mistakes(layers: &Layers) -> Vec<String> {
             ));
         }
     }
-    warnings.extend(unlisted_port(layers));
+    warnings.extend(unlisted_port_warning(layers));
     warnings
 }
 
@@ -50,7 +50,7 @@ pub(super) fn likely_mistakes(layers: &Layers) -> Vec<String> {
 /// for a container.
 ///
 /// Warns only if the deadline for forming the cluster (`cluster.found_until`) is set and has not passed.
-fn unlisted_port(layers: &Layers) -> Option<String> {
+fn unlisted_port_warning(layers: &Layers) -> Option<String> {
     let config = Config::new(layers).ok()?;
     let (founding, port) = (config.services.founding?, config.listen.port());
     let is_listed = founding

@@ -20,26 +20,26 @@ use tracing_subscriber::util::SubscriberInitExt;
 /// Starts writing the log to standard error. Dropping the returned guard flushes the remaining lines.
 pub(crate) fn start(globals: &Globals) -> WorkerGuard {
     let (writer, guard) = tracing_appender::non_blocking(RecordingStderr);
-    let lines = tracing_subscriber::fmt()
+    let subscriber = tracing_subscriber::fmt()
         .with_writer(writer)
         .with_max_level(level(globals))
         .with_target(false)
         .with_ansi(io::stderr().is_terminal());
     // Suppress the warnings of glommio, the io_uring runtime. It warns at length if it cannot lock its I/O buffers in
     // memory, but Margay does not use these buffers.
-    let sources = Targets::new()
+    let target_filter = Targets::new()
         .with_default(level(globals))
         .with_target("glommio", LevelFilter::ERROR);
     if systemd::has_journal() {
-        lines
+        subscriber
             .json()
             .flatten_event(true)
             .map_event_format(WithPriority)
             .finish()
-            .with(sources)
+            .with(target_filter)
             .init();
     } else {
-        lines.finish().with(sources).init();
+        subscriber.finish().with(target_filter).init();
     }
     guard
 }

@@ -1,7 +1,7 @@
 //! Checks the ownership and the permissions of a node's files. If root runs a command on the data directory of a
 //! service, the service's user may be unable to open the files that root has created.
 
-use super::data_directory::{LOST_AND_FOUND, io_failure, is_ours};
+use super::data_directory::{LOST_AND_FOUND, io_failure, is_expected_entry};
 use crate::terminal::shell_word::quoted;
 use margay_engine::codes::{Code, Failure};
 use rustix::fs::{Access, AtFlags, CWD, accessat};
@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 /// Returns a warning if this process runs as root, and the directory belongs to another user. This is not an error,
 /// because many containers always run as root on such a directory.
 pub(crate) fn warning(data: &Path) -> Option<(Code, String)> {
-    let found = fs::metadata(data).ok()?;
-    let (user, group) = (found.uid(), found.gid());
+    let metadata = fs::metadata(data).ok()?;
+    let (user, group) = (metadata.uid(), metadata.gid());
     let path = quoted(&data.to_string_lossy());
     let text = format!(
         "the directory belongs to user {user}, who cannot use the files that root creates in it; \
@@ -28,10 +28,10 @@ pub(crate) fn warning(data: &Path) -> Option<(Code, String)> {
 /// # Errors
 /// Fails with the first path to which access is denied.
 pub(crate) fn require_access(data: &Path) -> Result<(), Failure> {
-    let is_wanted = |name: &str| is_ours(name) && name != LOST_AND_FOUND;
-    for path in usable_entries(data, is_wanted)? {
+    let should_check = |name: &str| is_expected_entry(name) && name != LOST_AND_FOUND;
+    for path in check_entries(data, should_check)? {
         if path.is_dir() {
-            usable_entries(&path, |name| {
+            check_entries(&path, |name| {
                 name.starts_with("manifest.") || name.ends_with(".segment")
             })?;
         }
@@ -39,28 +39,28 @@ pub(crate) fn require_access(data: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Checks that this user may read and write `folder`, and each entry whose name `is_wanted` accepts. Returns the paths
-/// of these entries.
-fn usable_entries(
+/// Checks that this user may read and write `folder`, and each entry whose name `should_check` accepts. Returns the
+/// paths of these entries.
+fn check_entries(
     folder: &Path,
-    is_wanted: impl Fn(&str) -> bool,
+    should_check: impl Fn(&str) -> bool,
 ) -> Result<Vec<PathBuf>, Failure> {
     check_path(folder, Access::EXEC_OK)?;
     let entries = fs::read_dir(folder).map_err(|error| io_failure(folder, &error))?;
-    let wanted = entries
+    let selected = entries
         .flatten()
-        .filter(|it| is_wanted(&it.file_name().to_string_lossy()));
-    wanted
+        .filter(|it| should_check(&it.file_name().to_string_lossy()));
+    selected
         .map(|it| check_path(&it.path(), Access::empty()).map(|()| it.path()))
         .collect()
 }
 
-/// Checks that this user has read and write access to `path`, and also the access in `more`.
-fn check_path(path: &Path, more: Access) -> Result<(), Failure> {
+/// Checks that this user has read and write access to `path`, and also the access in `extra_access`.
+fn check_path(path: &Path, extra_access: Access) -> Result<(), Failure> {
     match accessat(
         CWD,
         path,
-        Access::READ_OK | Access::WRITE_OK | more,
+        Access::READ_OK | Access::WRITE_OK | extra_access,
         AtFlags::EACCESS,
     ) {
         // A missing file is fine: a running node may have deleted a log segment since the folder was listed.

@@ -15,7 +15,7 @@ use std::process::Command;
 ///
 /// # Errors
 /// Fails if the kernel refuses, or if `parent` is no longer the parent because it has already ended.
-pub(crate) fn end_with(parent: i32) -> Result<(), Failure> {
+pub(crate) fn exit_with_parent(parent: i32) -> Result<(), Failure> {
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(|error| {
         Failure::new(Code::KernelRefused)
             .with("call", "tie a process to its parent")
@@ -29,7 +29,7 @@ pub(crate) fn end_with(parent: i32) -> Result<(), Failure> {
 }
 
 /// Returns a command that runs this program again with these arguments. It adds `--parent`, which makes the child call
-/// `end_with`. The child is therefore killed when the thread that spawned it ends.
+/// `exit_with_parent`. The child is therefore killed when the thread that spawned it ends.
 ///
 /// # Errors
 /// Fails if the path of this program cannot be determined.

@@ -64,20 +64,20 @@ impl ParentNode {
         set_local_route(&self.address, self.local_address);
     }
 
-    /// Checks that `answered`, the cluster id that a contacted node has reported, is the id of the parent node's
+    /// Checks that `reported`, the cluster id that a contacted node has reported, is the id of the parent node's
     /// cluster.
     ///
     /// # Errors
     /// Returns `WrongCluster`, with both ids, if they differ.
-    pub(crate) fn require_cluster(&self, answered: ClusterId) -> Result<(), Failure> {
-        if answered == self.cluster {
+    pub(crate) fn require_cluster(&self, reported: ClusterId) -> Result<(), Failure> {
+        if reported == self.cluster {
             return Ok(());
         }
         Err(Failure::new(Code::WrongCluster)
             .with("expected", self.cluster)
             .with(
                 "node",
-                format!("{} of cluster {answered}", self.local_address),
+                format!("{} of cluster {reported}", self.local_address),
             )
             .remedy("give each node on this host a `listen` address of its own"))
     }
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_child_gets_the_whole_id_and_refuses_a_cluster_that_differs_in_its_last_byte() {
+    fn a_child_compares_the_whole_cluster_id() {
         let mut id = [7; 16];
         let node = ParentNode::new(
             ClusterId::new(id),

@@ -29,7 +29,7 @@ impl PlacementError {
     }
 
     /// Converts the error into a `Failure` for the user. `cores` is the value of the setting.
-    pub(crate) fn failure(self, cores: &Cores) -> Failure {
+    pub(crate) fn into_failure(self, cores: &Cores) -> Failure {
         Failure::new(self.code)
             .with("setting", "shards.cores")
             .with("value", cores)
@@ -56,7 +56,7 @@ pub(crate) fn placements(
             check_shard_count(*count, fixed_count)?;
             return Ok(vec![ShardPlacement::Anywhere; *count]);
         }
-        Cores::Auto => return automatic(host, fixed_count, physical_core),
+        Cores::Auto => return auto_placements(host, fixed_count, physical_core),
         Cores::List(list) => list,
     };
     if let Some(core) = list.iter().find(|core| !(host.can_pin)(**core)) {
@@ -82,17 +82,17 @@ pub(crate) fn placements(
 ///
 /// If `fixed_count` is set, it gives the number of shards instead. Two shards are pinned to the same physical core only
 /// if there are more shards than physical cores.
-fn automatic(
+fn auto_placements(
     host: &HostCores,
     fixed_count: Option<usize>,
     core_of: fn(usize) -> usize,
 ) -> Result<Vec<ShardPlacement>, PlacementError> {
     let mut cores = BTreeSet::new();
-    let (first, second): (Vec<usize>, Vec<usize>) = host
+    let (first_threads, sibling_threads): (Vec<usize>, Vec<usize>) = host
         .allowed
         .iter()
         .partition(|it| cores.insert(core_of(**it)));
-    let usable = first.len().min(host.quota);
+    let usable = first_threads.len().min(host.quota);
     let count = fixed_count.unwrap_or((usable - usable / CORES_PER_HELPER_CORE).min(SHARDS_MAX));
     check_shard_count(count, fixed_count)?;
     // Do not pin if there are more shards than hardware threads. Do not pin under a CPU quota either: other containers
@@ -100,9 +100,9 @@ fn automatic(
     if count > host.allowed.len() || host.quota < host.allowed.len() {
         return Ok(vec![ShardPlacement::Anywhere; count]);
     }
-    Ok(first
+    Ok(first_threads
         .into_iter()
-        .chain(second)
+        .chain(sibling_threads)
         .take(count)
         .map(ShardPlacement::Core)
         .collect())
@@ -119,12 +119,12 @@ pub(crate) fn contention_warning(
     shard_count: usize,
 ) -> Option<String> {
     let usable = host.allowed.len().min(host.quota);
-    let is_short = match cores {
+    let lacks_cores = match cores {
         Cores::Auto => shard_count > usable,
         Cores::List(_) => host.quota < host.allowed.len() && shard_count > host.quota,
         Cores::Anywhere(_) => false,
     };
-    if is_short {
+    if lacks_cores {
         return Some(format!(
             "{shard_count} shards share the time of {}",
             counted(usable, "core")
@@ -142,8 +142,8 @@ pub(crate) fn contention_warning(
             counted(count, "isolated core")
         ));
     }
-    let is_confined = host.allowed.iter().all(|core| host.isolated.contains(core));
-    is_confined.then(|| {
+    let has_only_isolated = host.allowed.iter().all(|core| host.isolated.contains(core));
+    has_only_isolated.then(|| {
         "the process has only isolated cores, so all helper threads share one with a shard"
             .to_owned()
     })
@@ -167,12 +167,13 @@ fn check_shard_count(count: usize, fixed_count: Option<usize>) -> Result<(), Pla
     }
     match fixed_count {
         Some(fixed_count) if fixed_count != count => {
-            let verb = if count == 1 {
+            let shards_were = if count == 1 {
                 "shard was"
             } else {
                 "shards were"
             };
-            let reason = format!("{count} {verb} requested, but the directory has {fixed_count}");
+            let reason =
+                format!("{count} {shards_were} requested, but the directory has {fixed_count}");
             let remedy = format!(
                 "name {}, or anywhere:{fixed_count}: a directory keeps its number of shards",
                 counted(fixed_count, "core")
@@ -194,7 +195,7 @@ mod tests {
         fixed_count: Option<usize>,
     ) -> Result<Vec<ShardPlacement>, PlacementError> {
         match cores {
-            Cores::Auto => automatic(host, fixed_count, |thread| thread),
+            Cores::Auto => auto_placements(host, fixed_count, |thread| thread),
             Cores::List(_) | Cores::Anywhere(_) => super::placements(cores, host, fixed_count),
         }
     }
@@ -229,16 +230,22 @@ mod tests {
         let host = host(&Vec::from_iter(0..8));
         let pinned =
             |cores: &[usize]| Ok(cores.iter().copied().map(ShardPlacement::Core).collect());
-        assert_eq!(automatic(&host, None, |it| it % 4), pinned(&[0, 1, 2, 3]));
-        assert_eq!(automatic(&host, None, |it| it & !1), pinned(&[0, 2, 4, 6]));
         assert_eq!(
-            automatic(&host, Some(5), |it| it & !1),
+            auto_placements(&host, None, |it| it % 4),
+            pinned(&[0, 1, 2, 3])
+        );
+        assert_eq!(
+            auto_placements(&host, None, |it| it & !1),
+            pinned(&[0, 2, 4, 6])
+        );
+        assert_eq!(
+            auto_placements(&host, Some(5), |it| it & !1),
             pinned(&[0, 2, 4, 6, 1])
         );
     }
 
     #[test]
-    fn auto_tells_of_isolated_cores_that_it_leaves_unused() {
+    fn auto_warns_of_unused_isolated_cores() {
         let mut host = host(&[0, 1]);
         host.isolated = vec![5, 6, 7];
         let told = contention_warning(&Cores::Auto, &host, 2).unwrap();
@@ -260,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_take_isolated_cores_and_the_process_should_not() {
+    fn warns_if_the_process_has_only_isolated_cores() {
         let cores = Cores::List(vec![1, 2]);
         for (allowed, is_crowded) in [(&[0][..], false), (&[1, 2], true)] {
             let mut host = host(allowed);

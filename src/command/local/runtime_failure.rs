@@ -35,7 +35,7 @@ pub(crate) fn runtime_failure(error: RuntimeError) -> Failure {
             .with("listen", address)
             .with("reason", "the port is in use")
             .remedy("stop what listens there (ss -ltnp shows it), or set `listen` to another port"),
-        RuntimeError::Listen { address, source } => listen_refused(failure, address, &source),
+        RuntimeError::Listen { address, source } => listen_failure(failure, address, &source),
         RuntimeError::TooFewDescriptors { available, needed } => failure
             .with("descriptors", available)
             .with("needed", needed)
@@ -70,7 +70,7 @@ pub(crate) fn runtime_failure(error: RuntimeError) -> Failure {
 
 /// Describes an error from listening on `address`. Adds the facts to `failure`, except that a denied permission gets a
 /// new failure with its own code.
-fn listen_refused(failure: Failure, address: SocketAddr, source: &std::io::Error) -> Failure {
+fn listen_failure(failure: Failure, address: SocketAddr, source: &std::io::Error) -> Failure {
     if source.kind() == ErrorKind::PermissionDenied {
         Failure::new(Code::PermissionDenied)
             .with("listen", address)
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_that_someone_has_is_named() {
+    fn the_failure_names_the_port_in_use() {
         let address = std::net::SocketAddr::from(([127, 0, 0, 1], 7400));
         let failure = runtime_failure(RuntimeError::PortInUse { address });
         assert_eq!(failure.code(), Code::ListenRefused);

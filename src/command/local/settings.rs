@@ -79,15 +79,16 @@ pub(crate) fn resolve(console: &Console, layers: &Layers) -> Result<Config, Fail
 /// * A certificate that is not used, because TLS is off.
 /// * A value that is probably a mistake.
 pub(crate) fn warnings(layers: &Layers) -> impl Iterator<Item = (Code, String)> {
-    let is = |key, expected: &str| {
+    let is_unset_or = |key, expected: &str| {
         layers
             .get(key)
             .is_none_or(|(value, _)| value.trim().eq_ignore_ascii_case(expected))
     };
-    let unused = (is("security.mode", "off") && !is("security.cert", "none")).then(|| {
-        let text = "`security.cert` has no effect: `security.mode` is off";
-        (Code::Unprotected, text.to_owned())
-    });
+    let unused_cert =
+        (is_unset_or("security.mode", "off") && !is_unset_or("security.cert", "none")).then(|| {
+            let text = "`security.cert` has no effect: `security.mode` is off";
+            (Code::Unprotected, text.to_owned())
+        });
     let overridden = SETTINGS.iter().filter_map(|setting| {
         let (variable, file) = layers.overriding_variable(setting.key)?;
         let text = format!(
@@ -98,6 +99,6 @@ pub(crate) fn warnings(layers: &Layers) -> impl Iterator<Item = (Code, String)> 
     });
     let mistakes = super::likely_mistakes::likely_mistakes(layers).into_iter();
     overridden
-        .chain(unused)
+        .chain(unused_cert)
         .chain(mistakes.map(|it| (Code::DoubtfulValue, it)))
 }

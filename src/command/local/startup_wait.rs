@@ -63,19 +63,20 @@ impl StartupTimeouts {
         // Before the disk is mounted, the empty mount point may be readable only by root.
         let is_denied =
             || fs::read_dir(data).is_err_and(|it| it.kind() == ErrorKind::PermissionDenied);
-        let is_blank = || {
+        let is_unformatted = || {
             is_denied() || require_formatted(data).is_err_and(|it| it.code() == Code::NotFormatted)
         };
-        if !is_blank() {
+        if !is_unformatted() {
             return Ok(ControlFlow::Continue(()));
         }
         // If `margay format` is creating the node right now, wait until it has released the lock.
-        let is_missing = || is_blank() || matches!(DirectoryLock::holder_of(data), Ok(Some(_)));
-        let what = format!(
+        let is_missing =
+            || is_unformatted() || matches!(DirectoryLock::holder_of(data), Ok(Some(_)));
+        let awaited = format!(
             "a node in {}: is its disk mounted, was it formatted, and may this user read it?",
             data.display()
         );
-        wait(&what, self.directory, signals, is_missing)
+        wait_while(&awaited, self.directory, signals, is_missing)
     }
 
     /// Waits until a network interface of this host has the IP address of `listen`, or until the timeout.
@@ -84,15 +85,15 @@ impl StartupTimeouts {
         any_port.set_port(0);
         let is_missing =
             || UdpSocket::bind(any_port).is_err_and(|it| it.kind() == ErrorKind::AddrNotAvailable);
-        let what = format!("the address {}, which no interface has", listen.ip());
-        wait(&what, self.address, signals, is_missing)
+        let awaited = format!("the address {}, which no interface has", listen.ip());
+        wait_while(&awaited, self.address, signals, is_missing)
     }
 }
 
-/// Polls until `is_missing` returns `false`, the timeout expires, or a stop signal arrives. `what` describes the
+/// Polls until `is_missing` returns `false`, the timeout expires, or a stop signal arrives. `awaited` describes the
 /// missing thing for the log.
-fn wait(
-    what: &str,
+fn wait_while(
+    awaited: &str,
     timeout: Duration,
     signals: &Signals,
     is_missing: impl Fn() -> bool,
@@ -101,8 +102,8 @@ fn wait(
     while PAUSE.saturating_mul(polls) < timeout && is_missing() {
         if polls % POLLS_PER_LINE == 0 {
             let code = Code::StartWaits;
-            tracing::warn!(%code, "waiting for {what}");
-            systemd::notify_status(&format!("{code} waiting for {what}"));
+            tracing::warn!(%code, "waiting for {awaited}");
+            systemd::notify_status(&format!("{code} waiting for {awaited}"));
         }
         if signals.wait_timeout(PAUSE).map_err(runtime_failure)? {
             return Ok(ControlFlow::Break(()));
@@ -117,10 +118,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_start_goes_on_when_its_patience_is_over() {
+    fn the_start_continues_after_the_timeout() {
         let signals = Signals::block().unwrap();
         let polls = std::cell::Cell::new(0);
-        let waited = wait("nothing", 2 * PAUSE, &signals, || {
+        let waited = wait_while("nothing", 2 * PAUSE, &signals, || {
             polls.replace(polls.get() + 1) < 9
         });
         assert!(waited.unwrap().is_continue());

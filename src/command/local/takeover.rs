@@ -64,12 +64,12 @@ struct Port {
 impl PortConflicts {
     /// Loads the recorded state from the data directory, and polls the ports once. Call this with the directory locked,
     /// and before other nodes can send requests to this node.
-    pub(crate) fn begin(config: &Config) -> Self {
+    pub(crate) fn load(config: &Config) -> Self {
         let awaits_import = Marker::new(&config.data, AWAITS_IMPORT_FILE);
         let first_opening = FirstOpening::load(&config.data);
         let is_awaiting = !config.services.creates_keyspace || !awaits_import.is_absent();
         service_state::update(|it| it.services.awaits_import = is_awaiting);
-        let release = Deadline::after(RELEASE_TIMEOUT);
+        let release_deadline = Deadline::after(RELEASE_TIMEOUT);
         let mut ports: Vec<Port> = Vec::new();
         for &address in config.services.etcd.iter().flat_map(|it| &it.listen) {
             let file = Marker::new(
@@ -78,7 +78,10 @@ impl PortConflicts {
             );
             // `None` means that there is no file. `Some(None)` means that the file names no store yet.
             let group: Option<Option<GroupId>> = file.read().as_deref().map(parse_group);
-            while group.is_none() && is_address_in_use(address) && release.pause(POLL_PAUSE) {}
+            while group.is_none()
+                && is_address_in_use(address)
+                && release_deadline.pause(POLL_PAUSE)
+            {}
             ports.push(Port {
                 address,
                 file,
@@ -88,13 +91,13 @@ impl PortConflicts {
                 is_taken_now: false,
             });
         }
-        let mut takeover = Self {
+        let mut conflicts = Self {
             awaits_import,
             first_opening,
             ports,
         };
-        takeover.poll_ports();
-        takeover
+        conflicts.poll_ports();
+        conflicts
     }
 
     /// Checks which ports are taken, and which files an operator has removed. Call this only while the node's door is
@@ -107,7 +110,7 @@ impl PortConflicts {
             port.is_taken_now = is_address_in_use(port.address);
             port.is_newly_taken |= port.is_taken_now;
             if port.is_taken_now && port.refused_group.is_none() {
-                await_import(&self.awaits_import);
+                note_awaited_import(&self.awaits_import);
                 port.file.write("");
                 port.has_file = !port.file.is_absent();
                 port.refused_group = Some(NO_STORE);
@@ -125,9 +128,9 @@ impl PortConflicts {
 
     /// Records that another node awaits the import of an etcd's data. This node writes its own file, because the other
     /// node may lose its disk.
-    pub(crate) fn await_import(&self) {
+    pub(crate) fn note_awaited_import(&self) {
         if !service_state::current().services.awaits_import {
-            await_import(&self.awaits_import);
+            note_awaited_import(&self.awaits_import);
         }
     }
 
@@ -160,7 +163,7 @@ impl PortConflicts {
     /// # Errors
     /// Fails if the store may have existed while a port of this node was taken. If no door has served the store yet,
     /// also fails if `FirstOpening` does not allow it.
-    pub(crate) fn open_for(
+    pub(crate) fn open_store(
         &mut self,
         keyspace: &str,
         group: GroupId,
@@ -233,7 +236,7 @@ fn parse_group(text: &str) -> Option<GroupId> {
 }
 
 /// Records in `file`, and publishes to the other nodes, that an etcd's data must be imported.
-fn await_import(file: &Marker) {
+fn note_awaited_import(file: &Marker) {
     service_state::update(|it| it.services.awaits_import = true);
     file.write("");
 }

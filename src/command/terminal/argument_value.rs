@@ -47,19 +47,19 @@ pub(crate) fn code(text: &str) -> Result<Code, String> {
     if let Some(code) = number.and_then(Code::from_number) {
         return Ok(code);
     }
-    let exiting = number.map_or_else(Vec::new, codes_of_exit);
-    if digits == text && !exiting.is_empty() {
+    let matching_codes = number.map_or_else(Vec::new, codes_with_exit_code);
+    if digits == text && !matching_codes.is_empty() {
         return Err(format!(
             "{digits} is an exit code; a process exits with it for: {}",
-            exiting.join(", ")
+            matching_codes.join(", ")
         ));
     }
-    let resemblance = |code: &&Code| {
+    let distance = |code: &&Code| {
         let known = code.number().to_string();
-        let apart = number.map_or(u16::MAX, |number| code.number().abs_diff(number));
-        (strsim::levenshtein(digits, &known), apart)
+        let difference = number.map_or(u16::MAX, |number| code.number().abs_diff(number));
+        (strsim::levenshtein(digits, &known), difference)
     };
-    let nearest = Code::ALL.iter().min_by_key(resemblance);
+    let nearest = Code::ALL.iter().min_by_key(distance);
     match nearest.filter(|_| digits.bytes().any(|byte| byte.is_ascii_digit())) {
         Some(nearest) => Err(format!(
             "there is no such code; did you mean {nearest} ({})?",
@@ -70,7 +70,7 @@ pub(crate) fn code(text: &str) -> Result<Code, String> {
 }
 
 /// Returns the message codes for which the process fails with the exit code `number`.
-fn codes_of_exit(number: u16) -> Vec<String> {
+fn codes_with_exit_code(number: u16) -> Vec<String> {
     let codes = Code::ALL
         .iter()
         .filter(|code| code.exit() != Exit::Done && u16::from(code.exit().number()) == number);
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_code_that_does_not_exist_gets_the_nearest_and_an_exit_code_those_that_end_with_it() {
+    fn unknown_codes_and_exit_codes_get_suggestions() {
         for (text, words) in [
             ("M3212", "M212"),
             ("m159", "M15"),
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_cluster_would_take_as_a_name_is_refused() {
+    fn invalid_names_are_refused() {
         assert_eq!(name("prod-1.a_B"), Ok("prod-1.a_B".to_owned()));
         let long = "a".repeat(65);
         for text in ["", "a b", "ä", "a/b", long.as_str()] {
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_has_a_unit_and_is_not_nothing() {
+    fn a_time_needs_a_unit_and_must_not_be_zero() {
         assert_eq!(time("100ms"), Ok(Duration::from_millis(100)));
         for text in ["", "soon", "5", "0s", "-1s"] {
             assert!(time(text).is_err(), "{text}");

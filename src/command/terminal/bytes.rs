@@ -40,7 +40,7 @@ impl ByteFormat {
     /// Returns `ValueRefused` if the argument is not valid for `--hex` or `--escaped`.
     pub(crate) fn read(self, what: &'static str, argument: &OsStr) -> Result<Vec<u8>, Failure> {
         let decoded = self.decoded(argument.as_bytes());
-        decoded.ok_or_else(|| self.refusal(what, &argument.to_string_lossy()))
+        decoded.ok_or_else(|| self.decode_failure(what, &argument.to_string_lossy()))
     }
 
     /// Reads and decodes a file, or standard input for `-`. Returns `None` if the input is longer than
@@ -80,20 +80,20 @@ impl ByteFormat {
         }
         contents.pop_if(|last| self.escaped && *last == b'\n');
         let decoded = self.decoded(&contents);
-        decoded.ok_or_else(|| self.refusal("file", name))
+        decoded.ok_or_else(|| self.decode_failure("file", name))
     }
 
     /// Decodes bytes from the selected format. Returns `None` if they are malformed.
-    fn decoded(self, written: &[u8]) -> Option<Vec<u8>> {
+    fn decoded(self, encoded: &[u8]) -> Option<Vec<u8>> {
         match (self.hex, self.escaped) {
-            (true, _) => written.chunks(2).map(byte_of).collect(),
-            (false, true) => unescaped(written),
-            (false, false) => Some(written.to_vec()),
+            (true, _) => encoded.chunks(2).map(parse_hex_byte).collect(),
+            (false, true) => unescape(encoded),
+            (false, false) => Some(encoded.to_vec()),
         }
     }
 
     /// Builds the failure for input that is malformed. It is shown with the label `what` and the value `name`.
-    fn refusal(self, what: &'static str, name: &str) -> Failure {
+    fn decode_failure(self, what: &'static str, name: &str) -> Failure {
         let (option, rule) = match self.hex {
             true => ("--hex", "each byte is written as two digits of 0-9 a-f"),
             false => (
@@ -155,9 +155,9 @@ impl ByteFormat {
     /// escapes, `--escaped` is put in front, unless the user has already given it.
     pub(crate) fn option(self, option: &str, bytes: &[u8]) -> String {
         let line = self.line(bytes);
-        let needs_form = !self.escaped && line.contains('\\');
-        let form = if needs_form { "--escaped " } else { "" };
-        format!("{form}{option}={}", shell_word::quoted(&line))
+        let needs_flag = !self.escaped && line.contains('\\');
+        let prefix = if needs_flag { "--escaped " } else { "" };
+        format!("{prefix}{option}={}", shell_word::quoted(&line))
     }
 
     /// Returns the bytes to write to a file or a pipe. They are unchanged, unless `--hex` or `--escaped` is given.
@@ -179,7 +179,7 @@ fn is_hidden(character: char) -> bool {
     is_format || character.is_control() || character.is_whitespace() && character != ' '
 }
 
-fn unescaped(mut rest: &[u8]) -> Option<Vec<u8>> {
+fn unescape(mut rest: &[u8]) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     loop {
         let (byte, length) = match rest {
@@ -188,7 +188,7 @@ fn unescaped(mut rest: &[u8]) -> Option<Vec<u8>> {
             [b'\\', b'n', ..] => (b'\n', 2),
             [b'\\', b'r', ..] => (b'\r', 2),
             [b'\\', b't', ..] => (b'\t', 2),
-            [b'\\', b'x', high, low, ..] => (byte_of(&[*high, *low])?, 4),
+            [b'\\', b'x', high, low, ..] => (parse_hex_byte(&[*high, *low])?, 4),
             [b'\\', ..] => return None,
             [byte, ..] => (*byte, 1),
         };
@@ -203,7 +203,7 @@ fn escaped(byte: u8) -> String {
 }
 
 /// Parses exactly two hexadecimal digits.
-fn byte_of(digits: &[u8]) -> Option<u8> {
+fn parse_hex_byte(digits: &[u8]) -> Option<u8> {
     let [high, low] = digits else { return None };
     let value = |digit: &u8| char::from(*digit).to_digit(16);
     u8::try_from(value(high)? * 16 + value(low)?).ok()
@@ -273,13 +273,13 @@ mod tests {
     }
 
     #[test]
-    fn a_line_holds_nothing_that_a_terminal_obeys() {
+    fn a_line_has_no_control_characters() {
         assert_eq!(TEXT.line("größe/1".as_bytes()), "größe/1");
         assert_eq!(TEXT.line(b"a\n\x1b[0m\xff"), "a\\n\\x1b[0m\\xff");
     }
 
     #[test]
-    fn programs_get_text_or_digits() {
+    fn json_has_either_text_or_hex() {
         let json = TEXT.json(b"text");
         assert_eq!((json.text.as_deref(), json.hex), (Some("text"), None));
         let json = TEXT.json(b"\xff");

@@ -17,7 +17,7 @@ use std::thread;
 use std::time::Duration;
 
 const RED: &str = "\x1b[1;31m";
-const PLAIN: &str = "\x1b[0m";
+const RESET: &str = "\x1b[0m";
 
 /// How long `note_with_timeout` waits for its write. A write that takes longer continues in the background.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -201,24 +201,24 @@ impl Console {
     pub(crate) fn usage_error(&self, text: &str) -> Exit {
         let failure = Failure::new(Code::Misused).with("reason", text);
         let text = format!("error: {text}\n\nFor more information, try '--help'.");
-        self.print_last_error(&failure, &text);
+        self.print_final_error(&failure, &text);
         failure.exit()
     }
 
     /// Prints the error that ends a subcommand.
     pub(crate) fn print_fatal(&self, failure: &Failure) {
-        self.print_last_error(failure, &self.text_of(failure));
+        self.print_final_error(failure, &self.error_text(failure));
     }
 
     /// Prints an error to standard error. Unlike `print_fatal`, this never uses standard output, which stays free for
     /// results.
     pub(crate) fn print_failure(&self, failure: &Failure) {
-        self.print_error(failure, &self.text_of(failure));
+        self.print_error(failure, &self.error_text(failure));
     }
 
     /// Prints the error that ends a subcommand. With `-o json` and an unused standard output, prints the JSON object
     /// there and `text` to standard error. Otherwise acts like `print_error`.
-    fn print_last_error(&self, failure: &Failure, text: &str) {
+    fn print_final_error(&self, failure: &Failure, text: &str) {
         if self.output == Output::Json && !self.is_output_taken.get() {
             print_error_object(failure);
             return self.warn(text);
@@ -229,16 +229,16 @@ impl Console {
     /// Prints an error to standard error: as a JSON object with `-o json`, and otherwise as `text`.
     fn print_error(&self, failure: &Failure, text: &str) {
         match self.output {
-            Output::Json => self.warn(&object_of(failure)),
+            Output::Json => self.warn(&error_json(failure)),
             Output::Table => self.warn(text),
         }
     }
 
     /// Formats a failure as text. If colours are on, its message code is red.
-    fn text_of(&self, failure: &Failure) -> String {
+    fn error_text(&self, failure: &Failure) -> String {
         let (text, code) = (failure.to_string(), failure.code().to_string());
         match self.is_coloured {
-            true => text.replacen(&code, &format!("{RED}{code}{PLAIN}"), 1),
+            true => text.replacen(&code, &format!("{RED}{code}{RESET}"), 1),
             false => text,
         }
     }
@@ -247,10 +247,10 @@ impl Console {
 /// Prints an error as JSON to standard output, in place of a result.
 pub(crate) fn print_error_object(failure: &Failure) {
     // A write error is ignored, because the exit code and standard error report the failure too.
-    let _ = writeln!(stdout(), "{}", object_of(failure));
+    let _ = writeln!(stdout(), "{}", error_json(failure));
 }
 
-fn object_of(failure: &Failure) -> String {
+fn error_json(failure: &Failure) -> String {
     serde_json::to_string(&Envelope::new(ErrorReport::of(failure))).expect("its keys are text")
 }
 
@@ -259,8 +259,8 @@ impl<'a> ErrorReport<'a> {
         let mut facts = BTreeMap::<String, String>::new();
         for (name, value) in failure.facts() {
             let name = name.trim_start_matches('-').replace([' ', '-'], "_");
-            let known = facts.entry(name).and_modify(|known| known.push('\n'));
-            known.or_default().push_str(value);
+            let joined = facts.entry(name).and_modify(|joined| joined.push('\n'));
+            joined.or_default().push_str(value);
         }
         let error = ReportedError {
             code: failure.code().to_string(),

@@ -121,7 +121,10 @@ impl Globals {
     ///
     /// # Errors
     /// Returns a message that names the variable if an endpoint is invalid.
-    pub(crate) fn take_endpoints(&mut self, variable: Option<OsString>) -> Result<(), String> {
+    pub(crate) fn apply_endpoints_variable(
+        &mut self,
+        variable: Option<OsString>,
+    ) -> Result<(), String> {
         if !self.endpoints.is_empty() {
             return Ok(());
         }
@@ -145,19 +148,22 @@ impl Globals {
     ///
     /// # Errors
     /// Returns a message that names the variable if the name is invalid.
-    pub(crate) fn take_cluster(&mut self, variable: Option<OsString>) -> Result<(), String> {
+    pub(crate) fn apply_cluster_variable(
+        &mut self,
+        variable: Option<OsString>,
+    ) -> Result<(), String> {
         let variable = variable.unwrap_or_default();
         let variable = variable.to_string_lossy();
         let name = variable.trim();
         if self.cluster.is_none() && !name.is_empty() {
-            let refused = |reason| format!("{CLUSTER_VARIABLE} names `{name}`: {reason}");
-            self.cluster = Some(argument_value::name(name).map_err(refused)?);
+            let error_text = |reason| format!("{CLUSTER_VARIABLE} names `{name}`: {reason}");
+            self.cluster = Some(argument_value::name(name).map_err(error_text)?);
         }
         Ok(())
     }
 
     /// Records the result of asking the endpoints: the selected cluster, and the endpoints whose nodes were given up.
-    pub(crate) fn take_choice(&mut self, chosen: ChosenCluster, given_up: Vec<String>) {
+    pub(crate) fn set_chosen_cluster(&mut self, chosen: ChosenCluster, given_up: Vec<String>) {
         (self.chosen, self.given_up) = (Some(chosen), given_up);
     }
 
@@ -257,45 +263,48 @@ mod tests {
         globals: Globals,
     }
 
-    fn asked(arguments: &[&str], variable: Option<&str>) -> Result<Vec<String>, String> {
+    fn addresses_from(arguments: &[&str], variable: Option<&str>) -> Result<Vec<String>, String> {
         let arguments = ["margay"].iter().chain(arguments);
         let Typed { mut globals } = Typed::try_parse_from(arguments).expect("it makes sense");
-        globals.take_endpoints(variable.map(Into::into))?;
+        globals.apply_endpoints_variable(variable.map(Into::into))?;
         Ok(globals.addresses())
     }
 
     #[test]
-    fn nodes_are_named_by_option_or_variable_and_an_empty_one_names_none() {
+    fn endpoints_come_from_the_option_or_a_non_empty_variable() {
         let own = vec![ENDPOINT_DEFAULT.to_owned()];
         for empty in [None, Some(""), Some("  ")] {
-            assert_eq!(asked(&[], empty), Ok(own.clone()));
+            assert_eq!(addresses_from(&[], empty), Ok(own.clone()));
         }
         let named = Ok(vec!["n1:7400".to_owned(), "n2:7401".to_owned()]);
-        assert_eq!(asked(&[], Some("n1, n2:7401")), named);
-        assert_eq!(asked(&["-e", "n1,n2:7401"], Some("::1")), named);
+        assert_eq!(addresses_from(&[], Some("n1, n2:7401")), named);
+        assert_eq!(addresses_from(&["-e", "n1,n2:7401"], Some("::1")), named);
     }
 
     #[test]
-    fn the_cluster_is_named_by_option_or_variable_and_an_empty_one_names_none() {
+    fn the_cluster_comes_from_the_option_or_a_non_empty_variable() {
         let named = |arguments: &[&str], variable: &str| {
             let Typed { mut globals } = Typed::try_parse_from(arguments).expect("it makes sense");
-            let taken = globals.take_cluster(Some(variable.into()));
+            let taken = globals.apply_cluster_variable(Some(variable.into()));
             taken.map(|()| globals.cluster)
         };
         let prod = Ok(Some("prod".to_owned()));
         assert_eq!(named(&["margay"], " "), Ok(None));
         assert_eq!(named(&["margay"], "prod"), prod);
         assert_eq!(named(&["margay", "--cluster", "prod"], "a b"), prod);
-        let refused = named(&["margay"], "a b").expect_err("it has a space");
-        assert!(refused.contains("MARGAY_CLUSTER names `a b`"), "{refused}");
+        let error_text = named(&["margay"], "a b").expect_err("it has a space");
+        assert!(
+            error_text.contains("MARGAY_CLUSTER names `a b`"),
+            "{error_text}"
+        );
     }
 
     #[test]
-    fn a_variable_that_names_no_node_is_named_itself() {
-        let refused = asked(&[], Some("n1,::1")).expect_err("brackets are missing");
+    fn the_error_for_an_invalid_endpoint_names_the_variable() {
+        let error_text = addresses_from(&[], Some("n1,::1")).expect_err("brackets are missing");
         assert!(
-            refused.contains("MARGAY_ENDPOINTS names `::1`"),
-            "{refused}"
+            error_text.contains("MARGAY_ENDPOINTS names `::1`"),
+            "{error_text}"
         );
     }
 }

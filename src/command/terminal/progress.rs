@@ -11,7 +11,7 @@ const BAR_COLUMNS: u64 = 20;
 /// The maximum width of the line with the bar, in characters. A line that wraps could not be redrawn in place.
 const LINE_COLUMNS_MAX: usize = 79;
 /// The minimum time before the first plain line, and between two plain lines.
-const LINE_PAUSE: Duration = Duration::from_secs(2);
+const PLAIN_LINE_INTERVAL: Duration = Duration::from_secs(2);
 /// The terminal sequence that returns to the start of the line and clears it.
 const CLEAR: &str = "\r\x1b[K";
 
@@ -19,27 +19,32 @@ const CLEAR: &str = "\r\x1b[K";
 pub(crate) struct Progress<'a> {
     console: &'a Console,
     /// The text of the last plain line, and the elapsed time at which it was printed.
-    printed: (String, Duration),
+    last_printed: (String, Duration),
 }
 
 impl<'a> Progress<'a> {
     pub(crate) fn new(console: &'a Console) -> Self {
-        let printed = Default::default();
-        Self { console, printed }
+        let last_printed = Default::default();
+        Self {
+            console,
+            last_printed,
+        }
     }
 
     /// Shows that `permille` thousandths of the task are done after `elapsed`, with an estimate of the remaining time.
     pub(crate) fn show(&mut self, elapsed: Duration, permille: u64, text: &str) {
         let line = line(elapsed, permille.min(1_000), text);
         if self.console.can_redraw() {
-            let full = permille.min(1_000) * BAR_COLUMNS / 1_000;
-            let bar = (0..BAR_COLUMNS).map(|at| if at < full { '#' } else { '-' });
+            let filled_columns = permille.min(1_000) * BAR_COLUMNS / 1_000;
+            let bar = (0..BAR_COLUMNS).map(|at| if at < filled_columns { '#' } else { '-' });
             let line = format!("[{}] {line}", bar.collect::<String>());
             let line: String = line.chars().take(LINE_COLUMNS_MAX).collect();
             let _ = write!(stderr(), "{CLEAR}{line}");
-        } else if elapsed >= self.printed.1 + LINE_PAUSE && text != self.printed.0 {
+        } else if elapsed >= self.last_printed.1 + PLAIN_LINE_INTERVAL
+            && text != self.last_printed.0
+        {
             self.console.note(&line);
-            self.printed = (text.to_owned(), elapsed);
+            self.last_printed = (text.to_owned(), elapsed);
         }
     }
 

@@ -18,7 +18,7 @@ pub(crate) fn time(milliseconds: u64) -> String {
 }
 
 /// The units of sizes, largest first.
-const SIZES: [(u64, &str); 4] = [
+const SIZE_UNITS: [(u64, &str); 4] = [
     (1 << 40, "TiB"),
     (1 << 30, "GiB"),
     (1 << 20, "MiB"),
@@ -28,8 +28,8 @@ const SIZES: [(u64, &str); 4] = [
 /// Formats a size exactly, in the syntax of command-line options: `64MiB`, or plain bytes such as `1000` if the size is
 /// not a multiple of any unit.
 pub(crate) fn exact_size(bytes: u64) -> String {
-    let fits = |(unit, _): &&(u64, &str)| bytes > 0 && bytes.is_multiple_of(*unit);
-    match SIZES.iter().find(fits) {
+    let divides_evenly = |(unit, _): &&(u64, &str)| bytes > 0 && bytes.is_multiple_of(*unit);
+    match SIZE_UNITS.iter().find(divides_evenly) {
         Some((unit, name)) => format!("{}{name}", bytes / unit),
         None => bytes.to_string(),
     }
@@ -37,7 +37,7 @@ pub(crate) fn exact_size(bytes: u64) -> String {
 
 /// Formats a size approximately, as in `1.5 GiB`.
 pub(crate) fn rough_size(bytes: u64) -> String {
-    match SIZES.iter().find(|(unit, _)| bytes >= *unit) {
+    match SIZE_UNITS.iter().find(|(unit, _)| bytes >= *unit) {
         Some((unit, name)) => format!("{}.{} {name}", bytes / unit, bytes % unit * 10 / unit),
         None => format!("{bytes} B"),
     }
@@ -57,7 +57,7 @@ mod tests {
     use margay_client::input::size;
 
     #[test]
-    fn a_size_that_is_shown_can_be_typed() {
+    fn an_exact_size_parses_as_an_option_value() {
         for (bytes, text) in [
             (0, "0"),
             (1_000, "1000"),

@@ -32,11 +32,17 @@ pub(crate) fn about(kind: &'static str, subject: impl Display) -> RefusalBuilder
     RefusalBuilder(Failure::new(Code::Refused).with(kind, subject))
 }
 
-/// Returns the error for a subcommand that needs `--yes` as confirmation, but was run without it. `would` is the label
-/// for `subject`, such as "would delete". `then` describes the consequences.
-pub(crate) fn without_yes(would: &'static str, subject: impl Display, then: &str) -> Failure {
-    let failure = Failure::new(Code::Unconfirmed).with(would, subject);
-    failure.with("then", then).remedy("repeat with --yes")
+/// Returns the error for a subcommand that needs `--yes` as confirmation, but was run without it. `action_label` is the
+/// label for `subject`, such as "would delete". `consequences` describes the consequences.
+pub(crate) fn without_yes(
+    action_label: &'static str,
+    subject: impl Display,
+    consequences: &str,
+) -> Failure {
+    let failure = Failure::new(Code::Unconfirmed).with(action_label, subject);
+    failure
+        .with("then", consequences)
+        .remedy("repeat with --yes")
 }
 
 impl RefusalBuilder {

@@ -3,13 +3,13 @@
 /// Decodes a file as UTF-8 with an optional byte order mark, or as UTF-16 with a byte order mark. Returns `None` if the
 /// bytes are invalid.
 pub(crate) fn decode_text(bytes: &[u8]) -> Option<String> {
-    let wide = |units: &[u8], unit: fn([u8; 2]) -> u16| match units.as_chunks() {
+    let decode_utf16 = |units: &[u8], unit: fn([u8; 2]) -> u16| match units.as_chunks() {
         (units, []) => String::from_utf16(&Vec::from_iter(units.iter().copied().map(unit))).ok(),
         _ => None,
     };
     match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
     }
 }

@@ -39,14 +39,14 @@ impl TlsOptions {
     /// # Errors
     /// Fails if a required file is not specified, or is unreadable or invalid.
     pub(crate) fn apply(&self) -> Result<Choice, Failure> {
-        let choice = self.explicit().or_environment().map_err(choice_failure)?;
-        tls::set_default(choice.resolve().map_err(choice_failure)?);
+        let choice = self.explicit().or_environment().map_err(options_failure)?;
+        tls::set_default(choice.resolve().map_err(options_failure)?);
         Ok(choice)
     }
 }
 
 /// Converts an error in the TLS options into an error for the user.
-fn choice_failure(error: ChoiceError) -> Failure {
+fn options_failure(error: ChoiceError) -> Failure {
     if let ChoiceError::File(error) = &error {
         return file_failure(error);
     }

@@ -69,15 +69,18 @@ impl<'a> WatchOutput<'a> {
             .print_bare_result(&WatchRound { time, seen }, |round| match self.redraws {
                 true => {
                     let size = tcgetwinsize(stdout()).map_or((0, 0), |it| (it.ws_row, it.ws_col));
-                    let whole = format!("{}\n{}", round.time, text());
-                    format!("{CLEAR}{}", head(&whole, size.0.into(), size.1.into()))
+                    let full_text = format!("{}\n{}", round.time, text());
+                    format!(
+                        "{CLEAR}{}",
+                        truncate_to_screen(&full_text, size.0.into(), size.1.into())
+                    )
                 }
                 false => format!("{}\n{}\n", round.time, text()),
             });
     }
 
     /// Sleeps until the next round is due. Returns `false`, possibly early, if standard output has lost its reader.
-    pub(crate) fn pause(&self) -> bool {
+    pub(crate) fn wait_for_next_round(&self) -> bool {
         let deadline = Deadline::after(self.interval);
         while has_reader() && deadline.left().is_some() {
             std::thread::sleep(deadline.left().unwrap_or_default().min(READER_POLL_PAUSE));
@@ -88,7 +91,7 @@ impl<'a> WatchOutput<'a> {
 
 /// Truncates `text` to the lines that fit on a terminal of this size without scrolling, and adds a note if lines were
 /// cut. The last row is left for the cursor. A size of 0 means unknown, and nothing is cut then.
-fn head(text: &str, rows: usize, columns: usize) -> String {
+fn truncate_to_screen(text: &str, rows: usize, columns: usize) -> String {
     let height = |line: &str| line.chars().count().div_ceil(columns).max(1);
     if rows == 0 || columns == 0 || text.lines().map(height).sum::<usize>() < rows {
         return text.to_owned();
@@ -123,10 +126,13 @@ mod tests {
     #[test]
     fn a_short_terminal_shows_the_head_and_says_what_is_cut() {
         let text = "a\nb\nc\nd";
-        assert_eq!(head(text, 5, 80), text);
-        assert_eq!(head(text, 0, 0), text);
-        assert_eq!(head(text, 4, 80), "a\nb\n... 2 more lines do not fit");
+        assert_eq!(truncate_to_screen(text, 5, 80), text);
+        assert_eq!(truncate_to_screen(text, 0, 0), text);
+        assert_eq!(
+            truncate_to_screen(text, 4, 80),
+            "a\nb\n... 2 more lines do not fit"
+        );
         let wrapped = format!("{}\nb\nc", "a".repeat(81));
-        assert!(head(&wrapped, 4, 80).ends_with("a\n... 2 more lines do not fit"));
+        assert!(truncate_to_screen(&wrapped, 4, 80).ends_with("a\n... 2 more lines do not fit"));
     }
 }

@@ -79,7 +79,8 @@ struct Report {
 impl Access {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let snapshot = ClusterSnapshot::ask(globals)?;
-        let (mut table, mut behind) = newest_grants(&snapshot, globals, AccessRevision::default())?;
+        let (mut table, mut unconfirmed) =
+            newest_grants(&snapshot, globals, AccessRevision::default())?;
         let security = SecurityOverview::all(&snapshot, globals.deadline());
         let (principal, changes) = self.action.changes(&table)?;
         for change in &changes {
@@ -87,7 +88,7 @@ impl Access {
         }
         if !changes.is_empty() {
             match newest_grants(&snapshot, globals, table.revision) {
-                Ok(read) => (table, behind) = read,
+                Ok(read) => (table, unconfirmed) = read,
                 Err(failure) if failure.code() == Code::AccessDenied => {
                     console.note("done; you administer the cluster no more");
                     return Ok(Exit::Done);
@@ -95,7 +96,7 @@ impl Access {
                 Err(failure) => return Err(failure.with("changed", "the grants, as you asked")),
             }
         }
-        let report = Report::new(principal, table, behind, &security);
+        let report = Report::new(principal, table, unconfirmed, &security);
         console.result(&report, |it| it.text(principal));
         report.warn(console, &snapshot);
         Ok(Exit::Done)
@@ -194,14 +195,14 @@ fn newest_grants(
             |it| access_failure(it, Rules::ACCESS),
         ));
     };
-    let has_it = |node: &NodeId| {
+    let has_confirmed = |node: &NodeId| {
         let mut answers = answers.iter();
         answers
             .any(|(of, it)| of == node && it.as_ref().is_ok_and(|it| it.revision == table.revision))
     };
     let all = snapshot.map.nodes.iter().map(|it| it.node);
-    let behind = all.filter(|it| !has_it(it)).collect();
-    Ok((table, behind))
+    let unconfirmed = all.filter(|it| !has_confirmed(it)).collect();
+    Ok((table, unconfirmed))
 }
 
 impl Report {
@@ -212,15 +213,15 @@ impl Report {
         unconfirmed_nodes: Vec<NodeId>,
         security: &[SecurityOverview],
     ) -> Self {
-        let is_meant = |name: &str| principal.is_none_or(|it| it == name);
-        table.grants.retain(|it| is_meant(&it.principal));
+        let is_selected = |name: &str| principal.is_none_or(|it| it == name);
+        table.grants.retain(|it| is_selected(&it.principal));
         let mut administrators: BTreeMap<String, Vec<u16>> = BTreeMap::new();
         for it in security {
             for name in it
                 .report
                 .administrators
                 .iter()
-                .filter(|name| is_meant(name))
+                .filter(|name| is_selected(name))
             {
                 administrators
                     .entry(name.clone())
@@ -228,12 +229,12 @@ impl Report {
                     .push(it.node);
             }
         }
-        let open = security.iter().filter(|it| it.report.mode != "required");
+        let unprotected = security.iter().filter(|it| it.report.mode != "required");
         Self {
             grants: table.grants,
             administrators,
             unconfirmed_nodes,
-            unprotected_nodes: open.map(|it| NodeId::new(it.node)).collect(),
+            unprotected_nodes: unprotected.map(|it| NodeId::new(it.node)).collect(),
         }
     }
 

@@ -59,8 +59,8 @@ impl Audit {
                 break;
             };
             request.below = Some(*oldest);
-            let is_meant = |it: &Row| self.principal.is_none() || it.principal == self.principal;
-            actions.extend(page.into_iter().map(Row::new).filter(is_meant));
+            let is_selected = |it: &Row| self.principal.is_none() || it.principal == self.principal;
+            actions.extend(page.into_iter().map(Row::new).filter(is_selected));
         }
         let has_more = actions.len() > count;
         actions.truncate(count);
@@ -95,8 +95,8 @@ fn text(report: &Report) -> String {
     let rows = report.actions.iter().map(|it| {
         // A record without an address is a placeholder for actions that were not recorded individually, so it has no
         // operator.
-        let nobody = if it.from.is_empty() { "-" } else { "(no TLS)" };
-        let who = it.principal.as_deref().unwrap_or(nobody);
+        let placeholder = if it.from.is_empty() { "-" } else { "(no TLS)" };
+        let who = it.principal.as_deref().unwrap_or(placeholder);
         let (number, node) = (it.number.to_string(), it.node.to_string());
         let cells = [
             &*number,

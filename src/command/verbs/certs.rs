@@ -111,20 +111,20 @@ impl Certs {
                 folder,
                 if_missing: true,
                 ..
-            } if keep_existing(console, (folder, AUTHORITY), cluster, &[])? => Ok(Exit::Done),
+            } if report_if_exists(console, (folder, AUTHORITY), cluster, &[])? => Ok(Exit::Done),
             Action::Node(it) | Action::Client(it)
                 if it.if_missing
-                    && keep_existing(console, (&it.folder, &it.name), cluster, &it.hosts)? =>
+                    && report_if_exists(console, (&it.folder, &it.name), cluster, &it.hosts)? =>
             {
                 Ok(Exit::Done)
             }
             Action::Init { folder, days, .. } => init(console, folder, *days, cluster),
-            Action::Node(options) => options.make(console, Holder::Node(cluster)),
-            Action::Client(options) => options.make(console, Holder::Client),
+            Action::Node(options) => options.issue(console, Holder::Node(cluster)),
+            Action::Client(options) => options.issue(console, Holder::Client),
             Action::Check {
                 files,
                 trusted_ca_file,
-            } => check(console, trusted_ca_file, files),
+            } => check_clients(console, trusted_ca_file, files),
         }
     }
 }
@@ -133,7 +133,7 @@ impl Certs {
 ///
 /// An existing certificate causes a failure if it is unusable, if it lacks one of `hosts`, or if the folder's authority
 /// belongs to another cluster than `cluster`.
-fn keep_existing(
+fn report_if_exists(
     console: &Console,
     (folder, name): (&Path, &str),
     cluster: Option<&str>,
@@ -150,11 +150,11 @@ fn keep_existing(
         .filter(|it| it.0 != it.1)
         .map(|it| it.0);
     if name != AUTHORITY {
-        let own = Credentials::read(&Files::new(Some(ca), cert.clone(), key), Usage::Client);
-        let own = own.map_err(|it| file_failure(&it))?;
+        let existing = Credentials::read(&Files::new(Some(ca), cert.clone(), key), Usage::Client);
+        let existing = existing.map_err(|it| file_failure(&it))?;
         let mut lacking = hosts
             .iter()
-            .filter(|it| !own.certificate().hosts().contains(it));
+            .filter(|it| !existing.certificate().hosts().contains(it));
         mismatch = mismatch.or(lacking.next().map(String::as_str));
     }
     if let Some(wanted) = mismatch {
@@ -184,7 +184,7 @@ struct Verdict {
 
 /// Implements `certs check`: reports for each of `files` whether a proxy that trusts `authorities` would accept it as a
 /// client certificate.
-fn check(console: &Console, authorities: &Path, files: &[PathBuf]) -> Outcome {
+fn check_clients(console: &Console, authorities: &Path, files: &[PathBuf]) -> Outcome {
     let mut certificates: Vec<Verdict> = Vec::new();
     for file in files {
         certificates.push(Verdict {
@@ -207,13 +207,20 @@ fn check(console: &Console, authorities: &Path, files: &[PathBuf]) -> Outcome {
     })
 }
 
-/// Implements `certs init`: creates an authority in the folder `path`, valid for `count` days.
-fn init(console: &Console, path: &Path, count: u16, cluster: Option<&str>) -> Outcome {
-    let unnamed = || Failure::new(Code::Misused).with("reason", "it needs --cluster NAME");
-    let (cluster, folder) = (cluster.ok_or_else(unnamed)?, CertificateFolder(path.into()));
+/// Implements `certs init`: creates an authority in the folder `path`, valid for `day_count` days.
+fn init(console: &Console, path: &Path, day_count: u16, cluster: Option<&str>) -> Outcome {
+    let missing_cluster = || Failure::new(Code::Misused).with("reason", "it needs --cluster NAME");
+    let (cluster, folder) = (
+        cluster.ok_or_else(missing_cluster)?,
+        CertificateFolder(path.into()),
+    );
     let remedy = "name another folder: without its key, an authority can sign nothing more";
     require_name_free(&folder, AUTHORITY, remedy)?;
-    let report = Report::new(&folder, AUTHORITY, &folder.init(cluster, days(count))?);
+    let report = Report::new(
+        &folder,
+        AUTHORITY,
+        &folder.create_authority(cluster, days(day_count))?,
+    );
     console.result(&report, |it| {
         let path = quoted(&path.to_string_lossy());
         let next = program::rename_commands(&format!(
@@ -262,7 +269,7 @@ impl CertificateOptions {
     }
 
     /// Issues a certificate for a node or a client, and prints how to use it.
-    fn make(&self, console: &Console, holder: Holder<'_>) -> Outcome {
+    fn issue(&self, console: &Console, holder: Holder<'_>) -> Outcome {
         let (folder, name) = (CertificateFolder(self.folder.clone()), &self.name);
         if !self.renew {
             require_name_free(&folder, name, "add --renew to replace it")?;
@@ -321,10 +328,10 @@ fn require_name_free(folder: &CertificateFolder, name: &str, remedy: &str) -> Re
 /// Parses the argument `NAME`, which becomes the certificate's subject and the name of its files.
 fn name(text: &str) -> Result<String, String> {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "._-@".contains(it);
-    let begins_well = text.starts_with(|it: char| it.is_ascii_alphanumeric());
+    let has_valid_start = text.starts_with(|it: char| it.is_ascii_alphanumeric());
     if text == AUTHORITY {
         Err("that is the name of the authority".to_owned())
-    } else if begins_well && text.len() <= NAME_BYTES_MAX && text.chars().all(is_plain) {
+    } else if has_valid_start && text.len() <= NAME_BYTES_MAX && text.chars().all(is_plain) {
         Ok(text.to_owned())
     } else {
         Err(format!(

@@ -4,7 +4,7 @@
 //! which also serves as its name.
 
 use crate::cluster::changes::{self, ChangeOptions, ReportMove};
-use crate::cluster::with_members;
+use crate::cluster::with_fallback_nodes;
 use crate::terminal::{Console, Globals, Outcome, counted, rough_size, table};
 use clap::{Args, Subcommand};
 use margay_engine::codes::Exit;
@@ -82,7 +82,7 @@ impl Cancel {
     /// Cancels the change. The groups that have not finished it then return to their previous members. That return is
     /// itself a change, with the cause `Refill`, and the command waits for it unless `--no-wait` is given.
     fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let (cause, globals) = (&self.cause, &with_members(globals)?);
+        let (cause, globals) = (&self.cause, &with_fallback_nodes(globals)?);
         let send = |intent| {
             let request = ChangeRequest::new(Order::Cancel(cause.clone()), intent);
             changes::ask(globals, &request)?

@@ -102,7 +102,7 @@ impl Diagnose {
             "missing.txt".to_owned(),
             missing.iter().map(|it| format!("{it}\n")).collect(),
         ));
-        let bytes = write(&path, &name, &files).map_err(|error| {
+        let bytes = write_archive(&path, &name, &files).map_err(|error| {
             Failure::new(Code::ResultLost)
                 .with("file", path.display())
                 .with("reason", error)
@@ -131,18 +131,19 @@ impl Diagnose {
 /// Collects all parts of the bundle. After the cluster's status, runs one job for each node in parallel. If the status
 /// was available, a further job (`None`) collects the cluster-wide parts.
 fn gather(globals: &Globals) -> BundleContents {
-    let mut all = BundleContents::default();
-    all.files
+    let mut contents = BundleContents::default();
+    contents
+        .files
         .push(("version.txt".to_owned(), format!("{}\n", version())));
     // Each element is a node's folder in the bundle, and its address. The status lists all nodes. If it is unavailable,
     // fall back to the endpoints that the command was given.
     let nodes: Vec<(String, String)> = match status::for_bundle(globals) {
         Ok((text, json, snapshot)) => {
-            all.files.push(("status.txt".to_owned(), text + "\n"));
-            all.add_json("status", &json);
-            all.add_json("map", &snapshot.map);
+            contents.files.push(("status.txt".to_owned(), text + "\n"));
+            contents.add_json("status", &json);
+            contents.add_json("map", &snapshot.map);
             for (node, status) in snapshot.up() {
-                all.add_json(&format!("node-{}/replicas", node.node), status);
+                contents.add_json(&format!("node-{}/replicas", node.node), status);
             }
             snapshot
                 .map
@@ -157,7 +158,9 @@ fn gather(globals: &Globals) -> BundleContents {
                 .collect()
         }
         Err(failure) => {
-            all.missing.push(format!("status: {}", failure.summary()));
+            contents
+                .missing
+                .push(format!("status: {}", failure.summary()));
             globals
                 .addresses()
                 .into_iter()
@@ -166,29 +169,34 @@ fn gather(globals: &Globals) -> BundleContents {
                 .collect()
         }
     };
-    let has_map = all.missing.is_empty();
+    let has_cluster_status = contents.missing.is_empty();
     let jobs: Vec<Option<&(String, String)>> = nodes
         .iter()
         .map(Some)
-        .chain(has_map.then_some(None))
+        .chain(has_cluster_status.then_some(None))
         .collect();
     for part in in_parallel(&jobs, |job| {
         job.map_or_else(
             || gather_cluster(globals),
-            |(name, at)| gather_node(name, at, has_map, globals),
+            |(name, at)| gather_node(name, at, has_cluster_status, globals),
         )
     }) {
-        all.files.extend(part.files);
-        all.missing.extend(part.missing);
-        all.denial = all.denial.or(part.denial);
+        contents.files.extend(part.files);
+        contents.missing.extend(part.missing);
+        contents.denial = contents.denial.or(part.denial);
     }
-    all
+    contents
 }
 
 /// Collects the cluster-wide parts: the settings, the membership changes and the audit log.
 fn gather_cluster(globals: &Globals) -> BundleContents {
-    fn one<Q: Question>(all: &mut BundleContents, globals: &Globals, name: &str, question: &Q) {
-        all.add(
+    fn add_answer<Q: Question>(
+        contents: &mut BundleContents,
+        globals: &Globals,
+        name: &str,
+        question: &Q,
+    ) {
+        contents.add(
             name,
             ask_cluster(
                 &globals.addresses(),
@@ -197,74 +205,84 @@ fn gather_cluster(globals: &Globals) -> BundleContents {
             ),
         );
     }
-    let mut all = BundleContents::default();
-    one(&mut all, globals, "settings", &SettingsRequest::default());
-    one(&mut all, globals, "changes", &ChangeListRequest::default());
-    one(&mut all, globals, "audit", &AuditRequest::default());
-    all
+    let mut contents = BundleContents::default();
+    add_answer(
+        &mut contents,
+        globals,
+        "settings",
+        &SettingsRequest::default(),
+    );
+    add_answer(
+        &mut contents,
+        globals,
+        "changes",
+        &ChangeListRequest::default(),
+    );
+    add_answer(&mut contents, globals, "audit", &AuditRequest::default());
+    contents
 }
 
 /// Collects the parts about one node, in the bundle's folder `name`. `has_status` says whether the cluster's status was
 /// available. If it was not, the node is also asked about its replicas.
 fn gather_node(name: &str, address: &str, has_status: bool, globals: &Globals) -> BundleContents {
-    let (mut all, deadline) = (BundleContents::default(), globals.deadline());
+    let (mut contents, deadline) = (BundleContents::default(), globals.deadline());
     let file = |file: &str| format!("{name}/{file}");
     // A node has several shards (worker threads), and one of them may hang. Begin with the requests that the first
     // shard answers alone. The requests that wait for all shards come last.
     let info = ask(address, &NodeInfoRequest, deadline.share(2));
-    let is_silent = info.is_err();
-    all.add(
-        &if is_silent {
+    let has_failed = info.is_err();
+    contents.add(
+        &if has_failed {
             format!("all of {name}")
         } else {
             file("node")
         },
         info,
     );
-    if is_silent {
-        return all;
+    if has_failed {
+        return contents;
     }
     match ask(address, &DiagnosisRequest::default(), deadline.share(2)) {
         Ok(texts) => {
-            let plain = |text: &str| text.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
-            all.files.extend(
+            let sanitize = |text: &str| text.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+            contents.files.extend(
                 texts
                     .into_iter()
-                    .map(|(own, text)| (file(&plain(&own)) + ".txt", text)),
+                    .map(|(title, text)| (file(&sanitize(&title)) + ".txt", text)),
             );
         }
-        Err(error) => all.add_missing(&file("log"), error),
+        Err(error) => contents.add_missing(&file("log"), error),
     }
-    all.add(
+    contents.add(
         &file("nodes"),
         ask(address, &KnownNodesRequest, deadline.share(2)),
     );
-    all.add(
+    contents.add(
         &file("grants"),
         ask(address, &AccessListRequest::default(), deadline.share(2)),
     );
     let half_timeout = || Deadline::after(globals.timeout() / 2);
-    all.add(
+    contents.add(
         &file("segments"),
         ask(address, &LogsRequest, half_timeout()),
     );
-    all.add(
+    contents.add(
         &file("links"),
         ask(address, &QuorumsRequest, half_timeout()),
     );
-    all.add(&file("usage"), ask(address, &UsageRequest, half_timeout()));
-    all.add(
+    contents.add(&file("usage"), ask(address, &UsageRequest, half_timeout()));
+    contents.add(
         &file("versions"),
         ask(address, &UpgradeRequest::default(), half_timeout()),
     );
     if !has_status {
-        let first = StatusRequest {
+        let request = StatusRequest {
             from_group: GroupId::SYSTEM,
             groups_max: REPLICAS_MAX,
         };
-        all.add(&file("replicas"), ask(address, &first, half_timeout()));
+        contents.add(&file("replicas"), ask(address, &request, half_timeout()));
     }
-    all
+    contents
 }
 
 impl BundleContents {
@@ -297,9 +315,9 @@ impl BundleContents {
 
 /// Writes `files` to a `.tar.zst` archive at `path`, inside a top-level `folder`, and returns the archive's size. Only
 /// the owner may read the archive, and it appears at `path` only when it is complete.
-fn write(path: &Path, folder: &str, files: &[(String, String)]) -> io::Result<u64> {
-    let whole = std::path::absolute(path)?;
-    let file = tempfile::NamedTempFile::new_in(whole.parent().unwrap_or(&whole))?;
+fn write_archive(path: &Path, folder: &str, files: &[(String, String)]) -> io::Result<u64> {
+    let absolute = std::path::absolute(path)?;
+    let file = tempfile::NamedTempFile::new_in(absolute.parent().unwrap_or(&absolute))?;
     let mut archive = tar::Builder::new(zstd::Encoder::new(file, 0)?);
     for (name, text) in files {
         let mut header = tar::Header::new_gnu();

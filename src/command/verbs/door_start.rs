@@ -51,7 +51,7 @@ pub(super) fn connect_when_ready<T>(
         Ok((connect(&globals)?, globals))
     };
     let deadline = Deadline::after(globals.timeout.unwrap_or(CLUSTER_TIMEOUT));
-    let mut logged: Option<Code> = None;
+    let mut last_logged: Option<Code> = None;
     loop {
         let connected: Result<(T, Globals), Failure> = attempt();
         if should_stop() {
@@ -62,7 +62,7 @@ pub(super) fn connect_when_ready<T>(
             connected => return connected.map(Some),
         };
         let code = failure.code();
-        if logged.replace(code) != Some(code) {
+        if last_logged.replace(code) != Some(code) {
             let text = format!(
                 "waiting for the cluster: {}: {}",
                 code.title(),

@@ -65,12 +65,12 @@ fn row(code: Code) -> Row {
     Row {
         code: code.number(),
         title: code.title(),
-        exit: exit_number(code),
+        exit: exit_status(code),
     }
 }
 
 /// Returns the exit status of a process that fails with `code`, or `None` if `code` does not affect the exit status.
-fn exit_number(code: Code) -> Option<u8> {
+fn exit_status(code: Code) -> Option<u8> {
     if code == Code::NotStarted {
         // `NotStarted` means that a child program could not be started. As in a shell, the exit status is 127 if the
         // program was not found, and 126 if it could not be run. Only 127 is listed here.
@@ -83,7 +83,7 @@ fn exit_number(code: Code) -> Option<u8> {
 
 /// Formats the code's title, followed by the labelled parts of its explanation.
 fn text(code: Code, explanation: &Explanation) -> String {
-    let exit = match exit_number(code) {
+    let exit = match exit_status(code) {
         Some(number) => format!("a process that ends because of it exits with {number}"),
         None => "it does not change the exit code".to_owned(),
     };
@@ -104,7 +104,7 @@ fn text(code: Code, explanation: &Explanation) -> String {
 
 fn list_text() -> String {
     let rows = Code::ALL.iter().map(|code| {
-        let exit = exit_number(*code).map_or_else(|| "-".to_owned(), |number| number.to_string());
+        let exit = exit_status(*code).map_or_else(|| "-".to_owned(), |number| number.to_string());
         vec![code.to_string(), exit, code.title().to_owned()]
     });
     format!(
@@ -135,7 +135,7 @@ mod tests {
     }
 
     /// Returns whether `line`, such as `margay group list`, names an existing subcommand. Its arguments are ignored.
-    fn has_verb(line: &str) -> bool {
+    fn has_subcommand(line: &str) -> bool {
         let tree = Arguments::command();
         let mut command = &tree;
         for word in line.split_whitespace().skip(1) {
@@ -152,7 +152,7 @@ mod tests {
         let is_variable = |name| SETTINGS.iter().any(|setting| setting.variable() == name);
         options.iter().any(|option| option == concern)
             || SETTINGS.iter().any(|setting| setting.key == concern)
-            || concern.starts_with("margay ") && has_verb(concern)
+            || concern.starts_with("margay ") && has_subcommand(concern)
             || concern.strip_prefix('M').is_some_and(is_code)
             || concern == "MARGAY_ENDPOINTS"
             || is_variable(concern)
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_a_code_concerns_exists() {
+    fn every_item_listed_under_concerns_exists() {
         let mut all = vec!["--version".to_owned()];
         options(&Arguments::command(), &mut all);
         for code in Code::ALL {
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn verbs_codes_and_options_that_a_text_names_exist() {
+    fn explanations_name_only_existing_commands_codes_and_options() {
         let mut all = vec!["--version".to_owned()];
         options(&Arguments::command(), &mut all);
         for code in Code::ALL {
@@ -189,7 +189,7 @@ mod tests {
             ] {
                 for quoted in text.split('`').skip(1).step_by(2) {
                     let is_ours = quoted.starts_with("margay ");
-                    assert!(!is_ours || has_verb(quoted), "{code}: {quoted}");
+                    assert!(!is_ours || has_subcommand(quoted), "{code}: {quoted}");
                 }
                 for word in text.split(|letter: char| !(letter.is_alphanumeric() || letter == '-'))
                 {

@@ -149,7 +149,7 @@ impl Gateway {
         let should_stop = door::block_stop_signals()?;
         let address = self.admission.check_listen_address(self.listen)?;
         let (listener, address) = door::bind(address, "--listen", "another gateway")?;
-        let _lines = logging::start(globals);
+        let _log_guard = logging::start(globals);
         let tls = self
             .admission
             .watched_certificates(vec![address.to_string()])?;
@@ -185,8 +185,8 @@ pub(super) fn serve_failure(error: std::io::Error) -> Failure {
 
 /// Parses the value of `--listen`.
 fn address(text: &str) -> Result<SocketAddr, String> {
-    let form = "write an IP address and a port, such as 127.0.0.1:7580 or [::1]:7580";
-    text.parse().map_err(|_| form.to_owned())
+    let hint = "write an IP address and a port, such as 127.0.0.1:7580 or [::1]:7580";
+    text.parse().map_err(|_| hint.to_owned())
 }
 
 /// Parses the value of `--idempotency-time`.
@@ -201,9 +201,9 @@ fn idempotency_time(text: &str) -> Result<Duration, String> {
 /// Parses an origin into the form that browsers send: without a path, and without the default port.
 fn origin(text: &str) -> Result<String, String> {
     let origin = text.trim_end_matches('/');
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-_:[]".contains(it);
+    let is_host_char = |it: char| it.is_ascii_alphanumeric() || ".-_:[]".contains(it);
     match origin.split_once("://") {
-        Some((scheme, host)) if !host.is_empty() && host.chars().all(is_plain) => {
+        Some((scheme, host)) if !host.is_empty() && host.chars().all(is_host_char) => {
             let default_port = if scheme == "https" { ":443" } else { ":80" };
             Ok(origin
                 .strip_suffix(default_port)

@@ -70,33 +70,34 @@ impl Health {
     /// Checks the cluster once, or repeatedly with `--wait`, and returns the result of the last check.
     fn overview(&self, console: &Console, globals: &Globals) -> Result<Overview, Failure> {
         let addresses = globals.addresses_with_given_up();
-        let (mut deadline, founding) = (globals.deadline(), Deadline::after(FOUNDING_TIMEOUT));
-        let poll_timeout = if self.wait {
+        let (mut deadline, founding_deadline) =
+            (globals.deadline(), Deadline::after(FOUNDING_TIMEOUT));
+        let timeout_per_check = if self.wait {
             check_timeout(globals.timeout())
         } else {
             globals.timeout()
         };
-        let mut printed_count = usize::MAX;
+        let mut last_reason_count = usize::MAX;
         loop {
-            let seen = ClusterSnapshot::of(&addresses, Deadline::after(poll_timeout));
-            let seen = seen.map(|snapshot| (Overview::new(&snapshot), snapshot));
-            let is_well = seen.as_ref().is_ok_and(|(it, _)| it.is_healthy());
+            let checked = ClusterSnapshot::of(&addresses, Deadline::after(timeout_per_check));
+            let checked = checked.map(|snapshot| (Overview::new(&snapshot), snapshot));
+            let found_healthy = checked.as_ref().is_ok_and(|(it, _)| it.is_healthy());
             // The check is refused if the endpoints belong to two clusters. Waiting does not help then.
-            let is_refused = matches!(&seen, Err(failure) if failure.code() == Code::Refused);
-            let is_blank = matches!(&seen, Err(failure) if failure.code() == Code::NotFormed);
-            if is_blank && globals.timeout.is_none() && founding.left().is_some() {
+            let is_refused = matches!(&checked, Err(failure) if failure.code() == Code::Refused);
+            let is_blank = matches!(&checked, Err(failure) if failure.code() == Code::NotFormed);
+            if is_blank && globals.timeout.is_none() && founding_deadline.left().is_some() {
                 deadline = globals.deadline();
             }
-            if is_well || is_refused || !self.wait || !deadline.pause(PAUSE) {
-                let (mut overview, snapshot) = seen?;
+            if found_healthy || is_refused || !self.wait || !deadline.pause(PAUSE) {
+                let (mut overview, snapshot) = checked?;
                 overview
                     .warnings
                     .extend(mismatch_warnings(&snapshot, globals));
                 return Ok(overview);
             }
-            let reason_count = seen.map_or(0, |(overview, _)| overview.health.len());
-            if reason_count != printed_count {
-                printed_count = reason_count;
+            let reason_count = checked.map_or(0, |(overview, _)| overview.health.len());
+            if reason_count != last_reason_count {
+                last_reason_count = reason_count;
                 console.detail(&match reason_count {
                     0 => "no node has answered yet".to_owned(),
                     _ => format!("{} so far", counted(reason_count, "reason")),
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_reasons_is_healthy_in_one_line() {
+    fn a_healthy_cluster_is_reported_in_one_line() {
         assert_eq!(text(&report(true)), "HEALTHY  2 nodes, 1 group");
     }
 
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_get_code_and_title_of_each_reason() {
+    fn json_has_the_code_and_title_of_each_reason() {
         let object = serde_json::to_value(report(false)).expect("it is JSON");
         assert_eq!(object["healthy"], false);
         assert_eq!(object["reasons"][0]["code"], 141);

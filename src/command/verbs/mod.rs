@@ -110,7 +110,7 @@ impl Verb {
         console: &Console,
         globals: &Globals,
         program: Program<'_>,
-        definitions: fn() -> clap::Command,
+        clap_definition: fn() -> clap::Command,
     ) -> Outcome {
         let catalog = program.catalog;
         match self {
@@ -144,7 +144,7 @@ impl Verb {
             Self::Audit(audit) => audit.execute(console, globals),
             Self::Config(config) => config.execute(console, globals),
             Self::Check(check) => check.execute(console, globals),
-            Self::Generate(generate) => generate.execute(console, globals, definitions),
+            Self::Generate(generate) => generate.execute(console, globals, clap_definition),
             Self::Debug(debug) => debug.execute(console, globals),
             Self::Explain(explain) => explain.execute(console),
             Self::Inspect(inspect) => inspect.execute(console, globals, program.validate_group),
@@ -152,14 +152,14 @@ impl Verb {
     }
 
     /// Returns whether the subcommand reads a node's configuration file, and so accepts `--config`.
-    pub(crate) const fn reads_file(&self) -> bool {
+    pub(crate) const fn reads_config_file(&self) -> bool {
         match self {
             Self::Format(_) | Self::Run(_) | Self::Dev(_) | Self::Check(_) | Self::Inspect(_) => {
                 true
             }
             #[cfg(feature = "etcd")]
             Self::Etcd(_) => false,
-            Self::Config(config) => config.reads_file(),
+            Self::Config(config) => config.reads_node_config(),
             Self::Generate(generate) => generate.reads_file(),
             Self::Bootstrap(_)
             | Self::Keyspace(_)
@@ -200,7 +200,7 @@ impl Verb {
 
     /// Returns whether the subcommand is a client of nodes that it has not started itself. Unlike `asks_cluster`, this
     /// includes the subcommands that take the nodes' addresses as arguments instead of from `--endpoints`.
-    pub(crate) const fn connects(&self) -> bool {
+    pub(crate) const fn is_client(&self) -> bool {
         self.asks_cluster() || matches!(self, Self::Node(_) | Self::Bootstrap(_))
     }
 

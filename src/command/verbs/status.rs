@@ -57,13 +57,13 @@ impl Status {
     /// Shows the status repeatedly. The endpoints that the user gave may fail, so the nodes found in earlier rounds
     /// serve as fallbacks. A round fails if it reaches a different cluster than the first successful round did.
     fn watch(&self, console: &Console, globals: &Globals) -> Outcome {
-        let (rounds, mut asked, mut cluster) = (
+        let (output, mut round_globals, mut cluster) = (
             WatchOutput::new(console, self.interval),
             globals.clone(),
             None,
         );
         loop {
-            let result = ask_nodes(&asked).and_then(|(report, snapshot)| {
+            let result = ask_nodes(&round_globals).and_then(|(report, snapshot)| {
                 let map = &snapshot.map;
                 let watched = *cluster.get_or_insert(map.cluster);
                 if watched != map.cluster {
@@ -72,11 +72,12 @@ impl Status {
                         .with("answered", map.cluster)
                         .remedy("start the watch again to see the other cluster"));
                 }
-                asked = globals.with_fallbacks(map.nodes.iter().map(|node| node.address.clone()));
+                round_globals =
+                    globals.with_fallbacks(map.nodes.iter().map(|node| node.address.clone()));
                 Ok(report)
             });
-            rounds.show(&result, text)?;
-            if !rounds.pause() {
+            output.show(&result, text)?;
+            if !output.wait_for_next_round() {
                 return Ok(Exit::Done);
             }
         }

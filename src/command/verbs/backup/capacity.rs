@@ -43,10 +43,10 @@ pub(super) fn shortage(replies: &[Reply], leaders: &GroupsByNode) -> Option<Stri
     // shards may share a disk, so the bytes free are the maximum of their reports, not the sum.
     let mut disks: BTreeMap<NodeId, (u64, u64)> = BTreeMap::new();
     for (Reply { node, groups, .. }, capacity) in capacities {
-        let led = leaders.get(node).map_or(&[][..], Vec::as_slice);
+        let led_groups = leaders.get(node).map_or(&[][..], Vec::as_slice);
         let pins = groups
             .iter()
-            .filter(|it| led.binary_search(it).is_ok())
+            .filter(|it| led_groups.binary_search(it).is_ok())
             .count();
         if pins as u64 > capacity.pins_left {
             let left = capacity.pins_left;
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     /// Returns the reply of a shard that has one group, 100 free bytes in its log, and `node - 1` free pins.
-    fn shard(node: u16, group: u32, checkpoint_bytes: u64, disk_bytes: u64) -> Reply {
+    fn shard_reply(node: u16, group: u32, checkpoint_bytes: u64, disk_bytes: u64) -> Reply {
         let mut capacity = CheckpointRoom::default();
         (capacity.checkpoint_bytes, capacity.log_bytes) = (vec![checkpoint_bytes], 100);
         (capacity.disk_bytes, capacity.pins_left) = (disk_bytes, u64::from(node) - 1);
@@ -98,14 +98,20 @@ mod tests {
     #[test]
     fn the_shards_of_a_node_share_its_disk() {
         let fits = |replies: &[Reply]| shortage(replies, &GroupsByNode::new()).is_none();
-        assert!(fits(&[shard(1, 1, 400, 400), shard(2, 2, 400, 400)]));
-        assert!(!fits(&[shard(1, 1, 400, 400), shard(1, 2, 400, 400)]));
+        assert!(fits(&[
+            shard_reply(1, 1, 400, 400),
+            shard_reply(2, 2, 400, 400)
+        ]));
+        assert!(!fits(&[
+            shard_reply(1, 1, 400, 400),
+            shard_reply(1, 2, 400, 400)
+        ]));
     }
 
     #[test]
-    fn a_member_needs_room_for_the_largest_estimate_of_any() {
+    fn each_member_needs_space_for_the_largest_estimate_in_its_group() {
         let lacking = shortage(
-            &[shard(1, 1, 0, 50), shard(2, 1, 400, 400)],
+            &[shard_reply(1, 1, 0, 50), shard_reply(2, 1, 400, 400)],
             &GroupsByNode::new(),
         );
         assert!(lacking.is_some_and(|it| it.starts_with("node 1 needs")));
@@ -113,7 +119,7 @@ mod tests {
 
     #[test]
     fn only_a_leader_needs_a_pin() {
-        let replies = [shard(1, 1, 0, 0), shard(2, 1, 0, 0)];
+        let replies = [shard_reply(1, 1, 0, 0), shard_reply(2, 1, 0, 0)];
         let led_by = |node| GroupsByNode::from([(NodeId::new(node), vec![GroupId::new(1)])]);
         assert!(shortage(&replies, &led_by(1)).is_some_and(|it| it.contains("can pin 0")));
         assert_eq!(shortage(&replies, &led_by(2)), None);

@@ -62,7 +62,7 @@ pub(super) fn read(globals: &Globals) -> Result<ClusterData, Failure> {
 
 /// Reports a completed backup to the cluster. A failure only causes a warning: the backup is still valid, but the alert
 /// about an overdue backup may fire too early.
-pub(super) fn announce(console: &Console, globals: &Globals, manifest: &Manifest) {
+pub(super) fn report_backup(console: &Console, globals: &Globals, manifest: &Manifest) {
     let mut finished = BackupFinished::default();
     finished.taken_seconds = manifest.taken_seconds();
     finished.keyspaces.extend(
@@ -99,24 +99,24 @@ pub(super) fn restore(
     parts: &[Part],
     intent: Intent,
 ) -> Result<Vec<String>, Failure> {
-    let is_real = intent == Intent::Begin;
-    let (granted, set) = if is_real {
+    let makes_changes = intent == Intent::Begin;
+    let (granted, set) = if makes_changes {
         ("granted", "set")
     } else {
         ("would grant", "would set")
     };
-    let (present, mut lines) = (read(globals)?, Vec::new());
+    let (current, mut lines) = (read(globals)?, Vec::new());
     for grant in saved
         .grants
         .iter()
-        .filter(|it| parts.contains(&Part::Grants) && !present.grants.contains(it))
+        .filter(|it| parts.contains(&Part::Grants) && !current.grants.contains(it))
     {
         let SavedGrant {
             principal,
             role,
             keyspaces,
         } = grant;
-        let other = present
+        let other = current
             .grants
             .iter()
             .find(|it| it.principal == *principal && it.keyspaces == *keyspaces);
@@ -127,12 +127,12 @@ pub(super) fn restore(
             ));
             continue;
         }
-        let known = access::role(role)
+        let parsed_role = access::role(role)
             .map_err(|_| refused::because(format!("this version has no role {role}")))?;
-        if is_real {
+        if makes_changes {
             access::apply_change(
                 globals,
-                &AccessChange::new(principal.clone(), keyspaces.clone(), Some(known)),
+                &AccessChange::new(principal.clone(), keyspaces.clone(), Some(parsed_role)),
             )?;
         }
         lines.push(format!("{granted} {role} on {keyspaces} to {principal}"));
@@ -140,10 +140,10 @@ pub(super) fn restore(
     for setting in saved
         .settings
         .iter()
-        .filter(|it| parts.contains(&Part::Settings) && !present.settings.contains(it))
+        .filter(|it| parts.contains(&Part::Settings) && !current.settings.contains(it))
     {
         let (name, value) = setting;
-        if let Some((_, other)) = present.settings.iter().find(|(other, _)| other == name) {
+        if let Some((_, other)) = current.settings.iter().find(|(other, _)| other == name) {
             lines.push(format!(
                 "{name} stays {}; the backup has {}",
                 value_text(name, *other),
@@ -153,7 +153,7 @@ pub(super) fn restore(
         }
         let mut request = SettingsRequest::default();
         request.put = Some((name.clone(), Some(*value)));
-        if is_real {
+        if makes_changes {
             changes::ask(globals, &request)?
                 .map_err(|refusal| changes::change_failure(&refusal, None))?;
         }

@@ -74,7 +74,7 @@ pub(super) struct ConsistentCut {
     shards: ShardConnections,
     /// The nodes that take part in this attempt, each with its groups. While the groups prepare, this covers all their
     /// members. Once they are ready, it covers only their leaders.
-    involved: GroupsByNode,
+    participants: GroupsByNode,
     /// For each group whose checkpoint entry is committed: the leader's node, and the index of the checkpoint.
     pins: BTreeMap<GroupId, (NodeId, Index)>,
 }
@@ -90,20 +90,23 @@ struct Readiness {
 }
 
 impl ConsistentCut {
-    /// Pins a checkpoint of each group of `keyspaces`, and of each group in `others`, all at the same instant.
+    /// Pins a checkpoint of each group of `keyspaces`, and of each group in `other_groups`, all at the same instant.
     pub(super) fn take(
         nodes: &mut NodeConnections,
         keyspaces: &[Keyspace],
-        others: &[GroupId],
+        other_groups: &[GroupId],
         pacer: &mut Pacer<'_>,
     ) -> Result<Self, Obstacle> {
         let mut cut = Self {
             attempt_id: RandomState::new().hash_one(()),
             shards: ShardConnections::default(),
-            involved: GroupsByNode::new(),
+            participants: GroupsByNode::new(),
             pins: BTreeMap::new(),
         };
-        let groups = keyspaces.iter().flat_map(|it| &it.groups).chain(others);
+        let groups = keyspaces
+            .iter()
+            .flat_map(|it| &it.groups)
+            .chain(other_groups);
         let mut groups: Vec<GroupId> = groups.copied().collect();
         groups.sort_unstable();
         pacer.begin_task(
@@ -111,16 +114,16 @@ impl ConsistentCut {
             0,
         );
         let leaders = cut.prepare(nodes, keyspaces, &groups, pacer)?;
-        let members = std::mem::replace(&mut cut.involved, leaders);
+        let members = std::mem::replace(&mut cut.participants, leaders);
         let capacities = cut
             .shards
             .ask(cut.attempt_id, HoldAction::Measure, &members);
-        if let Some(reason) = capacity::shortage(&capacities, &cut.involved) {
+        if let Some(reason) = capacity::shortage(&capacities, &cut.participants) {
             return Err(Obstacle::Persistent(reason));
         }
         let timeout = nodes.globals.timeout();
-        cut.repeat(HoldAction::Hold, timeout, pacer)?;
-        cut.repeat(HoldAction::Release, timeout, pacer)?;
+        cut.send_until_done(HoldAction::Hold, timeout, pacer)?;
+        cut.send_until_done(HoldAction::Release, timeout, pacer)?;
         Ok(cut)
     }
 
@@ -143,16 +146,18 @@ impl ConsistentCut {
         mut shards: ShardConnections,
         work: impl FnOnce() -> T,
     ) -> T {
-        let (working, is_over) = channel::<()>();
-        let (attempt_id, involved) = (self.attempt_id, &self.involved);
+        let (stop_sender, stop_receiver) = channel::<()>();
+        let (attempt_id, participants) = (self.attempt_id, &self.participants);
         thread::scope(|scope| {
             scope.spawn(move || {
-                while is_over.recv_timeout(PIN_RENEWAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                while stop_receiver.recv_timeout(PIN_RENEWAL_INTERVAL)
+                    == Err(RecvTimeoutError::Timeout)
+                {
                     // Errors are ignored here. A lost pin is noticed when its group is fetched.
-                    shards.ask(attempt_id, HoldAction::Keep, involved);
+                    shards.ask(attempt_id, HoldAction::Keep, participants);
                 }
             });
-            let _working = working;
+            let _stop_on_drop = stop_sender;
             work()
         })
     }
@@ -173,16 +178,16 @@ impl ConsistentCut {
         let (mut deadline, mut progress) = (Deadline::after(timeout), None);
         loop {
             self.shards.update_endpoints(nodes);
-            self.involved =
+            self.participants =
                 groups_by_node(groups.iter().flat_map(|group| {
                     nodes.members(*group).into_iter().map(|node| (node, *group))
                 }));
             let readiness = Readiness::of(self.shards.ask(
                 self.attempt_id,
                 HoldAction::Prepare,
-                &self.involved,
+                &self.participants,
             ))?;
-            readiness.require_states(nodes, keyspaces)?;
+            readiness.require_data_to_save(nodes, keyspaces)?;
             let mut waiting = groups
                 .iter()
                 .filter(|it| readiness.ready_leader(**it).is_none());
@@ -190,9 +195,10 @@ impl ConsistentCut {
                 let leader_of = |group: &GroupId| Some((readiness.ready_leader(*group)?, *group));
                 return Ok(groups_by_node(groups.iter().filter_map(leader_of)));
             };
-            let written = readiness.progress();
-            if std::mem::replace(&mut progress, written) != written {
-                deadline = Deadline::after(written.map_or(timeout, |_| timeout.max(STALL_TIMEOUT)));
+            let new_progress = readiness.progress();
+            if std::mem::replace(&mut progress, new_progress) != new_progress {
+                deadline =
+                    Deadline::after(new_progress.map_or(timeout, |_| timeout.max(STALL_TIMEOUT)));
             }
             if deadline.left().is_none() {
                 return Err(Obstacle::Persistent(
@@ -214,16 +220,16 @@ impl ConsistentCut {
 
     /// Sends `action` (`Hold` or `Release`) to the leaders, and resends it for the groups in which it has not yet taken
     /// effect. For `Hold`, also records each committed checkpoint in `pins`.
-    fn repeat(
+    fn send_until_done(
         &mut self,
         action: HoldAction,
         timeout: Duration,
         pacer: &mut Pacer<'_>,
     ) -> Result<(), Obstacle> {
-        let (deadline, mut left) = (Deadline::after(timeout), self.involved.clone());
+        let (deadline, mut pending) = (Deadline::after(timeout), self.participants.clone());
         loop {
-            let mut again = Vec::new();
-            for reply in self.shards.ask(self.attempt_id, action, &left) {
+            let mut unfinished = Vec::new();
+            for reply in self.shards.ask(self.attempt_id, action, &pending) {
                 let node = reply.node;
                 for (group, stage) in stages(reply).map_err(Obstacle::Transient)? {
                     match (action, stage) {
@@ -232,13 +238,13 @@ impl ConsistentCut {
                         }
                         (HoldAction::Release, HoldStage::Unbroken) => {}
                         (_, HoldStage::Busy | HoldStage::Appended | HoldStage::Confirming) => {
-                            again.push((node, group))
+                            unfinished.push((node, group))
                         }
                         (_, stage) => return Err(obstacle(node, group, &stage)),
                     }
                 }
             }
-            let Some((node, group)) = again.first() else {
+            let Some((node, group)) = unfinished.first() else {
                 return Ok(());
             };
             if deadline.left().is_none() {
@@ -246,7 +252,7 @@ impl ConsistentCut {
                     "group {group}: node {node} has heard no quorum in time"
                 )));
             }
-            left = groups_by_node(again.into_iter());
+            pending = groups_by_node(unfinished.into_iter());
             pacer.wait(HOLD_PAUSE)?;
         }
     }
@@ -256,7 +262,7 @@ impl Drop for ConsistentCut {
     fn drop(&mut self) {
         // Errors are ignored, because holds and pins time out on a node that misses this request.
         self.shards
-            .ask(self.attempt_id, HoldAction::Drop, &self.involved);
+            .ask(self.attempt_id, HoldAction::Drop, &self.participants);
     }
 }
 
@@ -297,14 +303,14 @@ impl Readiness {
     ///
     /// A group counts as being restored only if a majority of its members have no state. A single member without a
     /// state may just be lagging.
-    fn require_states(
+    fn require_data_to_save(
         &self,
         nodes: &NodeConnections,
         keyspaces: &[Keyspace],
     ) -> Result<(), Obstacle> {
-        let is_empty =
+        let is_being_restored =
             |(group, count): &(&GroupId, &usize)| 2 * **count > nodes.members(**group).len();
-        if let Some((group, _)) = self.restoring_counts.iter().find(is_empty) {
+        if let Some((group, _)) = self.restoring_counts.iter().find(is_being_restored) {
             return Err(Obstacle::NothingToSave(
                 *group,
                 BackupAnswer::BEING_RESTORED.to_owned(),

@@ -77,7 +77,7 @@ impl Create {
         let node = self
             .data
             .as_deref()
-            .map(|data| open(data, Some(&*path).filter(|_| !is_stream), console))
+            .map(|data| open_stopped_node(data, Some(&*path).filter(|_| !is_stream), console))
             .transpose()?;
         let mut pacer = Pacer::new(console, self.rate);
         pacer.catch_signals();
@@ -102,7 +102,7 @@ impl Create {
         target.finish(&manifest, &mut pacer)?;
         drop(pacer);
         if node.is_none() {
-            cluster_data::announce(console, globals, &manifest);
+            cluster_data::report_backup(console, globals, &manifest);
         }
         if is_stream {
             report::print_to_stderr(console, &manifest);
@@ -131,7 +131,11 @@ impl Create {
 
 /// Opens the data directory of a stopped node. Fails if the backup's destination `to` is inside the data directory,
 /// because a backup must not modify that directory. `to` is `None` if the backup goes to standard output.
-fn open(data: &Path, to: Option<&Path>, console: &Console) -> Result<StoppedNode, Failure> {
+fn open_stopped_node(
+    data: &Path,
+    to: Option<&Path>,
+    console: &Console,
+) -> Result<StoppedNode, Failure> {
     let node = StoppedNode::open(data.to_owned(), console)?;
     let parent = to.and_then(|it| std::path::absolute(it).ok()?.parent()?.canonicalize().ok());
     let is_inside = parent

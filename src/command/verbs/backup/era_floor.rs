@@ -43,7 +43,7 @@ impl EraFloor {
 /// a fixed date.
 pub(super) fn era_and_minimum(above: Option<EraFloor>, saved_era: u32, hours: Hours) -> (u32, u32) {
     let after_backup = saved_era.saturating_add(ERAS_AFTER_BACKUP);
-    let (least, age) = match above {
+    let (minimum, age) = match above {
         None => (after_backup, 0),
         Some(EraFloor::Number(number)) => (after_backup.max(era_of(number) + 1), 0),
         // The era is the hour of the backup (or `after_backup`, if that is higher), plus the backup's age in hours.
@@ -54,7 +54,7 @@ pub(super) fn era_and_minimum(above: Option<EraFloor>, saved_era: u32, hours: Ho
             hours.now.saturating_sub(hours.taken),
         ),
     };
-    (least.saturating_add(age), least)
+    (minimum.saturating_add(age), minimum)
 }
 
 /// Returns the warning for restoring a backup of another cluster without `--above`. `cluster` names that other cluster.
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn by_the_clock_each_hour_has_a_later_era_and_a_repeat_accepts_any_of_them() {
+    fn above_now_raises_the_era_hourly_and_a_rerun_accepts_earlier_ones() {
         for saved_era in [0, 20_000, 90_000] {
             let at =
                 |now| era_and_minimum(Some(EraFloor::Now), saved_era, Hours { taken: 20_000, now });
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn without_the_option_the_clock_does_not_count() {
+    fn without_above_the_clock_is_ignored() {
         assert_eq!(
             era_and_minimum(
                 None,
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_option_takes_a_word_or_a_number_that_leaves_eras() {
+    fn above_accepts_now_or_a_number_up_to_the_limit() {
         assert_eq!(EraFloor::parse("now"), Ok(EraFloor::Now));
         assert_eq!(EraFloor::parse("7"), Ok(EraFloor::Number(7)));
         assert!(

@@ -1,7 +1,7 @@
 //! Writes and reads the zstd-compressed files of a backup. Files are streamed in pieces, so that memory use does not
 //! depend on their size.
 
-use super::manifest::{SavedFile, damaged, hash_text};
+use super::manifest::{SavedFile, damaged, format_hash};
 use super::pacer::Pacer;
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::{CHECKPOINT_CHUNK_BYTES, RECORD_BYTES_MAX};
@@ -53,19 +53,19 @@ pub(super) struct Writer {
     plain_bytes: u64,
     /// The first write error. It is stored because `Sink::put`, through which a state machine encodes its state, cannot
     /// return an error.
-    failed: Option<io::Error>,
+    first_error: Option<io::Error>,
 }
 
 impl Writer {
     /// Creates the file, or truncates it if an earlier attempt has left it behind.
     pub(super) fn create(path: PathBuf) -> Result<Self, Failure> {
         let encoder = File::create(&path).and_then(|file| {
-            let hashed = HashingWriter {
+            let hashing_writer = HashingWriter {
                 file,
                 hash: Box::default(),
                 bytes: 0,
             };
-            let mut encoder = Encoder::new(hashed, zstd::DEFAULT_COMPRESSION_LEVEL)?;
+            let mut encoder = Encoder::new(hashing_writer, zstd::DEFAULT_COMPRESSION_LEVEL)?;
             encoder.include_checksum(true)?;
             Ok(BufWriter::new(encoder))
         });
@@ -74,14 +74,14 @@ impl Writer {
             path,
             encoder,
             plain_bytes: 0,
-            failed: None,
+            first_error: None,
         })
     }
 
     /// Appends `bytes`. Fails if this write or an earlier one has failed.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.put(bytes);
-        self.failed
+        self.first_error
             .as_ref()
             .map_or(Ok(()), |error| Err(write_failure(&self.path, error)))
     }
@@ -93,13 +93,13 @@ impl Writer {
             .encoder
             .into_inner()
             .map_err(io::IntoInnerError::into_error);
-        let hashed = encoder
+        let hashing_writer = encoder
             .and_then(Encoder::finish)
             .and_then(|it| it.file.sync_all().map(|()| it));
-        let hashed = hashed.map_err(|error| write_failure(&self.path, error))?;
+        let hashing_writer = hashing_writer.map_err(|error| write_failure(&self.path, error))?;
         // Evict the file from the page cache, so that the verification that follows reads the disk. If the kernel
         // ignores the advice, the verification reads the cache.
-        let _ = fadvise(&hashed.file, 0, None, Advice::DontNeed);
+        let _ = fadvise(&hashing_writer.file, 0, None, Advice::DontNeed);
         Ok(SavedFile {
             name: self
                 .path
@@ -107,18 +107,18 @@ impl Writer {
                 .unwrap_or_default()
                 .to_string_lossy()
                 .into_owned(),
-            bytes: hashed.bytes,
+            bytes: hashing_writer.bytes,
             plain_bytes: self.plain_bytes,
-            hash: hash_text(hashed.hash.digest128()),
+            hash: format_hash(hashing_writer.hash.digest128()),
         })
     }
 }
 
 impl Sink for Writer {
     fn put(&mut self, bytes: &[u8]) {
-        if self.failed.is_none() {
+        if self.first_error.is_none() {
             self.plain_bytes += bytes.len() as u64;
-            self.failed = self.encoder.write_all(bytes).err();
+            self.first_error = self.encoder.write_all(bytes).err();
         }
     }
 }
@@ -155,7 +155,7 @@ pub(super) fn require_unchanged(
         file.consume(count);
         pacer.add_progress(0)?;
     }
-    match hash_text(hash.digest128()) == saved.hash {
+    match format_hash(hash.digest128()) == saved.hash {
         true => Ok(()),
         false => Err(damaged(&path, "it has other bytes than were written")),
     }
@@ -190,13 +190,13 @@ pub(super) fn stream(path: &Path) -> Result<(Stream, ContentDigest), Failure> {
 }
 
 /// Reads log records, one at a time, from a compressed file.
-pub(super) struct Records {
+pub(super) struct RecordReader {
     path: PathBuf,
     decoder: BufReader<Decoder<'static, BufReader<File>>>,
     record: Vec<u8>,
 }
 
-impl Records {
+impl RecordReader {
     pub(super) fn open(path: PathBuf) -> Result<Self, Failure> {
         let decoder = BufReader::new(open(&path)?);
         Ok(Self {

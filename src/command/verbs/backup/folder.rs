@@ -14,12 +14,12 @@ const CLOCK_SKEW_SECONDS: u64 = 300;
 
 /// Returns the path for a backup that begins now, such as `FOLDER/20250131T030000Z`.
 pub(super) fn new_path(folder: &Path) -> PathBuf {
-    let now = || folder.join(name_at(margay_tls::unix_seconds()));
+    let current_path = || folder.join(name_at(margay_tls::unix_seconds()));
     // The previous backup may have begun in the same second. In that case, wait for the next second to get a new name.
-    if now().exists() {
+    if current_path().exists() {
         sleep(Duration::from_secs(1));
     }
-    now()
+    current_path()
 }
 
 fn name_at(unix_seconds: u64) -> String {
@@ -29,9 +29,9 @@ fn name_at(unix_seconds: u64) -> String {
 /// Returns whether the backup's name is a time more than `CLOCK_SKEW_SECONDS` in the future. Such a name means that
 /// some clock is or was wrong, so it says nothing about the backup's real age.
 pub(super) fn is_dated_in_future(path: &Path) -> bool {
-    let latest = name_at(margay_tls::unix_seconds() + CLOCK_SKEW_SECONDS);
+    let latest_plausible = name_at(margay_tls::unix_seconds() + CLOCK_SKEW_SECONDS);
     let name = path.file_name().and_then(|it| it.to_str());
-    name.is_some_and(|it| is_timestamp(it) && *it > *latest)
+    name.is_some_and(|it| is_timestamp(it) && *it > *latest_plausible)
 }
 
 pub(super) fn is_timestamp(name: &str) -> bool {

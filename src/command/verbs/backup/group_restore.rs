@@ -35,7 +35,7 @@ pub(super) enum FillStage {
     /// A member has received part of the state.
     Begun,
     /// A member has received the complete state.
-    Filled,
+    Received,
     /// A quorum has the state, so the group can be opened.
     Ready,
     Open,
@@ -47,7 +47,7 @@ impl FillStage {
             RestoreStage::WantsChunk(_) | RestoreStage::Reading | RestoreStage::WantsEntries => {
                 Self::Begun
             }
-            RestoreStage::Filled => Self::Filled,
+            RestoreStage::Filled => Self::Received,
             RestoreStage::Ready => Self::Ready,
             RestoreStage::Open => Self::Open,
             RestoreStage::Empty | RestoreStage::Failed(_) | _ => Self::Nothing,
@@ -57,8 +57,8 @@ impl FillStage {
 
 /// The result of polling the members of a group.
 struct MemberPoll {
-    /// The member with which to continue, and its stage. `ask_members` chooses it. `None` if no member answered.
-    best: Option<(FillStage, NodeId)>,
+    /// The member with which to continue, and its stage. `poll_members` chooses it. `None` if no member answered.
+    chosen: Option<(FillStage, NodeId)>,
     /// The problem that prevents the restore from continuing, if there is any.
     obstacle: Option<String>,
 }
@@ -74,8 +74,8 @@ pub(super) struct GroupRestore<'a, 'b> {
 impl GroupRestore<'_, '_> {
     /// Returns the stage of the most advanced member that answers.
     pub(super) fn poll_stage(&mut self) -> FillStage {
-        self.ask_members(&[])
-            .best
+        self.poll_members(&[])
+            .chosen
             .map_or(FillStage::Nothing, |(fill_stage, _)| fill_stage)
     }
 
@@ -93,8 +93,8 @@ impl GroupRestore<'_, '_> {
         );
         let (mut tried, mut retry_reason) = (Vec::new(), None);
         loop {
-            let MemberPoll { best, obstacle } = self.ask_members(&tried);
-            match best {
+            let MemberPoll { chosen, obstacle } = self.poll_members(&tried);
+            match chosen {
                 Some((fill_stage, _)) if fill_stage >= goal => return Ok(()),
                 // The answer is ignored, because the next poll shows whether the group has opened.
                 Some((FillStage::Ready, leader)) => drop(self.ask(leader, RestoreAction::Open)),
@@ -103,7 +103,7 @@ impl GroupRestore<'_, '_> {
                 }
                 Some((FillStage::Nothing | FillStage::Begun, node)) => {
                     tried.push(node);
-                    retry_reason = match self.send(node) {
+                    retry_reason = match self.send_state(node) {
                         Ok(()) => None,
                         Err(AttemptError::Retry(reason)) => Some(reason),
                         Err(AttemptError::Fatal(failure)) => return Err(failure),
@@ -114,7 +114,7 @@ impl GroupRestore<'_, '_> {
                     );
                     continue;
                 }
-                Some((FillStage::Filled | FillStage::Open, _)) | None => {}
+                Some((FillStage::Received | FillStage::Open, _)) | None => {}
             }
             if obstacle.is_none() {
                 stall_deadline = Deadline::after(timeout);
@@ -141,26 +141,28 @@ impl GroupRestore<'_, '_> {
     /// breaks a tie.
     ///
     /// `tried` has one element for each attempt to send the state: the node to which it was sent.
-    fn ask_members(&mut self, tried: &[NodeId]) -> MemberPoll {
+    fn poll_members(&mut self, tried: &[NodeId]) -> MemberPoll {
         let mut members = self.nodes.members(self.group);
         // The member that receives the state becomes the first leader, and sends the state to the others. Rotate the
         // members by the group's id to spread that work over the nodes.
         let (count, group) = (members.len(), self.group.number() as usize);
         members.rotate_left(group % count.max(1));
-        let (mut stages, mut failed, mut silent) = (Vec::new(), None, None);
+        let (mut stages, mut state_error, mut request_error) = (Vec::new(), None, None);
         for node in members {
             match self.ask(node, RestoreAction::Look) {
                 Ok(stage) => {
                     if let RestoreStage::Failed(reason) = &stage {
-                        failed = Some(format!("node {node} cannot run its state: {reason}"));
+                        state_error = Some(format!("node {node} cannot run its state: {reason}"));
                     }
                     stages.push((FillStage::of(&stage), node));
                 }
-                Err(error) => silent = Some(error.to_string()),
+                Err(error) => request_error = Some(error.to_string()),
             }
         }
         let too_few = (stages.len() <= count / 2).then(|| {
-            let why = silent.as_deref().unwrap_or("the keyspace was deleted");
+            let why = request_error
+                .as_deref()
+                .unwrap_or("the keyspace was deleted");
             format!("{} of its {count} members answer: {why}", stages.len())
         });
         let rank = |(fill_stage, node): &(FillStage, NodeId)| {
@@ -172,14 +174,14 @@ impl GroupRestore<'_, '_> {
             )
         };
         MemberPoll {
-            best: stages.into_iter().max_by_key(rank),
-            obstacle: too_few.or(failed),
+            chosen: stages.into_iter().max_by_key(rank),
+            obstacle: too_few.or(state_error),
         }
     }
 
     /// Sends the state to the member on `node`, skipping the chunks that the member already has. Then sends the log
     /// entries that the state machine keeps as part of its state, and finally the hash of the chunks.
-    fn send(&mut self, node: NodeId) -> Result<(), AttemptError> {
+    fn send_state(&mut self, node: NodeId) -> Result<(), AttemptError> {
         let (source, outline) = (self.source, &self.source.outline);
         let (group, bytes) = (self.group, source.state_bytes());
         let chunks =
@@ -201,7 +203,7 @@ impl GroupRestore<'_, '_> {
             let bytes = chunk.len();
             if stage == RestoreStage::WantsChunk(number) {
                 stage = self.step(node, RestoreAction::Chunk(number, Blob::new(chunk)))?;
-                self.pacer.transfer(bytes)?;
+                self.pacer.record_transfer(bytes)?;
             } else {
                 self.pacer.add_progress(bytes)?;
             }
@@ -215,7 +217,7 @@ impl GroupRestore<'_, '_> {
             }
             let bytes = records.len();
             stage = self.step(node, RestoreAction::Entries(Blob::new(records)))?;
-            Ok(self.pacer.transfer(bytes)?)
+            Ok(self.pacer.record_transfer(bytes)?)
         })?;
         self.step(node, RestoreAction::End(hash.digest128()))
             .map(drop)

@@ -62,7 +62,7 @@ pub(super) fn require_not_deleted(
 #[derive(Default)]
 struct CheckpointProgress {
     /// The number of checkpoints that the leader was seen to begin.
-    begun: usize,
+    begun_count: usize,
     /// The bytes of the current checkpoint that have been written so far. `None` if the latest answer did not report a
     /// checkpoint in progress.
     written: Option<u64>,
@@ -77,7 +77,7 @@ impl CheckpointProgress {
     fn record(&mut self, written: Option<u64>, timeout: Duration) -> Option<Duration> {
         let before = std::mem::replace(&mut self.written, written);
         let is_new = written.is_some_and(|now| before.is_none_or(|before| now < before));
-        self.begun += usize::from(is_new);
+        self.begun_count += usize::from(is_new);
         (written != before).then(|| written.map_or(timeout, |_| timeout.max(STALL_TIMEOUT)))
     }
 }
@@ -90,7 +90,7 @@ pub(super) struct GroupSaver<'a, 'b> {
     pub(super) keyspace: Option<&'a Keyspace>,
     pub(super) group: GroupId,
     /// The random id by which the node identifies the pin. Each call of `pin` chooses a new id.
-    pub(super) run: u64,
+    pub(super) pin_id: u64,
 }
 
 impl GroupSaver<'_, '_> {
@@ -152,7 +152,7 @@ impl GroupSaver<'_, '_> {
     /// Waits until the pinned checkpoint can be read, and returns the node's description of it, including its size and
     /// hash. Returns `None` if the node's version is too old to provide a description.
     fn wait_for_pinned_state(&mut self, node: NodeId) -> Result<Option<PinnedState>, AttemptError> {
-        let poll = HoldStep::new(self.run, HoldAction::Look, vec![self.group]);
+        let poll = HoldStep::new(self.pin_id, HoldAction::Look, vec![self.group]);
         let timeout = self.nodes.globals.timeout().max(STALL_TIMEOUT);
         let (mut deadline, mut written) = (Deadline::after(timeout), None);
         while deadline.left().is_some() {
@@ -193,8 +193,8 @@ impl GroupSaver<'_, '_> {
         target: &Target,
     ) -> Result<GroupFiles, AttemptError> {
         let bytes = state.bytes.saturating_add(state.kept_bytes);
-        let (mut files, arrived) = self.copy(node, (state.chunks, bytes), target)?;
-        if arrived != (state.bytes, state.hash) {
+        let (mut files, received) = self.copy(node, (state.chunks, bytes), target)?;
+        if received != (state.bytes, state.hash) {
             return Err(AttemptError::Retry(format!(
                 "the state that has arrived is not the one that node {node} has encoded"
             )));
@@ -207,20 +207,21 @@ impl GroupSaver<'_, '_> {
     /// leader's node, the checkpoint's number of chunks, and its size in bytes. [`AttemptError::Retry`] means that
     /// there is nothing to save, as in [`Self::save`].
     pub(super) fn pin(&mut self) -> Result<(NodeId, u32, u64), AttemptError> {
-        self.run = RandomState::new().hash_one(self.group);
+        self.pin_id = RandomState::new().hash_one(self.group);
         let title = self.title();
         self.pacer
             .begin_task(format!("{title}: waiting for a checkpoint"), 0);
         let timeout = self.nodes.globals.timeout();
         let (mut deadline, mut reason) = (Deadline::after(timeout), None);
         let mut members = self.nodes.members(self.group).into_iter().peekable();
-        let (mut checkpoints, mut empty) = (CheckpointProgress::default(), BTreeSet::new());
+        let (mut checkpoints, mut restoring_nodes) =
+            (CheckpointProgress::default(), BTreeSet::new());
         while deadline.left().is_some() {
             let Some(node) = members.peek().copied() else {
                 self.pacer.wait(PAUSE)?;
                 self.nodes.refresh();
                 members = self.nodes.members(self.group).into_iter().peekable();
-                empty.clear();
+                restoring_nodes.clear();
                 if members.peek().is_none() {
                     self.require_not_deleted()?;
                 }
@@ -236,7 +237,7 @@ impl GroupSaver<'_, '_> {
                 .record(written, timeout)
                 .map_or(deadline, Deadline::after);
             match answer {
-                _ if checkpoints.begun > CHECKPOINTS_MAX => {
+                _ if checkpoints.begun_count > CHECKPOINTS_MAX => {
                     return Err(self.give_up(&format!("node {node} cannot finish a checkpoint")));
                 }
                 Ok(BackupAnswer::Pinned { chunks, bytes }) => return Ok((node, chunks, bytes)),
@@ -254,8 +255,8 @@ impl GroupSaver<'_, '_> {
                 // The group counts as being restored only if a majority says so. A single member without a state may
                 // just be lagging.
                 Ok(BackupAnswer::Ended(why)) if why == BackupAnswer::BEING_RESTORED => {
-                    empty.insert(node);
-                    if 2 * empty.len() > self.nodes.members(self.group).len() {
+                    restoring_nodes.insert(node);
+                    if 2 * restoring_nodes.len() > self.nodes.members(self.group).len() {
                         return Err(AttemptError::Retry(why));
                     }
                     members.next();
@@ -314,9 +315,9 @@ impl GroupSaver<'_, '_> {
     }
 
     fn fetch_piece(&mut self, node: NodeId, action: BackupAction) -> Result<Blob, AttemptError> {
-        match self.ask_with_retries(node, &BackupStep::new(self.group, self.run, action))? {
+        match self.ask_with_retries(node, &BackupStep::new(self.group, self.pin_id, action))? {
             Ok(BackupAnswer::Piece(piece)) => {
-                self.pacer.transfer(piece.bytes().len())?;
+                self.pacer.record_transfer(piece.bytes().len())?;
                 Ok(piece)
             }
             other => Err(AttemptError::Retry(unexpected_answer_text(other))),
@@ -349,7 +350,7 @@ impl GroupSaver<'_, '_> {
 
     fn ask(&mut self, node: NodeId, action: BackupAction) -> Result<BackupAnswer, OperatorError> {
         self.nodes
-            .ask(node, &BackupStep::new(self.group, self.run, action))
+            .ask(node, &BackupStep::new(self.group, self.pin_id, action))
     }
 
     /// Returns the name of the group for progress messages.
@@ -411,7 +412,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_checkpoint_that_moves_is_given_more_time() {
+    fn only_checkpoint_progress_extends_the_deadline() {
         let (mut checkpoints, timeout) = (CheckpointProgress::default(), Duration::from_secs(1));
         let answers = [
             None,
@@ -428,6 +429,6 @@ mod tests {
             answers.map(|it| checkpoints.record(it, timeout)),
             [None, long, None, long, None, long, Some(timeout), None]
         );
-        assert_eq!(checkpoints.begun, 2);
+        assert_eq!(checkpoints.begun_count, 2);
     }
 }

@@ -47,7 +47,7 @@ impl Summary {
     }
 
     /// Describes the file's content in one line for the user.
-    fn contents(&self) -> String {
+    fn contents_text(&self) -> String {
         let count =
             |number: u64, noun| counted(usize::try_from(number).unwrap_or(usize::MAX), noun);
         format!(
@@ -74,7 +74,7 @@ impl Summary {
         };
         format!(
             "from etcd: {}\n{revisions}\nleases begin to run when the first door or client connects",
-            self.contents()
+            self.contents_text()
         )
     }
 }
@@ -98,7 +98,11 @@ pub(super) fn file_of(path: &Path) -> Option<PathBuf> {
 pub(super) fn verify(console: &Console, path: &Path) -> Result<(), Failure> {
     let (_, summary) = import(console, path, true)?;
     console.result(&summary, |it| {
-        format!("{} is a whole file of etcd: {}", it.file, it.contents())
+        format!(
+            "{} is a whole file of etcd: {}",
+            it.file,
+            it.contents_text()
+        )
     });
     Ok(())
 }
@@ -108,7 +112,7 @@ pub(super) fn verify(console: &Console, path: &Path) -> Result<(), Failure> {
 ///
 /// # Errors
 /// Fails if the file cannot be imported.
-pub(in crate::verbs) fn try_import(
+pub(in crate::verbs) fn preview_import(
     console: &Console,
     path: &Path,
 ) -> Result<ImportedSnapshot, Failure> {
@@ -124,7 +128,7 @@ pub(in crate::verbs) fn try_import(
         file.import(true)
     };
     read().map_err(|error: SnapshotError| {
-        failure(path, &error)
+        import_failure(path, &error)
             .remedy("the surest is a file of `etcdctl snapshot save`, not compressed")
     })
 }
@@ -149,19 +153,19 @@ pub(super) fn read(
             .remedy("name the last revision of the source, and a file that has it, or clients would miss changes;")
             .remedy("or leave out --keep-revision, so that they read again"));
     }
-    let mut measure = MeasuringSink::default();
-    imported.state.encode_to(&mut measure);
+    let mut sink = MeasuringSink::default();
+    imported.state.encode_to(&mut sink);
     let mut outline =
-        Outline::read(&mut Stream::of(measure.head)).expect("this binary has written it");
+        Outline::read(&mut Stream::of(sink.head)).expect("this binary has written it");
     // Margay calls the high part of a revision its *era*. The era can be above 0 even in an etcd file, because the data
     // may originally have come from Margay.
     outline.era = era_of(imported.revision);
-    let content = Content::Frozen(Box::new(imported.state), measure.bytes);
+    let content = Content::Frozen(Box::new(imported.state), sink.bytes);
     Ok((
         Source {
             content,
             outline,
-            hash: measure.hash.digest128(),
+            hash: sink.hash.digest128(),
         },
         summary,
     ))
@@ -174,7 +178,7 @@ fn import(
     path: &Path,
     keeps_revision: bool,
 ) -> Result<(ImportedSnapshot, Summary), Failure> {
-    let file = File::open(path).map_err(|error| failure(path, &error.into()))?;
+    let file = File::open(path).map_err(|error| import_failure(path, &error.into()))?;
     // etcd locks the file for as long as it runs. On a file system without locks, a running etcd is not detected.
     if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
         return Err(Failure::new(Code::BackupUnfit)
@@ -182,13 +186,13 @@ fn import(
             .with("reason", "an etcd is using it")
             .remedy("stop that etcd, or take a snapshot: etcdctl snapshot save FILE"));
     }
-    let file = SnapshotFile::open(file).map_err(|error| failure(path, &error))?;
+    let file = SnapshotFile::open(file).map_err(|error| import_failure(path, &error))?;
     if let Some(applied) = file.applied() {
-        check_member(console, path, applied)?;
+        check_against_wal(console, path, applied)?;
     }
     let it = file
         .import(keeps_revision)
-        .map_err(|error| failure(path, &error))?;
+        .map_err(|error| import_failure(path, &error))?;
     if it.was_corrupt {
         console.warn("warning: this etcd had the alarm CORRUPT: its members differ, and this one may be the wrong one");
     }
@@ -212,10 +216,11 @@ fn import(
 
 /// Checks the `db` file of an etcd member against the member's write-ahead log. Fails if the log has writes that the
 /// file certainly lacks. Only warns if the log is missing, or if the file may lack writes.
-fn check_member(console: &Console, path: &Path, applied: AppliedIndex) -> Result<(), Failure> {
+fn check_against_wal(console: &Console, path: &Path, applied: AppliedIndex) -> Result<(), Failure> {
     console.warn("warning: the file has no hash, as the db of a member. A changed byte in a value goes unnoticed");
     let log = MemberLog::read_for_db(path, applied);
-    let Some(log) = log.map_err(|error| failure(&path.with_file_name("../wal"), &error.into()))?
+    let Some(log) =
+        log.map_err(|error| import_failure(&path.with_file_name("../wal"), &error.into()))?
     else {
         console.warn("warning: member/wal is not beside it. If the member was killed, the file lacks its last writes");
         return Ok(());
@@ -245,7 +250,7 @@ fn check_member(console: &Console, path: &Path, applied: AppliedIndex) -> Result
         .remedy("or take a snapshot while they run: etcdctl snapshot save FILE"))
 }
 
-fn failure(path: &Path, error: &SnapshotError) -> Failure {
+fn import_failure(path: &Path, error: &SnapshotError) -> Failure {
     let (code, remedy) = match error {
         SnapshotError::Unfit(_) => (Code::BackupUnfit, "see \"Coming from etcd\" in the manual"),
         SnapshotError::NoSnapshot => (

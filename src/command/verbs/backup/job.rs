@@ -56,7 +56,7 @@ impl RestoreJob {
     /// node lacks a state machine version that the states need. `offers` says which versions the nodes support.
     ///
     /// Nodes without a replica are checked too, because any node may get a replica later.
-    pub(super) fn require_machine(
+    pub(super) fn require_compatible(
         &self,
         offers: &MachineOffers<'_>,
         nodes: &NodeConnections,
@@ -72,7 +72,7 @@ impl RestoreJob {
             .fold(*machine_version, u32::min);
         let rules = outlines().map(|it| it.rules).fold(Rules::FIRST, Rules::max);
         if let Some(in_force) = offers.rules_in_force().filter(|it| *it < rules) {
-            return Err(self.rules_needed(rules).with("in force", in_force));
+            return Err(self.old_cluster_failure(rules).with("in force", in_force));
         }
         let lacking = offers.nodes_lacking(machine, oldest, *machine_version);
         if lacking.is_empty() {
@@ -93,7 +93,7 @@ impl RestoreJob {
     /// obstacles, and `Intent::Begin` also creates the keyspace.
     ///
     /// Returns the keyspace, or `None` if the request was only a check and the keyspace does not exist yet.
-    pub(super) fn ask(
+    pub(super) fn send_request(
         &self,
         globals: &Globals,
         intent: Intent,
@@ -113,39 +113,40 @@ impl RestoreJob {
             Ok(KeyspaceRestored::Answered(KeyspaceCreated::Refused(refusal))) => {
                 Err(self.refused(&refusal))
             }
-            Ok(KeyspaceRestored::RulesNeeded(rules)) => Err(self.rules_needed(rules)),
+            Ok(KeyspaceRestored::RulesNeeded(rules)) => Err(self.old_cluster_failure(rules)),
             Ok(KeyspaceRestored::EarlierEra) => {
-                Err(self.differs_failure("with lower versions and fences than --above asks for"))
+                Err(self
+                    .other_flags_failure("with lower versions and fences than --above asks for"))
             }
-            Ok(KeyspaceRestored::OtherKeys) => Err(self.differs_failure("with other --keys")),
+            Ok(KeyspaceRestored::OtherKeys) => Err(self.other_flags_failure("with other --keys")),
             Ok(KeyspaceRestored::OtherReplicas(count)) => {
-                Err(self.differs_failure(&format!("with --replicas {count}")))
+                Err(self.other_flags_failure(&format!("with --replicas {count}")))
             }
             Ok(KeyspaceRestored::NoEraLeft) => Err(self.backup.unfit_failure(
                 "no versions and fences are left above those of the backup and of this cluster",
             )),
             Ok(KeyspaceRestored::Possible | _) => Ok(None),
             Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
-                Err(self.rules_needed(Rules::RESTORING))
+                Err(self.old_cluster_failure(Rules::RESTORING))
             }
             Err(error) => Err(endpoint_failure(error)),
         }
     }
 
-    /// Creates the keyspace if necessary, sends its groups their saved states, and opens them for clients. `known` is
-    /// `Some` if an earlier run has already created the keyspace from the same saved states.
+    /// Creates the keyspace if necessary, sends its groups their saved states, and opens them for clients. `existing`
+    /// is `Some` if an earlier run has already created the keyspace from the same saved states.
     pub(super) fn run(
         &self,
-        known: Option<Keyspace>,
+        existing: Option<Keyspace>,
         nodes: &mut NodeConnections,
         pacer: &mut Pacer<'_>,
     ) -> Result<RestoredKeyspace, Failure> {
-        let is_new = known.is_none();
-        let keyspace = match known {
-            Some(known) => Some(known),
-            None => self.ask(&nodes.globals, Intent::Begin)?,
+        let is_new = existing.is_none();
+        let keyspace = match existing {
+            Some(existing) => Some(existing),
+            None => self.send_request(&nodes.globals, Intent::Begin)?,
         };
-        let keyspace = keyspace.ok_or_else(|| self.rules_needed(Rules::RESTORING))?;
+        let keyspace = keyspace.ok_or_else(|| self.old_cluster_failure(Rules::RESTORING))?;
         nodes.refresh();
         let sources = keyspace.groups.iter().zip(&self.sources);
         let groups: Vec<(GroupId, &Source)> = sources
@@ -165,7 +166,7 @@ impl RestoreJob {
         if !existed {
             self.note_caveats(pacer);
         }
-        for goal in [FillStage::Filled, FillStage::Ready, FillStage::Open] {
+        for goal in [FillStage::Received, FillStage::Ready, FillStage::Open] {
             for (done, &(group, source)) in groups.iter().enumerate() {
                 pacer.begin_part(done, groups.len());
                 GroupRestore {
@@ -280,7 +281,7 @@ impl RestoreJob {
 
     /// Returns the error for a keyspace that an earlier command created from the same backup, but with different flags.
     /// `how` describes the difference.
-    fn differs_failure(&self, how: &str) -> Failure {
+    fn other_flags_failure(&self, how: &str) -> Failure {
         let name = &self.request.asked.name;
         refused::keyspace(name)
             .because(format!("an earlier restore has created it {how}"))
@@ -292,7 +293,7 @@ impl RestoreJob {
     }
 
     /// Returns the error for a cluster whose version is older than `rules`.
-    fn rules_needed(&self, rules: Rules) -> Failure {
+    fn old_cluster_failure(&self, rules: Rules) -> Failure {
         self.backup
             .unfit_failure(&format!(
                 "to restore it needs rules {rules}, but older ones are in force"

@@ -33,9 +33,9 @@ pub(super) const MANIFEST_HASH: &str = "manifest.xxh128";
 
 /// The time from which [`Hours`] are counted. It must never change: `margay restore --above now` derives a keyspace's
 /// version numbers from these hours, and those numbers must keep growing.
-const FIRST_HOUR: &str = "2025-01-01T00:00:00Z";
+const HOUR_ZERO: &str = "2025-01-01T00:00:00Z";
 
-/// The time at which a backup was taken, and the current time, both in full hours since `FIRST_HOUR`.
+/// The time at which a backup was taken, and the current time, both in full hours since `HOUR_ZERO`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hours {
     pub(super) taken: u32,
@@ -171,9 +171,10 @@ impl Manifest {
 
     /// Returns the time at which the backup was taken, in seconds since the Unix epoch.
     pub(super) fn taken_seconds(&self) -> u64 {
-        let since = |text: &str| humantime::parse_rfc3339(text).ok();
-        let both = since(&self.taken).zip(since("1970-01-01T00:00:00Z"));
-        both.and_then(|(taken, first)| taken.duration_since(first).ok())
+        let parse = |text: &str| humantime::parse_rfc3339(text).ok();
+        let times = parse(&self.taken).zip(parse("1970-01-01T00:00:00Z"));
+        times
+            .and_then(|(taken, first)| taken.duration_since(first).ok())
             .unwrap_or_default()
             .as_secs()
     }
@@ -181,7 +182,7 @@ impl Manifest {
     /// Returns the hour in which the backup was taken, and the current hour. A backup time that cannot be parsed counts
     /// as hour 0.
     pub(super) fn hours(&self) -> Hours {
-        let first = humantime::parse_rfc3339(FIRST_HOUR).expect("it is a time");
+        let first = humantime::parse_rfc3339(HOUR_ZERO).expect("it is a time");
         let hour_of = |time: SystemTime| {
             let hours = time.duration_since(first).unwrap_or_default().as_secs() / 3_600;
             u32::try_from(hours).unwrap_or(u32::MAX)
@@ -196,14 +197,14 @@ impl Manifest {
     pub(super) fn files(&self) -> [(&'static str, Vec<u8>); 2] {
         let mut text = serde_json::to_vec_pretty(self).expect("its keys are text");
         text.push(b'\n');
-        let hash = hash_line(&text).into_bytes();
+        let hash = hash_file_line(&text).into_bytes();
         [(MANIFEST, text), (MANIFEST_HASH, hash)]
     }
 
     /// Reads and checks the manifest of a backup.
     pub(super) fn read(directory: &Path) -> Result<Self, Failure> {
         #[derive(Deserialize)]
-        struct Head {
+        struct FormatOnly {
             format: u32,
         }
         let (path, hash_path) = (directory.join(MANIFEST), directory.join(MANIFEST_HASH));
@@ -221,13 +222,13 @@ impl Manifest {
         }
         let text = fs::read(&path).map_err(|error| damaged(&path, error))?;
         let hash = fs::read(&hash_path).map_err(|error| damaged(&hash_path, error))?;
-        if hash != hash_line(&text).as_bytes() {
+        if hash != hash_file_line(&text).as_bytes() {
             return Err(damaged(
                 &path,
                 format!("its hash is not the one in {MANIFEST_HASH}"),
             ));
         }
-        let Head { format } =
+        let FormatOnly { format } =
             serde_json::from_slice(&text).map_err(|error| damaged(&path, error))?;
         if format > FORMAT {
             return Err(Failure::new(Code::BackupUnfit)
@@ -264,10 +265,10 @@ impl SavedGroup {
     /// by `remarks`. Only a backup of a stopped node has any.
     pub(super) fn caveats(&self) -> impl Iterator<Item = String> {
         let (first, last) = (self.committed.saturating_add(1), self.index);
-        let tail = (first <= last).then(|| {
+        let uncommitted = (first <= last).then(|| {
             format!("has entries {first} to {last} after its checkpoint; the last may never have been committed")
         });
-        let lines = tail.into_iter().chain(self.remarks.iter().cloned());
+        let lines = uncommitted.into_iter().chain(self.remarks.iter().cloned());
         lines.map(|line| format!("group {}: {line}", self.group))
     }
 }
@@ -281,7 +282,7 @@ fn now() -> SystemTime {
 }
 
 /// Formats a hash for the manifest.
-pub(super) fn hash_text(hash: u128) -> String {
+pub(super) fn format_hash(hash: u128) -> String {
     format!("{hash:032x}")
 }
 
@@ -293,7 +294,7 @@ pub(super) fn ballots_of(history: &History) -> Vec<String> {
 }
 
 /// Returns the content of the hash file for the given content of the manifest.
-fn hash_line(manifest: &[u8]) -> String {
+fn hash_file_line(manifest: &[u8]) -> String {
     format!("{:032x}  {MANIFEST}\n", xxh3_128(manifest))
 }
 

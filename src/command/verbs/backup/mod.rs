@@ -54,7 +54,7 @@ mod target;
 mod verify;
 
 #[cfg(feature = "etcd")]
-pub(super) use import::try_import;
+pub(super) use import::preview_import;
 
 use crate::terminal::{Console, Globals, Outcome};
 use clap::{Args, Subcommand};

@@ -4,7 +4,7 @@
 //! The nodes are taken from the *cluster map*, which lists the cluster's nodes and the members of each Raft group.
 
 use crate::cluster::node_tables::fetch_table;
-use crate::cluster::{in_parallel, read_map, with_members};
+use crate::cluster::{in_parallel, read_map, with_fallback_nodes};
 use crate::terminal::Globals;
 use margay_client::operator::{
     Deadline, Line, OperatorError, Question, ask, keyspace_list, locate,
@@ -20,14 +20,14 @@ const IDENTITY_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// How long a node is skipped after a request to it has timed out. Without this backoff, the command would wait for the
 /// full timeout again for every group on that node.
-pub(super) const SILENT_BACKOFF: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Returns whether the cluster confirms that `keyspace` was deleted, even if a new keyspace has taken its name. Returns
 /// `false` if the cluster does not answer, or answers with a list of keyspaces that is older than `keyspace`.
 pub(super) fn is_deleted(globals: &Globals, keyspace: &Keyspace) -> bool {
-    let is_it = |it: &Keyspace| it.name == keyspace.name && it.created == keyspace.created;
+    let is_same = |it: &Keyspace| it.name == keyspace.name && it.created == keyspace.created;
     keyspace_list(&globals.addresses(), globals.timeout())
-        .is_ok_and(|list| list.index >= keyspace.created && !list.keyspaces.iter().any(is_it))
+        .is_ok_and(|list| list.index >= keyspace.created && !list.keyspaces.iter().any(is_same))
 }
 
 /// The cluster map, and the connections to the cluster's nodes.
@@ -38,22 +38,22 @@ pub(super) struct NodeConnections {
     pub(super) map: Map,
     addresses: BTreeMap<NodeId, String>,
     /// The open connection to each node.
-    lines: BTreeMap<NodeId, Line>,
+    connections: BTreeMap<NodeId, Line>,
     /// The nodes whose requests have timed out, each with the time until which it is skipped.
     skipped_until: BTreeMap<NodeId, Deadline>,
 }
 
 impl NodeConnections {
     /// Reads the cluster map through the endpoints in `globals`, and finds the addresses of the nodes in it.
-    pub(super) fn find(globals: &Globals) -> Result<Self, Failure> {
-        let (globals, map) = without_stale_nodes(&with_members(globals)?)?;
+    pub(super) fn discover(globals: &Globals) -> Result<Self, Failure> {
+        let (globals, map) = without_stale_nodes(&with_fallback_nodes(globals)?)?;
         let map = map.map_or_else(|| read_map(&globals), Ok)?;
         let addresses = locate(&globals.addresses(), &map.nodes, globals.deadline());
         Ok(Self {
             globals,
             map,
             addresses,
-            lines: BTreeMap::new(),
+            connections: BTreeMap::new(),
             skipped_until: BTreeMap::new(),
         })
     }
@@ -113,19 +113,19 @@ impl NodeConnections {
                 address: endpoint.address,
             });
         }
-        let line = self
-            .lines
+        let connection = self
+            .connections
             .remove(&node)
-            .map_or_else(|| endpoint.connect().map(|(line, _)| line), Ok);
+            .map_or_else(|| endpoint.connect().map(|(connection, _)| connection), Ok);
         let deadline = self.globals.deadline();
-        let answer = line.and_then(|mut line| {
-            let answer = line.ask(question, deadline);
+        let answer = connection.and_then(|mut connection| {
+            let answer = connection.ask(question, deadline);
             if answer
                 .as_ref()
                 .err()
                 .is_none_or(|it| it.refusal().is_some())
             {
-                self.lines.insert(node, line);
+                self.connections.insert(node, connection);
             }
             answer
         });
@@ -133,7 +133,7 @@ impl NodeConnections {
             matches!(it, OperatorError::TimedOut { .. }) || deadline.left().is_none()
         }) {
             self.skipped_until
-                .insert(node, Deadline::after(SILENT_BACKOFF));
+                .insert(node, Deadline::after(TIMEOUT_BACKOFF));
         }
         answer
     }
@@ -152,10 +152,10 @@ impl NodeEndpoint {
     /// Connects to the node and checks its incarnation. A node of another cluster may have taken over the address, and
     /// could have groups with the same ids.
     pub(super) fn connect(&self) -> Result<(Line, NodeInfo), OperatorError> {
-        let (mut line, address) = (Line::to(self.address.clone()), self.address.clone());
-        let info = line.ask(&NodeInfoRequest, Deadline::after(self.timeout))?;
+        let (mut connection, address) = (Line::to(self.address.clone()), self.address.clone());
+        let info = connection.ask(&NodeInfoRequest, Deadline::after(self.timeout))?;
         (info.incarnation == self.incarnation)
-            .then_some((line, info))
+            .then_some((connection, info))
             .ok_or(OperatorError::OtherCluster { address })
     }
 }
@@ -182,7 +182,8 @@ fn without_stale_nodes(globals: &Globals) -> Result<(Globals, Option<Map>), Fail
         .into_iter()
         .flatten()
         .collect();
-    let Some((newest, latest)) = histories.iter().max_by_key(|(_, it)| it.recoveries().len())
+    let Some((latest_address, latest)) =
+        histories.iter().max_by_key(|(_, it)| it.recoveries().len())
     else {
         return Ok((globals.clone(), None));
     };
@@ -194,19 +195,19 @@ fn without_stale_nodes(globals: &Globals) -> Result<(Globals, Option<Map>), Fail
             .with(
                 "reason",
                 format!(
-                    "group 0 was recovered twice: {newest} and {other} have different histories"
+                    "group 0 was recovered twice: {latest_address} and {other} have different histories"
                 ),
             )
             .with("changed", "nothing")
             .remedy("name only the nodes of one of them with --endpoints, and stop the others"));
     }
-    let (current, behind): (Vec<_>, Vec<_>) = histories.iter().partition(|(_, it)| it == latest);
+    let (current, stale): (Vec<_>, Vec<_>) = histories.iter().partition(|(_, it)| it == latest);
     let maps = in_parallel(&current, |(address, _)| {
         ask(address, &MapRequest, Deadline::after(timeout))
     });
     let map = maps.into_iter().flatten().max_by_key(|it| it.version);
     Ok((
-        globals.without(behind.into_iter().map(|(address, _)| address.clone())),
+        globals.without(stale.into_iter().map(|(address, _)| address.clone())),
         map,
     ))
 }

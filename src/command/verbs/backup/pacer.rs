@@ -53,13 +53,13 @@ pub(super) struct Pacer<'a> {
     /// The rate limit, in bytes per second.
     rate: Option<u64>,
     /// Measures the time since the creation of the pacer. Its deadline is not used.
-    clock: Deadline,
+    stopwatch: Deadline,
     /// The time at which the rate limit allows the next transfer.
-    due: Duration,
+    next_transfer_at: Duration,
     /// The time at which the progress bar was last drawn.
-    shown: Duration,
+    drawn_at: Duration,
     /// The time at which the first part began.
-    begun: Duration,
+    started_at: Duration,
     /// The index of the current part, and the number of parts.
     part: (usize, usize),
     /// The label of the current task.
@@ -68,7 +68,7 @@ pub(super) struct Pacer<'a> {
     bytes: (u64, u64),
     is_interrupted: Arc<AtomicBool>,
     /// Whether the signal handlers are installed.
-    is_catching: std::cell::Cell<bool>,
+    has_handlers: std::cell::Cell<bool>,
 }
 
 impl<'a> Pacer<'a> {
@@ -76,27 +76,27 @@ impl<'a> Pacer<'a> {
         Self {
             progress: Progress::new(console),
             rate,
-            clock: Deadline::after(Duration::ZERO),
-            due: Duration::ZERO,
-            shown: Duration::ZERO,
-            begun: Duration::ZERO,
+            stopwatch: Deadline::after(Duration::ZERO),
+            next_transfer_at: Duration::ZERO,
+            drawn_at: Duration::ZERO,
+            started_at: Duration::ZERO,
             part: (0, 1),
             text: String::new(),
             bytes: (0, 0),
-            is_catching: false.into(),
+            has_handlers: false.into(),
             is_interrupted: Arc::default(),
         }
     }
 
     /// Installs handlers for SIGINT and SIGTERM. The first signal then makes the next `add_progress`, `wait` or
-    /// `transfer` fail, so that the subcommand can clean up. A second signal kills the process.
+    /// `record_transfer` fail, so that the subcommand can clean up. A second signal kills the process.
     pub(super) fn catch_signals(&self) {
         // If the handlers were installed twice, the first signal would be treated as the second.
-        if self.is_catching.replace(true) {
+        if self.has_handlers.replace(true) {
             return;
         }
         // If this fails, a signal kills the process immediately, which is also safe.
-        let _ = interruption::catch_first(&self.is_interrupted);
+        let _ = interruption::catch_first_signal(&self.is_interrupted);
     }
 
     /// Returns the flag that the signal handlers set.
@@ -104,12 +104,12 @@ impl<'a> Pacer<'a> {
         Arc::clone(&self.is_interrupted)
     }
 
-    /// Begins the part with the zero-based index `number`, out of `count` parts.
-    pub(super) fn begin_part(&mut self, number: usize, count: usize) {
-        if number == 0 {
-            self.begun = self.clock.elapsed();
+    /// Begins the part with the zero-based index `index`, out of `count` parts.
+    pub(super) fn begin_part(&mut self, index: usize, count: usize) {
+        if index == 0 {
+            self.started_at = self.stopwatch.elapsed();
         }
-        self.part = (number, count);
+        self.part = (index, count);
     }
 
     /// Begins a task of about `bytes` bytes, which the progress bar labels with `text`.
@@ -118,14 +118,17 @@ impl<'a> Pacer<'a> {
     }
 
     /// Records that `bytes` bytes were transferred over the network, and sleeps until the rate limit allows more.
-    pub(super) fn transfer(&mut self, bytes: usize) -> Result<(), Failure> {
+    pub(super) fn record_transfer(&mut self, bytes: usize) -> Result<(), Failure> {
         self.add_progress(bytes)?;
         let Some(rate) = self.rate else { return Ok(()) };
-        // After an idle period, let `due` lag behind the clock by at most `PAUSE`. Otherwise a burst of transfers would
-        // follow.
-        self.due = self.due.max(self.clock.elapsed().saturating_sub(PAUSE));
-        self.due += Duration::from_nanos((bytes as u64).saturating_mul(1_000_000_000) / rate);
-        while let Some(left) = self.due.checked_sub(self.clock.elapsed()) {
+        // After an idle period, let `next_transfer_at` lag behind the clock by at most `PAUSE`. Otherwise a burst of
+        // transfers would follow.
+        self.next_transfer_at = self
+            .next_transfer_at
+            .max(self.stopwatch.elapsed().saturating_sub(PAUSE));
+        self.next_transfer_at +=
+            Duration::from_nanos((bytes as u64).saturating_mul(1_000_000_000) / rate);
+        while let Some(left) = self.next_transfer_at.checked_sub(self.stopwatch.elapsed()) {
             self.wait(left.min(PAUSE))?;
         }
         Ok(())
@@ -141,10 +144,10 @@ impl<'a> Pacer<'a> {
     /// has interrupted the command.
     pub(super) fn add_progress(&mut self, bytes: usize) -> Result<(), Failure> {
         self.bytes.0 += bytes as u64;
-        let now = self.clock.elapsed();
-        if now >= self.shown + 2 * PAUSE {
-            self.shown = now;
-            self.show(now);
+        let now = self.stopwatch.elapsed();
+        if now >= self.drawn_at + 2 * PAUSE {
+            self.drawn_at = now;
+            self.draw(now);
         }
         match self.is_interrupted.load(Ordering::Relaxed) {
             true => Err(Failure::new(Code::BackupNotTaken).with("reason", "it was interrupted")),
@@ -158,15 +161,20 @@ impl<'a> Pacer<'a> {
     }
 
     /// Draws the progress bar.
-    fn show(&mut self, now: Duration) {
-        let (done, all) = (self.bytes.0.min(self.bytes.1), self.bytes.1);
+    fn draw(&mut self, now: Duration) {
+        let (done, total) = (self.bytes.0.min(self.bytes.1), self.bytes.1);
         let permille =
-            (self.part.0 as u64 * 1_000 + done * 1_000 / all.max(1)) / self.part.1.max(1) as u64;
-        let text = match all {
+            (self.part.0 as u64 * 1_000 + done * 1_000 / total.max(1)) / self.part.1.max(1) as u64;
+        let text = match total {
             0 => self.text.clone(),
-            _ => format!("{}: {} of {}", self.text, rough_size(done), rough_size(all)),
+            _ => format!(
+                "{}: {} of {}",
+                self.text,
+                rough_size(done),
+                rough_size(total)
+            ),
         };
         self.progress
-            .show(now.saturating_sub(self.begun), permille, &text);
+            .show(now.saturating_sub(self.started_at), permille, &text);
     }
 }

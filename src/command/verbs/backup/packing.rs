@@ -12,7 +12,7 @@ pub(super) enum InputFormat {
     Gzip,
     Zstd,
     /// A compression format that Margay cannot unpack. The string is a shell command that unpacks it.
-    Foreign(&'static str),
+    Unsupported(&'static str),
     Unknown,
 }
 
@@ -25,9 +25,9 @@ const MAGIC: [(usize, &[u8], InputFormat); 8] = [
     (0, b"\x28\xb5\x2f\xfd", InputFormat::Zstd),
     // The output of `pzstd` begins with this other magic number, that of a skippable zstd frame.
     (0, b"\x50\x2a\x4d\x18", InputFormat::Zstd),
-    (0, b"PK\x03\x04", InputFormat::Foreign("unzip -p")),
-    (0, b"\xfd7zXZ", InputFormat::Foreign("xz -dc")),
-    (0, b"BZh", InputFormat::Foreign("bzip2 -dc")),
+    (0, b"PK\x03\x04", InputFormat::Unsupported("unzip -p")),
+    (0, b"\xfd7zXZ", InputFormat::Unsupported("xz -dc")),
+    (0, b"BZh", InputFormat::Unsupported("bzip2 -dc")),
     (16, b"\xed\xda\x0c\xed", InputFormat::Bolt),
     (257, b"ustar", InputFormat::Tar),
 ];

@@ -27,21 +27,21 @@ pub(super) struct KeyspaceBackup {
 
 /// Reads the manifests of the backups, and returns the keyspaces in `names`, or all keyspaces if `names` is empty. A
 /// keyspace that occurs in several backups is returned once, with the states from all of them.
-pub(super) fn find(
+pub(super) fn collect_keyspaces(
     directories: &[PathBuf],
     names: &[String],
     pacer: &Pacer<'_>,
 ) -> Result<Vec<KeyspaceBackup>, Failure> {
-    let (mut all, mut others) = (Vec::<KeyspaceBackup>::new(), Vec::new());
+    let (mut merged, mut skipped_names) = (Vec::<KeyspaceBackup>::new(), Vec::new());
     for directory in directories {
         let manifest = Manifest::read(directory)?;
-        for lacking in manifest.left_out.iter().filter(|_| names.is_empty()) {
-            pacer.note(&format!("note: {} lacks {lacking}", directory.display()));
+        for omission in manifest.left_out.iter().filter(|_| names.is_empty()) {
+            pacer.note(&format!("note: {} lacks {omission}", directory.display()));
         }
         let hours = manifest.hours();
         for mut keyspace in manifest.keyspaces {
             if !names.is_empty() && !names.contains(&keyspace.name) {
-                others.push(keyspace.name);
+                skipped_names.push(keyspace.name);
                 continue;
             }
             let states = keyspace
@@ -55,26 +55,26 @@ pub(super) fn find(
                 keyspace,
                 states,
             };
-            match all
+            match merged
                 .iter_mut()
                 .find(|it| it.keyspace.name == found.keyspace.name)
             {
-                Some(known) => known.add(found, directory)?,
-                None => all.push(found),
+                Some(known) => known.merge(found, directory)?,
+                None => merged.push(found),
             }
         }
     }
     let failure = Failure::new(Code::BackupUnfit);
     match names
         .iter()
-        .find(|name| all.iter().all(|it| it.keyspace.name != **name))
+        .find(|name| merged.iter().all(|it| it.keyspace.name != **name))
     {
         Some(name) => Err(failure
             .with("keyspace", name)
             .with("reason", "the backup has no such keyspace")
-            .remedy(format!("name one of: {}", others.join(" ")))),
-        None if all.is_empty() => Err(failure.with("reason", "the backup has no keyspace")),
-        None => Ok(all),
+            .remedy(format!("name one of: {}", skipped_names.join(" ")))),
+        None if merged.is_empty() => Err(failure.with("reason", "the backup has no keyspace")),
+        None => Ok(merged),
     }
 }
 
@@ -104,7 +104,7 @@ impl KeyspaceBackup {
 
     /// Merges `other`, which was read from `directory`, into this keyspace. Fails if `other` is a different keyspace
     /// with the same name, or if a group has conflicting histories.
-    fn add(&mut self, other: Self, directory: &Path) -> Result<(), Failure> {
+    fn merge(&mut self, other: Self, directory: &Path) -> Result<(), Failure> {
         let (own, theirs) = (&mut self.keyspace, other.keyspace);
         if (&self.cluster, own.created) != (&other.cluster, theirs.created) {
             let reason = format!("{} has another keyspace of this name", directory.display());
@@ -137,22 +137,22 @@ impl KeyspaceBackup {
     }
 
     /// Returns how the keyspace's keys are distributed over its groups. Uses the layout that the backup records, or
-    /// else `named`, which is the value of `--keys`. Fails if both are absent. Also fails if they differ and the
+    /// else `requested`, which is the value of `--keys`. Fails if both are absent. Also fails if they differ and the
     /// keyspace has several groups.
-    pub(super) fn keys(&self, named: Option<KeyLayout>) -> Result<KeyLayout, Failure> {
+    pub(super) fn key_layout(&self, requested: Option<KeyLayout>) -> Result<KeyLayout, Failure> {
         let differs = self
             .keyspace
             .keys
-            .zip(named)
-            .is_some_and(|(saved, named)| saved != named);
+            .zip(requested)
+            .is_some_and(|(saved, requested)| saved != requested);
         if differs && self.keyspace.all_groups.len() > 1 {
             return Err(self
                 .unfit_failure("the backup says that its keys are elsewhere")
                 .remedy("leave out --keys"));
         }
-        self.keyspace.keys.or(named).ok_or_else(|| {
+        self.keyspace.keys.or(requested).ok_or_else(|| {
             self.unfit_failure("the stopped node did not know how many groups it has, and where its keys are")
-                .with("groups found", numbers(&self.keyspace.all_groups))
+                .with("groups found", format_ids(&self.keyspace.all_groups))
                 .remedy("if these are all its groups, add --keys spread or --keys first-group, as it was created")
         })
     }
@@ -166,20 +166,23 @@ impl KeyspaceBackup {
         }
         Err(self
             .unfit_failure("the backup lacks some of its groups")
-            .with("missing", numbers(&missing))
+            .with("missing", format_ids(&missing))
             .remedy("add the backups of nodes that had them, each with --from;")
             .remedy("or let these groups begin empty, with --empty-if-missing"))
     }
 
     /// Reads and verifies the newest saved state of each group. Returns the states in the order of the groups, with
     /// `None` for a group that no backup contains.
-    pub(super) fn check(&self, pacer: &mut Pacer<'_>) -> Result<Vec<Option<Source>>, Failure> {
+    pub(super) fn verify_states(
+        &self,
+        pacer: &mut Pacer<'_>,
+    ) -> Result<Vec<Option<Source>>, Failure> {
         let (groups, mut sources) = (&self.keyspace.all_groups, Vec::new());
         for group in groups {
             pacer.begin_part(sources.len(), groups.len());
             pacer.begin_task(format!("checking {}, group {group}", self.keyspace.name), 0);
             let source = self.newest(*group).cloned().map(|(directory, saved)| {
-                let outline = saved.check(&directory, pacer)?;
+                let outline = saved.verify(&directory, pacer)?;
                 let hash = u128::from_str_radix(&saved.state.hash, 16);
                 let hash = hash.map_err(|error| damaged(&directory, error))?;
                 Ok(Source {
@@ -206,10 +209,10 @@ impl KeyspaceBackup {
     /// 4. A greater hash, only to break ties.
     fn newest(&self, group: u32) -> Option<&(PathBuf, SavedGroup)> {
         let states = self.states.iter().filter(|(_, it)| it.group == group);
-        let are_known = states.clone().all(|(_, it)| it.history.is_some());
+        let have_histories = states.clone().all(|(_, it)| it.history.is_some());
         states.max_by_key(|(_, it)| {
             (
-                it.history.as_ref().filter(|_| are_known).map(Vec::len),
+                it.history.as_ref().filter(|_| have_histories).map(Vec::len),
                 it.term,
                 it.index,
                 std::cmp::Reverse(it.remarks.len()),
@@ -235,7 +238,7 @@ fn are_forks(one: &SavedGroup, other: &SavedGroup) -> bool {
             .is_some_and(|(own, theirs)| own.iter().zip(theirs).any(|(own, theirs)| own != theirs))
 }
 
-fn numbers(groups: &[u32]) -> String {
+fn format_ids(groups: &[u32]) -> String {
     groups
         .iter()
         .map(u32::to_string)
@@ -248,7 +251,7 @@ mod tests {
     use super::super::manifest::SavedFile;
     use super::*;
 
-    fn found(term: u32, history: &[&str]) -> KeyspaceBackup {
+    fn backup(term: u32, history: &[&str]) -> KeyspaceBackup {
         let file = SavedFile {
             name: String::new(),
             bytes: 0,
@@ -285,9 +288,9 @@ mod tests {
 
     #[test]
     fn a_recovered_history_wins_over_a_greater_term_and_forks_are_refused() {
-        let mut all = found(70, &[]);
-        assert!(all.add(found(5, &["a"]), Path::new("two")).is_ok());
-        assert_eq!(all.newest(1).map(|(_, it)| it.term), Some(5));
-        assert!(all.add(found(6, &["b"]), Path::new("three")).is_err());
+        let mut merged = backup(70, &[]);
+        assert!(merged.merge(backup(5, &["a"]), Path::new("two")).is_ok());
+        assert_eq!(merged.newest(1).map(|(_, it)| it.term), Some(5));
+        assert!(merged.merge(backup(6, &["b"]), Path::new("three")).is_err());
     }
 }

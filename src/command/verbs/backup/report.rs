@@ -29,7 +29,7 @@ pub(super) fn print(
         manifest,
         deleted: deleted.map(|all| all.iter().map(|it| it.display().to_string()).collect()),
     };
-    console.result(&report, text);
+    console.result(&report, report_text);
     if super::folder::is_dated_in_future(directory) {
         console.warn(&format!(
             "warning: {} is dated in the future: a clock is or was wrong, and other backups may be newer",
@@ -41,7 +41,7 @@ pub(super) fn print(
 /// Prints the report about a backup that was written to standard output. The report goes to standard error, as a
 /// warning if the backup has left anything out.
 pub(super) fn print_to_stderr(console: &Console, manifest: &Manifest) {
-    let text = text(&Report {
+    let text = report_text(&Report {
         directory: "-".to_owned(),
         manifest,
         deleted: None,
@@ -53,7 +53,7 @@ pub(super) fn print_to_stderr(console: &Console, manifest: &Manifest) {
 }
 
 /// Formats the report as text.
-fn text(
+fn report_text(
     Report {
         directory,
         manifest,
@@ -71,7 +71,7 @@ fn text(
     if !manifest.keyspaces.is_empty() {
         lines.push(table(
             &["KEYSPACE", "MACHINE", "GROUPS", "SIZE", "COMPRESSED"],
-            manifest.keyspaces.iter().map(row),
+            manifest.keyspaces.iter().map(keyspace_row),
         ));
     }
     if let Some(data) = &manifest.cluster_data {
@@ -96,10 +96,10 @@ fn text(
         ));
     }
     for keyspace in &manifest.keyspaces {
-        let unknown =
+        let layout_caveat =
             "as a whole: the node does not know it any more, so it may have more groups than these";
-        let unknown = keyspace.keys.is_none().then(|| unknown.to_owned());
-        let caveats = unknown
+        let layout_caveat = keyspace.keys.is_none().then(|| layout_caveat.to_owned());
+        let caveats = layout_caveat
             .into_iter()
             .chain(keyspace.groups.iter().flat_map(SavedGroup::caveats));
         lines.extend(caveats.map(|it| format!("  {}, {it}", keyspace.name)));
@@ -116,7 +116,7 @@ fn text(
 
 /// Returns the table cells for a keyspace: its name, state machine, number of saved groups, uncompressed size and
 /// compressed size.
-fn row(keyspace: &SavedKeyspace) -> Vec<String> {
+fn keyspace_row(keyspace: &SavedKeyspace) -> Vec<String> {
     let (groups, all) = (&keyspace.groups, keyspace.all_groups.len());
     vec![
         keyspace.name.clone(),

@@ -136,14 +136,14 @@ impl Restore {
             return Ok(console.usage_error("--dry-run is for --only"));
         }
         let mut pacer = Pacer::new(console, self.rate);
-        let found: Result<Vec<_>, _> = self
+        let inputs: Result<Vec<_>, _> = self
             .from
             .iter()
-            .map(|it| stream::find(it, &mut pacer))
+            .map(|it| stream::resolve_input(it, &mut pacer))
             .collect();
-        let (found, parts) = (found?, [&self.with[..], &self.only].concat());
-        let from: Vec<PathBuf> = found.iter().map(|it| it.path.clone()).collect();
-        let saved = (!parts.is_empty())
+        let (inputs, parts) = (inputs?, [&self.with[..], &self.only].concat());
+        let from: Vec<PathBuf> = inputs.iter().map(|it| it.path.clone()).collect();
+        let saved_data = (!parts.is_empty())
             .then(|| Manifest::read(&from[0]).and_then(cluster_data::from_manifest))
             .transpose()?;
         let mut report = match self.only.is_empty() {
@@ -152,10 +152,10 @@ impl Restore {
             }
             false => Report::default(),
         };
-        if let Some(saved) = &saved {
+        if let Some(saved_data) = &saved_data {
             let restored = cluster_data::restore(
                 globals,
-                saved,
+                saved_data,
                 &parts,
                 if self.dry_run {
                     Intent::Plan
@@ -169,7 +169,7 @@ impl Restore {
                 )
             })?;
         }
-        console.result(&report, text);
+        console.result(&report, report_text);
         Ok(Exit::Done)
     }
 
@@ -187,21 +187,26 @@ impl Restore {
         for RestoreJob { request, .. } in &mut jobs {
             request.beside = previous.replace(request.asked.name.clone());
         }
-        let offers = MachineOffers::ask(&nodes.map, &nodes.globals.addresses(), globals.timeout());
-        let mut known = Vec::new();
+        let offered_machines =
+            MachineOffers::ask(&nodes.map, &nodes.globals.addresses(), globals.timeout());
+        let mut existing = Vec::new();
         for job in &jobs {
-            job.require_machine(&offers, &nodes)?;
+            job.require_compatible(&offered_machines, &nodes)?;
             check_options(catalog, machines, &job.request.asked, &self.options)?;
-            known.push(job.ask(&nodes.globals, Intent::Plan)?);
+            existing.push(job.send_request(&nodes.globals, Intent::Plan)?);
         }
-        let is_foreign = |job: &&RestoreJob| job.backup.cluster != nodes.map.cluster.to_string();
-        let mut new = jobs
+        let is_other_cluster =
+            |job: &&RestoreJob| job.backup.cluster != nodes.map.cluster.to_string();
+        let mut new_jobs = jobs
             .iter()
-            .zip(&known)
+            .zip(&existing)
             .filter(|(_, it)| it.is_none())
             .map(|(job, _)| job);
-        require_capacity(new.clone(), &nodes.map)?;
-        if let Some(job) = new.find(is_foreign).filter(|_| self.above.is_none()) {
+        require_capacity(new_jobs.clone(), &nodes.map)?;
+        if let Some(job) = new_jobs
+            .find(is_other_cluster)
+            .filter(|_| self.above.is_none())
+        {
             console.warn(&era_floor::warning(&job.backup.cluster));
         }
         let names: Vec<&str> = jobs.iter().map(|it| &*it.request.asked.name).collect();
@@ -210,8 +215,8 @@ impl Restore {
         }
         pacer.catch_signals();
         let mut keyspaces = Vec::new();
-        for (job, known) in jobs.iter().zip(known) {
-            let restored = job.run(known, &mut nodes, &mut pacer)?;
+        for (job, existing) in jobs.iter().zip(existing) {
+            let restored = job.run(existing, &mut nodes, &mut pacer)?;
             job.request_growth(console, &nodes.globals, &restored);
             if jobs.len() > 1 && !restored.existed {
                 pacer.note(&format!("keyspace {} serves", restored.name));
@@ -229,7 +234,7 @@ impl Restore {
         }
         drop(pacer);
         for restored in keyspaces.iter().filter(|it| !it.empty_groups.is_empty()) {
-            console.warn(&empty_warning(restored));
+            console.warn(&empty_groups_warning(restored));
         }
         if let Some(job) = jobs
             .first()
@@ -262,28 +267,28 @@ impl Restore {
                     "a file of etcd is restored alone, and becomes one keyspace",
                 ));
             }
-            let nodes = NodeConnections::find(globals)?;
+            let nodes = NodeConnections::discover(globals)?;
             let (source, summary) = import::read(console, &file, self.keep_revision)?;
             let name = self.keyspace.first().map_or("etcd", String::as_str);
             let backup =
                 KeyspaceBackup::imported(name, nodes.map.cluster.to_string(), summary.voters());
-            let job = self.prepare(backup, vec![Some(source)], &nodes)?;
+            let job = self.build_job(backup, vec![Some(source)], &nodes)?;
             return Ok((nodes, vec![job], Some(summary)));
         }
-        let all = plan::find(from, &self.keyspace, pacer)?;
+        let backups = plan::collect_keyspaces(from, &self.keyspace, pacer)?;
         if self.keep_revision.is_some() {
             return Err(unfit(
                 "--keep-revision is for a file of etcd: clients may have seen later revisions than a backup has",
             ));
         }
-        let (nodes, mut jobs) = (NodeConnections::find(globals)?, Vec::new());
-        for backup in all {
-            backup.keys(self.keys)?;
+        let (nodes, mut jobs) = (NodeConnections::discover(globals)?, Vec::new());
+        for backup in backups {
+            backup.key_layout(self.keys)?;
             if !self.empty_if_missing {
                 backup.require_all_groups()?;
             }
-            let sources = backup.check(pacer)?;
-            jobs.push(self.prepare(backup, sources, &nodes)?);
+            let sources = backup.verify_states(pacer)?;
+            jobs.push(self.build_job(backup, sources, &nodes)?);
         }
         Ok((nodes, jobs, None))
     }
@@ -295,19 +300,20 @@ impl Restore {
     /// nodes. Otherwise the request says 0, which selects the default.
     ///
     /// The job also gets an *era*, the high part of the version numbers that the restored keyspace will issue.
-    fn prepare(
+    fn build_job(
         &self,
         backup: KeyspaceBackup,
         sources: Vec<Option<Source>>,
         nodes: &NodeConnections,
     ) -> Result<RestoreJob, Failure> {
-        let keys = backup.keys(self.keys)?;
+        let keys = backup.key_layout(self.keys)?;
         let outlines = || sources.iter().flatten().map(|it| &it.outline);
         let newest = outlines().max_by_key(|it| it.version);
         let newest =
             newest.ok_or_else(|| backup.unfit_failure("the backup has none of its groups"))?;
-        let had = u16::try_from(backup.keyspace.replicas).unwrap_or(0);
-        let keeps_count = had > REPLICAS_DEFAULT && usize::from(had) <= nodes.map.nodes.len();
+        let saved_replicas = u16::try_from(backup.keyspace.replicas).unwrap_or(0);
+        let keeps_replicas = saved_replicas > REPLICAS_DEFAULT
+            && usize::from(saved_replicas) <= nodes.map.nodes.len();
         let create = KeyspaceCreate {
             name: self
                 .new_name
@@ -317,13 +323,15 @@ impl Restore {
             machine_version: newest.version,
             options: newest.options.clone(),
             groups: u32::try_from(sources.len()).unwrap_or(u32::MAX),
-            replicas: self.replicas.unwrap_or(if keeps_count { had } else { 0 }),
+            replicas: self
+                .replicas
+                .unwrap_or(if keeps_replicas { saved_replicas } else { 0 }),
         };
         let saved_era = outlines().map(|it| it.era).max().unwrap_or(0);
         let (era, min_era_of_earlier_run) =
             era_floor::era_and_minimum(self.above, saved_era, backup.hours);
-        let states = sources.iter().map(|it| it.as_ref().map(|it| it.hash));
-        let mut request = KeyspaceRestore::new(create, era, states.collect());
+        let state_hashes = sources.iter().map(|it| it.as_ref().map(|it| it.hash));
+        let mut request = KeyspaceRestore::new(create, era, state_hashes.collect());
         request.spread = (keys == KeyLayout::Spread).then_some(Spread::Even);
         Ok(RestoreJob {
             backup,
@@ -354,7 +362,7 @@ fn require_capacity<'a>(
 }
 
 /// Returns the warning about the groups that started empty because no backup contains them.
-fn empty_warning(restored: &RestoredKeyspace) -> String {
+fn empty_groups_warning(restored: &RestoredKeyspace) -> String {
     let groups: Vec<String> = restored.empty_groups.iter().map(u32::to_string).collect();
     format!(
         "warning: keyspace {} lacks the data of {}, which began empty: {}",
@@ -364,7 +372,7 @@ fn empty_warning(restored: &RestoredKeyspace) -> String {
     )
 }
 
-fn text(report: &Report) -> String {
+fn report_text(report: &Report) -> String {
     let line = |it: &RestoredKeyspace| match it.existed {
         true => format!(
             "keyspace {} was restored from this backup before, and is left as it is",

@@ -52,29 +52,31 @@ pub(super) fn prune(
         return Ok(Vec::new());
     }
     let (mut deleted, mut failure, mut kept_count) = (Vec::new(), None, 1);
-    let mut saved: BTreeSet<_> = groups_of(newest.1).collect();
+    let mut covered: BTreeSet<_> = groups_of(newest.1).collect();
     for (path, other) in older_backups(console, newest)?.into_iter().rev() {
-        let unsaved: BTreeSet<_> = groups_of(&other).filter(|it| !saved.contains(it)).collect();
+        let uncovered: BTreeSet<_> = groups_of(&other)
+            .filter(|it| !covered.contains(it))
+            .collect();
         // Retain a stopped node's backup if it has a Raft group that the newer backups lack. The group may still exist,
         // and merely have moved to another node.
-        let is_needed = other.stopped_node.is_some() && !unsaved.is_empty();
+        let is_needed = other.stopped_node.is_some() && !uncovered.is_empty();
         if kept_count < count || is_needed {
             if !verify_retained(console, &path, &other)? {
                 continue;
             } else if kept_count >= count {
-                warn_of_uncounted(console, &path, "it has a group that the newer ones lack");
+                warn_not_counted(console, &path, "it has a group that the newer ones lack");
             } else if defect_of(&other).is_none() && !is_partial(&path) {
                 kept_count += 1;
             }
-            saved.extend(unsaved);
+            covered.extend(uncovered);
             continue;
         }
-        for name in BTreeSet::from_iter(unsaved.iter().map(|it| &it.0)) {
+        for name in BTreeSet::from_iter(uncovered.iter().map(|it| &it.0)) {
             console.warn(&format!(
                 "warning: the last backup here of the deleted keyspace {name} goes now"
             ));
         }
-        saved.extend(unsaved);
+        covered.extend(uncovered);
         match delete(&path) {
             // Another run still has the lock on this directory.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
@@ -101,13 +103,13 @@ fn verify_retained(console: &Console, path: &Path, manifest: &Manifest) -> io::R
     drop(pacer);
     // A later run may have deleted the backup in the meantime, which needs no warning.
     if !is_unchanged && path.exists() {
-        warn_of_uncounted(console, path, DAMAGED_REASON);
+        warn_not_counted(console, path, DAMAGED_REASON);
     }
     Ok(is_unchanged)
 }
 
 /// Warns that a backup is not deleted, and does not count towards `--keep`.
-fn warn_of_uncounted(console: &Console, path: &Path, reason: &str) {
+fn warn_not_counted(console: &Console, path: &Path, reason: &str) {
     console.warn(&format!(
         "warning: {} stays, and does not count: {reason}",
         path.display()
@@ -165,7 +167,7 @@ fn older_backups(console: &Console, newest: NewBackup<'_>) -> io::Result<Vec<(Pa
         }
         match validate_older(&path, newest) {
             Ok(other) => older.push((path, other)),
-            Err(reason) => warn_of_uncounted(console, &path, reason),
+            Err(reason) => warn_not_counted(console, &path, reason),
         }
     }
     Ok(older)
@@ -178,7 +180,7 @@ fn validate_older(
     (newest, manifest): NewBackup<'_>,
 ) -> Result<Manifest, &'static str> {
     let other = Manifest::read(path).map_err(|_| "its manifest cannot be read")?;
-    if !is_of_series(&other, manifest) {
+    if !is_same_series(&other, manifest) {
         Err("it is of another cluster, or of other keyspaces")
     } else if path.file_name() > newest.file_name() {
         Err("it has a later time than this backup")
@@ -218,7 +220,7 @@ fn delete(path: &Path) -> io::Result<()> {
     clear(&partial).and_then(|()| fs::remove_dir(&partial))
 }
 
-fn is_of_series(one: &Manifest, other: &Manifest) -> bool {
+fn is_same_series(one: &Manifest, other: &Manifest) -> bool {
     (&one.cluster, &one.chosen, &one.stopped_node)
         == (&other.cluster, &other.chosen, &other.stopped_node)
 }

@@ -44,11 +44,11 @@ struct Backup<'a, 'b> {
     pacer: &'a mut Pacer<'b>,
     target: &'a Target,
     /// Whether the backup covers all keyspaces, because the operator has named none.
-    is_of_all: bool,
+    is_full_backup: bool,
     /// The keyspaces to save.
     chosen: Vec<Keyspace>,
     /// The index in the log of group 0 up to which `chosen` takes the creation of keyspaces into account.
-    listed: Index,
+    listed_index: Index,
     /// The assignment of keys to groups, if it has been read.
     slots: Option<SlotMap>,
     manifest: Manifest,
@@ -62,9 +62,9 @@ pub(super) fn save(
     target: &Target,
     pacer: &mut Pacer<'_>,
 ) -> Result<Manifest, Failure> {
-    let mut nodes = NodeConnections::find(globals)?;
+    let mut nodes = NodeConnections::discover(globals)?;
     let mut manifest = Manifest::new(nodes.map.cluster);
-    let (list, slots) = confirmed_list(&mut nodes, pacer)?;
+    let (list, slots) = fresh_keyspace_list(&mut nodes, pacer)?;
     if names.is_empty() {
         match cluster_data::read(&nodes.globals) {
             Ok(data) => manifest.cluster_data = Some(data),
@@ -77,26 +77,26 @@ pub(super) fn save(
     let mut chosen = list.keyspaces;
     names
         .iter()
-        .try_for_each(|name| keyspaces::named(&chosen, name).map(drop))?;
+        .try_for_each(|name| keyspaces::find_keyspace(&chosen, name).map(drop))?;
     chosen.retain(|it| names.is_empty() || names.contains(&it.name));
     let mut backup = Backup {
         nodes,
         pacer,
         target,
-        is_of_all: names.is_empty(),
+        is_full_backup: names.is_empty(),
         chosen,
-        listed: list.index,
+        listed_index: list.index,
         slots,
         manifest,
     };
     // A cut is needed only for two or more groups. In a backup of all keyspaces, group 0 is part of the cut, so one
     // further group is enough.
-    let needs_holds = backup.group_count() > usize::from(!backup.is_of_all);
-    let obstacle = match needs_holds {
-        true => backup.save_at_once()?,
+    let needs_cut = backup.group_count() > usize::from(!backup.is_full_backup);
+    let no_cut_reason = match needs_cut {
+        true => backup.save_from_cut()?,
         false => None,
     };
-    if let Some(reason) = &obstacle {
+    if let Some(reason) = &no_cut_reason {
         if consistency == Consistency::OneMoment {
             return Err(Failure::new(Code::NotOneMoment)
                 .with("reason", reason)
@@ -107,12 +107,12 @@ pub(super) fn save(
             .pacer
             .note(&format!("the groups are saved one by one: {reason}"));
     }
-    if obstacle.is_some() || !needs_holds {
+    if no_cut_reason.is_some() || !needs_cut {
         backup.save_one_by_one()?;
     }
     let mut manifest = backup.manifest;
-    manifest.one_moment = obstacle.is_none();
-    manifest.why_one_by_one = obstacle;
+    manifest.one_moment = no_cut_reason.is_none();
+    manifest.why_one_by_one = no_cut_reason;
     Ok(manifest)
 }
 
@@ -121,7 +121,7 @@ pub(super) fn save(
 ///
 /// A deposed leader of group 0 could return a stale list. The node is therefore first asked to pin a checkpoint of
 /// group 0. A successful pin proves that the node leads, because a quorum must commit an entry for it.
-fn confirmed_list(
+fn fresh_keyspace_list(
     nodes: &mut NodeConnections,
     pacer: &mut Pacer<'_>,
 ) -> Result<(KeyspaceList, Option<SlotMap>), Failure> {
@@ -130,7 +130,7 @@ fn confirmed_list(
         pacer,
         keyspace: None,
         group: GroupId::SYSTEM,
-        run: 0,
+        pin_id: 0,
     };
     let mut reason = String::new();
     for _ in 0..ATTEMPTS_MAX {
@@ -161,10 +161,10 @@ impl Backup<'_, '_> {
 
     /// Saves all groups from a cut, with retries. Returns `Ok(None)` on success, and `Ok(Some(reason))` if it gives up
     /// on the cut.
-    fn save_at_once(&mut self) -> Result<Option<String>, Failure> {
+    fn save_from_cut(&mut self) -> Result<Option<String>, Failure> {
         let mut attempts = 0;
         loop {
-            let reason = match self.try_at_once() {
+            let reason = match self.try_save_from_cut() {
                 Ok(()) => return Ok(None),
                 Err(Obstacle::Fatal(failure)) => return Err(failure),
                 Err(Obstacle::Persistent(reason)) => return Ok(Some(reason)),
@@ -193,19 +193,19 @@ impl Backup<'_, '_> {
     }
 
     /// Makes one attempt to take a cut and to save all groups from it.
-    fn try_at_once(&mut self) -> Result<(), Obstacle> {
+    fn try_save_from_cut(&mut self) -> Result<(), Obstacle> {
         // A backup of all keyspaces includes group 0 in the cut, to learn which keyspaces exist at that instant.
         // Otherwise it could miss a new keyspace, and yet contain writes that depend on that keyspace's data.
-        let others: &[GroupId] = if self.is_of_all {
+        let extra_groups: &[GroupId] = if self.is_full_backup {
             &[GroupId::SYSTEM]
         } else {
             &[]
         };
-        let cut = ConsistentCut::take(&mut self.nodes, &self.chosen, others, self.pacer)?;
+        let cut = ConsistentCut::take(&mut self.nodes, &self.chosen, extra_groups, self.pacer)?;
         let mut shards = ShardConnections::default();
         shards.update_endpoints(&self.nodes);
         cut.keep_pins_during(shards, || {
-            if self.is_of_all {
+            if self.is_full_backup {
                 self.require_all_listed_at(cut.pin_of(GroupId::SYSTEM).1)?;
             }
             self.save_keyspaces(Some(&cut))
@@ -219,7 +219,7 @@ impl Backup<'_, '_> {
     /// Checks that `chosen` lacks no keyspace that was created up to `index` in the log of group 0. Otherwise adds the
     /// missing keyspaces to `chosen` and fails, so that the next attempt includes them.
     fn require_all_listed_at(&mut self, index: Index) -> Result<(), Obstacle> {
-        let (globals, listed) = (&self.nodes.globals, self.listed);
+        let (globals, listed_index) = (&self.nodes.globals, self.listed_index);
         let list = attempts(globals.deadline(), PAUSE).find_map(|()| {
             let list = operator::keyspace_list(&globals.addresses(), globals.timeout());
             list.ok().filter(|it| it.index >= index)
@@ -228,7 +228,7 @@ impl Backup<'_, '_> {
             Obstacle::Transient("group 0 has not listed the keyspaces in time".to_owned())
         })?;
         let mut new = list.keyspaces;
-        new.retain(|it| listed < it.created && it.created <= index);
+        new.retain(|it| listed_index < it.created && it.created <= index);
         let Some(reason) = new
             .first()
             .map(|it| format!("keyspace {} was created", it.name))
@@ -243,7 +243,7 @@ impl Backup<'_, '_> {
         }
         self.chosen.extend(new);
         self.chosen.sort_by(|one, other| one.name.cmp(&other.name));
-        self.listed = index;
+        self.listed_index = index;
         Err(Obstacle::Transient(reason))
     }
 
@@ -285,7 +285,7 @@ impl Backup<'_, '_> {
     /// Omits a keyspace from the backup because it was deleted, or is still waiting for a restore to give it a state.
     /// Fails instead if the operator has named the keyspace.
     fn leave_out(&mut self, keyspace: &Keyspace, reason: &str) -> Result<(), Failure> {
-        if !self.is_of_all {
+        if !self.is_full_backup {
             return Err(not_taken_failure(keyspace, reason)
                 .remedy("repeat the command without this keyspace"));
         }
@@ -295,7 +295,7 @@ impl Backup<'_, '_> {
         keyspace
             .groups
             .iter()
-            .for_each(|it| self.target.drop_group(*it));
+            .for_each(|it| self.target.remove_group(*it));
         self.chosen.retain(|it| it.groups != keyspace.groups);
         self.manifest
             .left_out
@@ -320,7 +320,7 @@ impl Backup<'_, '_> {
                 pacer: self.pacer,
                 keyspace: Some(keyspace),
                 group,
-                run: cut.map_or(0, ConsistentCut::attempt_id),
+                pin_id: cut.map_or(0, ConsistentCut::attempt_id),
             };
             groups.push(match cut {
                 Some(cut) => saver.save_pinned(cut.pin_of(group), self.target)?,
@@ -346,15 +346,15 @@ impl Backup<'_, '_> {
     fn key_layout_of(&mut self, keyspace: &Keyspace) -> Result<KeyLayout, AttemptError> {
         let globals = &self.nodes.globals;
         let (mut endpoints, deadline) = (globals.addresses(), globals.deadline());
-        let knows_it = |slots: &&SlotMap| {
+        let has_keyspace = |slots: &&SlotMap| {
             slots.map.keyspace(&keyspace.name).map(|it| it.created) == Some(keyspace.created)
         };
         for () in attempts(deadline, PAUSE) {
-            if self.slots.as_ref().filter(knows_it).is_none() {
+            if self.slots.as_ref().filter(has_keyspace).is_none() {
                 let slots = operator::slot_map(&endpoints, globals.timeout());
                 self.slots = Some(slots.map_err(endpoint_failure)?);
             }
-            if let Some(known) = self.slots.as_ref().filter(knows_it) {
+            if let Some(known) = self.slots.as_ref().filter(has_keyspace) {
                 return KeyLayout::of(known.slots_of(&keyspace.name), &keyspace.groups).ok_or_else(
                     || {
                         let failure =

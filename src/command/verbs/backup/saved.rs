@@ -7,8 +7,8 @@
 //! must therefore be recomputed, both in the records of the kept entries and in the live set. The two files list the
 //! entries in the same order, so they can be read side by side.
 
-use super::files::{Records, require_unchanged, stream};
-use super::manifest::{SavedGroup, damaged, hash_text};
+use super::files::{RecordReader, require_unchanged, stream};
+use super::manifest::{SavedGroup, damaged, format_hash};
 use super::pacer::{AttemptError, Pacer};
 use margay_engine::codes::{Code, Failure};
 use margay_engine::limits::{CHECKPOINT_CHUNK_BYTES, KEPT_PIECE_BYTES};
@@ -22,7 +22,7 @@ pub(super) type ChunkConsumer<'a> = dyn FnMut(Vec<u8>) -> Result<(), AttemptErro
 impl SavedGroup {
     /// Reads and verifies both files of the group. Returns the outline, which is the summary at the beginning of the
     /// state.
-    pub(super) fn check(
+    pub(super) fn verify(
         &self,
         directory: &Path,
         pacer: &mut Pacer<'_>,
@@ -37,15 +37,16 @@ impl SavedGroup {
                 .with("reason", "this version cannot read the state in it")
                 .remedy("use a binary of the version that the nodes ran, or a later one")
         })?;
-        let mut count = |chunk: Vec<u8>| Ok(pacer.add_progress(chunk.len())?);
-        match self.read_state(directory, GroupId::new(self.group), &mut count) {
+        let mut count_bytes = |chunk: Vec<u8>| Ok(pacer.add_progress(chunk.len())?);
+        match self.read_state(directory, GroupId::new(self.group), &mut count_bytes) {
             Ok(()) => Ok(outline),
             Err(AttemptError::Fatal(failure)) => Err(failure),
             Err(AttemptError::Retry(reason)) => Err(damaged(&path, reason)),
         }
     }
 
-    /// Passes the state to `consume` in chunks, with the checksums in the live set recomputed for the group `to`.
+    /// Passes the state to `consume` in chunks, with the checksums in the live set recomputed for the group
+    /// `new_group`.
     ///
     /// The size and the hash of the state are checked at the end, when most chunks have already been consumed. That is
     /// safe: a replica installs the chunks only on a separate, final request, and the restore does not send that
@@ -53,7 +54,7 @@ impl SavedGroup {
     pub(super) fn read_state(
         &self,
         directory: &Path,
-        to: GroupId,
+        new_group: GroupId,
         consume: &mut ChunkConsumer<'_>,
     ) -> Result<(), AttemptError> {
         let (path, kept_path) = (
@@ -61,18 +62,18 @@ impl SavedGroup {
             directory.join(&self.kept.name),
         );
         let (mut state, digest) = stream(&path)?;
-        let (mut records, mut read_failure) = (Records::open(kept_path.clone())?, None);
-        let mut checksum_of = |entry: LiveEntry| {
+        let (mut records, mut read_failure) = (RecordReader::open(kept_path.clone())?, None);
+        let mut new_checksum_of = |entry: LiveEntry| {
             let record = records
                 .read()
                 .map_err(|failure| read_failure = Some(failure))
                 .ok()??;
-            let found = (record.index(), record.checksum(), record.bytes().len());
-            (found == (entry.index, entry.checksum, entry.bytes as usize))
-                .then(|| record.checksum_for_group(to))
+            let actual = (record.index(), record.checksum(), record.bytes().len());
+            (actual == (entry.index, entry.checksum, entry.bytes as usize))
+                .then(|| record.checksum_for_group(new_group))
         };
-        let mut chunks = Chunks::new(consume);
-        let copied = Outline::copy_head(&mut state, &mut chunks, &mut checksum_of);
+        let mut chunks = ChunkSink::new(consume);
+        let copied = Outline::copy_head(&mut state, &mut chunks, &mut new_checksum_of);
         read_failure.map_or(Ok(()), Err)?;
         if copied.is_err() || records.read()?.is_some() {
             return Err(
@@ -92,44 +93,47 @@ impl SavedGroup {
         if self
             .state_hash
             .as_ref()
-            .is_some_and(|it| *it != hash_text(hash))
+            .is_some_and(|it| *it != format_hash(hash))
         {
             return Err(damaged(&path, "it is not the state that the node had").into());
         }
         chunks.finish()
     }
 
-    /// Passes the records of the kept entries to `consume` in batches, with each record rewritten for the group `to`.
+    /// Passes the records of the kept entries to `consume` in batches, with each record rewritten for the group
+    /// `new_group`.
     pub(super) fn read_entries(
         &self,
         directory: &Path,
-        to: GroupId,
+        new_group: GroupId,
         consume: &mut ChunkConsumer<'_>,
     ) -> Result<(), AttemptError> {
-        let (mut records, mut piece) =
-            (Records::open(directory.join(&self.kept.name))?, Vec::new());
+        let (mut records, mut batch) = (
+            RecordReader::open(directory.join(&self.kept.name))?,
+            Vec::new(),
+        );
         while let Some(record) = records.read()? {
-            if !piece.is_empty() && piece.len() + record.bytes().len() > KEPT_PIECE_BYTES {
-                consume(std::mem::take(&mut piece))?;
+            if !batch.is_empty() && batch.len() + record.bytes().len() > KEPT_PIECE_BYTES {
+                consume(std::mem::take(&mut batch))?;
             }
-            piece.extend(record.encode_for_group(to));
+            batch.extend(record.encode_for_group(new_group));
         }
-        match piece.is_empty() {
+        match batch.is_empty() {
             true => Ok(()),
-            false => consume(piece),
+            false => consume(batch),
         }
     }
 }
 
 /// A sink that splits a state into chunks for a consumer. After the consumer has failed, the remaining bytes are
 /// discarded.
-pub(super) struct Chunks<'a, 'b> {
+pub(super) struct ChunkSink<'a, 'b> {
     chunk: Vec<u8>,
     consume: &'a mut ChunkConsumer<'b>,
     result: Result<(), AttemptError>,
 }
 
-impl<'a, 'b> Chunks<'a, 'b> {
+impl<'a, 'b> ChunkSink<'a, 'b> {
     pub(super) fn new(consume: &'a mut ChunkConsumer<'b>) -> Self {
         Self {
             chunk: Vec::new(),
@@ -148,7 +152,7 @@ impl<'a, 'b> Chunks<'a, 'b> {
     }
 }
 
-impl Sink for Chunks<'_, '_> {
+impl Sink for ChunkSink<'_, '_> {
     fn put(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() && self.result.is_ok() {
             let (fitting, rest) =

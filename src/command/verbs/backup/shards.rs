@@ -4,7 +4,7 @@
 //! To keep the holds short, all nodes are contacted in parallel. Each node divides its groups among *shards* (threads).
 //! Every shard gets its own request, and these requests run in parallel too.
 
-use super::nodes::{NodeConnections, NodeEndpoint, SILENT_BACKOFF};
+use super::nodes::{NodeConnections, NodeEndpoint, TIMEOUT_BACKOFF};
 use crate::cluster::in_parallel;
 use margay_client::operator::{Deadline, Line, OperatorError};
 use margay_types::{GroupId, NodeId, ShardId};
@@ -33,7 +33,7 @@ pub(super) struct ShardConnections(BTreeMap<NodeId, NodeContact>);
 struct NodeContact {
     endpoint: NodeEndpoint,
     /// The idle connections to the node. Each connection carries one request at a time, for any shard.
-    lines: Mutex<Vec<Line>>,
+    connections: Mutex<Vec<Line>>,
     /// The number of shards of the node, as it reported on connecting. It is 0 before the first connection.
     shard_count: u16,
     /// Set after a request has timed out. The node is skipped until this deadline.
@@ -45,15 +45,15 @@ impl ShardConnections {
     /// changed.
     pub(super) fn update_endpoints(&mut self, nodes: &NodeConnections) {
         for node in nodes.map.nodes.iter().map(|it| it.node) {
-            let is_new = |endpoint: &NodeEndpoint| {
+            let has_changed = |endpoint: &NodeEndpoint| {
                 self.0.get(&node).is_none_or(|it| it.endpoint != *endpoint)
             };
-            if let Some(endpoint) = nodes.endpoint(node).filter(is_new) {
+            if let Some(endpoint) = nodes.endpoint(node).filter(has_changed) {
                 self.0.insert(
                     node,
                     NodeContact {
                         endpoint,
-                        lines: Mutex::default(),
+                        connections: Mutex::default(),
                         shard_count: 0,
                         skipped_until: None,
                     },
@@ -62,11 +62,11 @@ impl ShardConnections {
         }
     }
 
-    /// Sends `action` for the given groups to their nodes, in parallel and without retries. `run` is the id of the
-    /// backup attempt.
+    /// Sends `action` for the given groups to their nodes, in parallel and without retries. `attempt_id` is the id of
+    /// the backup attempt.
     pub(super) fn ask(
         &mut self,
-        run: u64,
+        attempt_id: u64,
         action: HoldAction,
         groups_by_node: &GroupsByNode,
     ) -> Vec<Reply> {
@@ -80,12 +80,12 @@ impl ShardConnections {
         });
         let mut replies: Vec<Reply> = unknown.collect();
         thread::scope(|scope| {
-            let asked = self.0.iter_mut().filter_map(|(node, contact)| {
+            let spawned = self.0.iter_mut().filter_map(|(node, contact)| {
                 let groups = groups_by_node.get(node)?;
-                Some(scope.spawn(move || contact.ask(*node, run, action, groups)))
+                Some(scope.spawn(move || contact.ask(*node, attempt_id, action, groups)))
             });
-            for asked in asked.collect::<Vec<_>>() {
-                replies.extend(asked.join().unwrap_or_else(|panic| resume_unwind(panic)));
+            for spawned in spawned.collect::<Vec<_>>() {
+                replies.extend(spawned.join().unwrap_or_else(|panic| resume_unwind(panic)));
             }
         });
         replies
@@ -98,7 +98,7 @@ impl NodeContact {
     fn ask(
         &mut self,
         node: NodeId,
-        run: u64,
+        attempt_id: u64,
         action: HoldAction,
         groups: &[GroupId],
     ) -> Vec<Reply> {
@@ -115,28 +115,34 @@ impl NodeContact {
         }
         let steps: Vec<_> = by_shard
             .into_values()
-            .map(|it| HoldStep::new(run, action, it))
+            .map(|it| HoldStep::new(attempt_id, action, it))
             .collect();
         let answers = in_parallel(&steps, |step| self.ask_shard(step));
-        let both = steps.into_iter().zip(answers);
-        both.map(|(step, answer)| self.record_reply(node, step.groups, answer))
+        let pairs = steps.into_iter().zip(answers);
+        pairs
+            .map(|(step, answer)| self.record_reply(node, step.groups, answer))
             .collect()
     }
 
     /// Sends `step` over an idle connection, or a new one. The connection is kept for reuse if the node has answered,
     /// even with a refusal.
     fn ask_shard(&self, step: &HoldStep) -> Result<HoldAnswer, OperatorError> {
-        let idle = self.idle_lines().pop();
-        let mut line = idle.map_or_else(|| self.endpoint.connect().map(|(line, _)| line), Ok)?;
-        let answer = line.ask(step, Deadline::after(self.endpoint.timeout));
+        let idle = self.idle_connections().pop();
+        let mut connection = idle.map_or_else(
+            || self.endpoint.connect().map(|(connection, _)| connection),
+            Ok,
+        )?;
+        let answer = connection.ask(step, Deadline::after(self.endpoint.timeout));
         if !answer.as_ref().is_err_and(|it| it.refusal().is_none()) {
-            self.idle_lines().push(line);
+            self.idle_connections().push(connection);
         }
         answer
     }
 
-    fn idle_lines(&self) -> MutexGuard<'_, Vec<Line>> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    fn idle_connections(&self) -> MutexGuard<'_, Vec<Line>> {
+        self.connections
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the node's number of shards. If there is no idle connection, first connects and asks the node. Fails
@@ -150,9 +156,9 @@ impl NodeContact {
             return Err(OperatorError::TimedOut { address });
         }
         self.skipped_until = None;
-        if self.idle_lines().is_empty() {
-            let (line, info) = self.endpoint.connect()?;
-            self.idle_lines().push(line);
+        if self.idle_connections().is_empty() {
+            let (connection, info) = self.endpoint.connect()?;
+            self.idle_connections().push(connection);
             self.shard_count = info.shards;
         }
         Ok(self.shard_count)
@@ -167,7 +173,7 @@ impl NodeContact {
     ) -> Reply {
         if let Err(OperatorError::TimedOut { .. }) = answer {
             self.skipped_until
-                .get_or_insert(Deadline::after(SILENT_BACKOFF));
+                .get_or_insert(Deadline::after(TIMEOUT_BACKOFF));
         }
         Reply {
             node,

@@ -6,7 +6,7 @@
 
 use super::manifest::SavedGroup;
 use super::pacer::AttemptError;
-use super::saved::{ChunkConsumer, Chunks};
+use super::saved::{ChunkConsumer, ChunkSink};
 use margay_machine::{FrozenHost, Outline};
 use margay_types::GroupId;
 use std::path::PathBuf;
@@ -55,32 +55,32 @@ impl Source {
         }
     }
 
-    /// Passes the state to `take` in chunks. The checksums of the kept entries depend on the group's id, so those that
-    /// the state lists are recomputed for the group `to`.
+    /// Passes the state to `consume` in chunks. The checksums of the kept entries depend on the group's id, so those
+    /// that the state lists are recomputed for the group `new_group`.
     pub(super) fn read_state(
         &self,
-        to: GroupId,
-        take: &mut ChunkConsumer<'_>,
+        new_group: GroupId,
+        consume: &mut ChunkConsumer<'_>,
     ) -> Result<(), AttemptError> {
         match &self.content {
-            Content::Saved(directory, saved) => saved.read_state(directory, to, take),
+            Content::Saved(directory, saved) => saved.read_state(directory, new_group, consume),
             Content::Frozen(state, _) => {
-                let mut chunks = Chunks::new(take);
+                let mut chunks = ChunkSink::new(consume);
                 state.encode_to(&mut chunks);
                 chunks.finish()
             }
         }
     }
 
-    /// Passes the kept entries to `take` in batches, rewritten for the group `to`. A state from etcd has no kept
-    /// entries.
+    /// Passes the kept entries to `consume` in batches, rewritten for the group `new_group`. A state from etcd has no
+    /// kept entries.
     pub(super) fn read_entries(
         &self,
-        to: GroupId,
-        take: &mut ChunkConsumer<'_>,
+        new_group: GroupId,
+        consume: &mut ChunkConsumer<'_>,
     ) -> Result<(), AttemptError> {
         match &self.content {
-            Content::Saved(directory, saved) => saved.read_entries(directory, to, take),
+            Content::Saved(directory, saved) => saved.read_entries(directory, new_group, consume),
             Content::Frozen(..) => Ok(()),
         }
     }

@@ -33,7 +33,7 @@ pub(super) fn save(
 ) -> Result<Manifest, Failure> {
     let mut manifest = Manifest::new(node.cluster());
     manifest.stopped_node = Some(node.title());
-    let mut layout = None;
+    let mut metadata = None;
     let unread = node.visit_replicas(&mut |found| {
         let id = found.group.group;
         let created = found
@@ -60,13 +60,16 @@ pub(super) fn save(
             remarks: Vec::new(),
         };
         if id == GroupId::SYSTEM {
-            layout = saver.replay().ok().and_then(|mut it| Layout::of(it.host()));
+            metadata = saver
+                .replay()
+                .ok()
+                .and_then(|mut it| ClusterMetadata::of(it.host()));
         } else if names.is_empty() || names.iter().any(|name| name == stored.keyspace()) {
             match saver.save(target) {
                 Ok(saved) => add_group(&mut manifest, &stored, saved),
                 Err(AttemptError::Fatal(failure)) => return Err(failure),
                 Err(AttemptError::Retry(reason)) => {
-                    target.drop_group(id);
+                    target.remove_group(id);
                     manifest.left_out.push(format!(
                         "group {id} of keyspace {}: {reason}",
                         stored.keyspace()
@@ -77,8 +80,8 @@ pub(super) fn save(
         Ok(())
     })?;
     manifest.left_out.extend(unread);
-    if let Some(layout) = layout {
-        layout.complete(&mut manifest, names);
+    if let Some(metadata) = metadata {
+        metadata.fill_in(&mut manifest, names);
     }
     require_keyspaces_saved(&manifest, names)?;
     disambiguate_names(&mut manifest.keyspaces);
@@ -143,29 +146,29 @@ fn disambiguate_names(keyspaces: &mut [SavedKeyspace]) {
     let names: Vec<String> = keyspaces.iter().map(|it| it.name.clone()).collect();
     for keyspace in keyspaces.iter_mut().filter(|it| it.keys.is_none()) {
         if names.iter().filter(|name| **name == keyspace.name).count() > 1 {
-            keyspace.name = numbered(&keyspace.name, keyspace.created);
+            keyspace.name = with_number_suffix(&keyspace.name, keyspace.created);
         }
     }
 }
 
 /// Appends `.number` to a name. The name is shortened first if the result would exceed the length limit.
-fn numbered(name: &str, number: u64) -> String {
-    let end = format!(".{number}");
+fn with_number_suffix(name: &str, number: u64) -> String {
+    let suffix = format!(".{number}");
     name.chars()
-        .take(NAME_BYTES_MAX - end.len())
-        .chain(end.chars())
+        .take(NAME_BYTES_MAX - suffix.len())
+        .chain(suffix.chars())
         .collect()
 }
 
 /// The keyspaces and their groups, according to the node's replica of group 0 (the metadata group).
-struct Layout {
+struct ClusterMetadata {
     /// The lists of all keyspaces and groups.
     directory: DirectoryAnswer,
     /// The keyspaces whose keys are spread over several groups, each with its assignment of key slots to groups.
     spread: Vec<KeyspaceSlots>,
 }
 
-impl Layout {
+impl ClusterMetadata {
     /// Queries the state machine of group 0, which runs in `host`. Returns `None` if it cannot list the keyspaces.
     fn of(host: &Host) -> Option<Self> {
         fn ask<Q: SystemQuery>(host: &Host) -> Option<Q::Output> {
@@ -181,7 +184,7 @@ impl Layout {
 
     /// Adds to each saved keyspace that group 0 knows its complete list of groups, its key layout and its number of
     /// replicas. If `names` is empty, also lists in `manifest.left_out` each keyspace that has no saved group.
-    fn complete(&self, manifest: &mut Manifest, names: &[String]) {
+    fn fill_in(&self, manifest: &mut Manifest, names: &[String]) {
         for known in &self.directory.keyspaces {
             let all_groups: Vec<u32> = known.groups.iter().map(|it| it.number()).collect();
             let saved = manifest.keyspaces.iter_mut().find(|it| {
@@ -332,13 +335,13 @@ impl ReplicaSaver<'_, '_, '_, '_> {
             });
             self.pacer.add_progress(0)?;
             let Err((index, stopped)) = result else {
-                let text = |first| {
+                let lost_remark = |first| {
                     format!(
                         "{} kept entries are damaged and left out, the first at {first}",
                         lost.len()
                     )
                 };
-                self.remarks.extend(lost.first().map(text));
+                self.remarks.extend(lost.first().map(lost_remark));
                 return Ok(replay);
             };
             // A machine that has failed has lost its state. Rebuild it, and this time end before the failing entry.
@@ -384,9 +387,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_numbered_name_is_a_name() {
-        assert_eq!(numbered("kv", 7), "kv.7");
-        let long = numbered(&"k".repeat(NAME_BYTES_MAX), 123);
+    fn a_suffixed_name_stays_within_the_length_limit() {
+        assert_eq!(with_number_suffix("kv", 7), "kv.7");
+        let long = with_number_suffix(&"k".repeat(NAME_BYTES_MAX), 123);
         assert!(
             long.len() == NAME_BYTES_MAX && long.ends_with("k.123"),
             "{long}"

@@ -50,7 +50,7 @@ fn private_folder() -> io::Result<TempDir> {
         .tempdir()
 }
 
-fn misused(reason: &str) -> Failure {
+fn usage_failure(reason: &str) -> Failure {
     Failure::new(Code::Misused).with("reason", reason)
 }
 
@@ -116,7 +116,7 @@ pub(super) struct ArchiveWriter {
 impl ArchiveWriter {
     pub(super) fn new(pacer: &Pacer<'_>) -> Result<Self, Failure> {
         if io::stdout().is_terminal() {
-            return Err(misused(
+            return Err(usage_failure(
                 "`--to -` writes to standard output, which is a terminal: add a pipe",
             ));
         }
@@ -125,7 +125,7 @@ impl ArchiveWriter {
         // output that was closed at startup is `/dev/null` too, because Rust's runtime reopens it.
         let device = |it: fs::Metadata| (it.file_type().is_char_device(), it.rdev());
         if output.file.metadata().map(device).ok() == fs::metadata("/dev/null").map(device).ok() {
-            return Err(misused(
+            return Err(usage_failure(
                 "`--to -` writes to standard output, which keeps nothing: add a pipe",
             ));
         }
@@ -200,14 +200,14 @@ fn send_failure(error: io::Error) -> Failure {
 
 /// The local path from which a backup or an etcd file can be read. If the input was unpacked, this also owns the
 /// private folder, and deletes it on drop.
-pub(super) struct BackupDirectory {
+pub(super) struct LocalInput {
     pub(super) path: PathBuf,
     _unpacked: Option<TempDir>,
 }
 
 /// Makes the input that the user has named readable at a local path. Standard input (`-`), a pipe, an archive or a
 /// compressed file is unpacked into a private folder. Other paths are returned unchanged.
-pub(super) fn find(path: &Path, pacer: &mut Pacer<'_>) -> Result<BackupDirectory, Failure> {
+pub(super) fn resolve_input(path: &Path, pacer: &mut Pacer<'_>) -> Result<LocalInput, Failure> {
     let unreadable = |error: io::Error| {
         let failure = Failure::new(Code::FileUnreadable).with("file", path.display());
         failure
@@ -217,14 +217,14 @@ pub(super) fn find(path: &Path, pacer: &mut Pacer<'_>) -> Result<BackupDirectory
     let input = if !is_dash(path) {
         let Some(file) = open_if_packed(path).map_err(unreadable)? else {
             super::folder::reject_backup_folder(path)?;
-            return Ok(BackupDirectory {
+            return Ok(LocalInput {
                 path: path.to_owned(),
                 _unpacked: None,
             });
         };
         InterruptibleFile::new(file, pacer)
     } else if io::stdin().is_terminal() {
-        return Err(misused(
+        return Err(usage_failure(
             "`-` reads a backup from standard input, which is a terminal: add a pipe",
         ));
     } else {
@@ -233,8 +233,10 @@ pub(super) fn find(path: &Path, pacer: &mut Pacer<'_>) -> Result<BackupDirectory
     pacer.catch_signals();
     let folder = private_folder().map_err(temp_folder_failure)?;
     let unpacked = match input.and_then(packing::decompress) {
-        Ok((InputFormat::Bolt, bytes)) => spool(bytes, folder.path().join("unpacked.db"), pacer),
-        Ok((InputFormat::Foreign(command), _)) => Err(Failure::new(Code::BackupUnfit)
+        Ok((InputFormat::Bolt, bytes)) => {
+            store_etcd_file(bytes, folder.path().join("unpacked.db"), pacer)
+        }
+        Ok((InputFormat::Unsupported(command), _)) => Err(Failure::new(Code::BackupUnfit)
             .with("file", path.display())
             .with("reason", "it is compressed, and not with gzip or zstd")
             .remedy(format!(
@@ -245,7 +247,7 @@ pub(super) fn find(path: &Path, pacer: &mut Pacer<'_>) -> Result<BackupDirectory
     };
     // Check for a signal first, so that an interruption is not reported as a damaged backup.
     pacer.add_progress(0)?;
-    Ok(BackupDirectory {
+    Ok(LocalInput {
         path: unpacked?,
         _unpacked: Some(folder),
     })
@@ -276,13 +278,17 @@ fn temp_folder_failure(error: io::Error) -> Failure {
 }
 
 /// Stores an etcd file from a stream at `path`, because parsing it needs random access. Returns `path`.
-fn spool(input: impl Read, path: PathBuf, pacer: &mut Pacer<'_>) -> Result<PathBuf, Failure> {
+fn store_etcd_file(
+    input: impl Read,
+    path: PathBuf,
+    pacer: &mut Pacer<'_>,
+) -> Result<PathBuf, Failure> {
     pacer.begin_task("receiving the file of etcd".to_owned(), 0);
-    store(input, &path, pacer).map(|_| path)
+    copy_to_file(input, &path, pacer).map(|_| path)
 }
 
 /// Copies `input` to a new file at `path`, and returns the size of that file.
-fn store(mut input: impl Read, path: &Path, pacer: &mut Pacer<'_>) -> Result<u64, Failure> {
+fn copy_to_file(mut input: impl Read, path: &Path, pacer: &mut Pacer<'_>) -> Result<u64, Failure> {
     let (mut file, mut piece, mut bytes) = (
         File::create(path).map_err(temp_folder_failure)?,
         vec![0; PIECE_BYTES],
@@ -333,7 +339,7 @@ fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), 
             return Err(several_backups_failure("it has files of several folders"));
         }
         pacer.begin_task(format!("receiving {name}"), entry.size());
-        if store(&mut entry, &folder.join(name), pacer)? < entry.size() {
+        if copy_to_file(&mut entry, &folder.join(name), pacer)? < entry.size() {
             return Err(read_failure(format!("it is cut short in {name}")));
         }
     }

@@ -10,7 +10,7 @@
 //! is never renamed.
 
 use super::files::{Writer, write_failure};
-use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup, ballots_of, hash_text};
+use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup, ballots_of, format_hash};
 use super::pacer::Pacer;
 use super::stream::{ArchiveWriter, is_backup_file_name};
 use margay_engine::codes::Failure;
@@ -82,20 +82,20 @@ impl Target {
                 write_failure(parent_path, error)
             }
         })?;
-        let failed = |error| write_failure(&partial, error);
+        let to_failure = |error| write_failure(&partial, error);
         // Only the owner gets access, because a backup can contain all data of the cluster.
         let is_left_over = match DirBuilder::new().mode(0o700).create(&partial) {
             Ok(()) => false,
             Err(error) if error.kind() == ErrorKind::AlreadyExists => true,
-            Err(error) => return Err(failed(error)),
+            Err(error) => return Err(to_failure(error)),
         };
-        if !partial.symlink_metadata().map_err(failed)?.is_dir() {
+        if !partial.symlink_metadata().map_err(to_failure)?.is_dir() {
             return Err(write_failure(
                 &partial,
                 "it exists, and is a link or a file",
             ));
         }
-        let directory = File::open(&partial).map_err(failed)?;
+        let directory = File::open(&partial).map_err(to_failure)?;
         // Lock errors other than `WouldBlock` are ignored, so that a backup also works on a file system without locks.
         if let Err(TryLockError::WouldBlock) = directory.try_lock() {
             return Err(write_failure(
@@ -104,7 +104,7 @@ impl Target {
             ));
         }
         if is_left_over {
-            reuse_leftover(&partial, &directory).map_err(failed)?;
+            reuse_leftover(&partial, &directory).map_err(to_failure)?;
         }
         Ok(Self {
             path: path.with_file_name(name),
@@ -129,7 +129,7 @@ impl Target {
     }
 
     /// Removes the files of a group that could not be saved.
-    pub(super) fn drop_group(&self, group: GroupId) {
+    pub(super) fn remove_group(&self, group: GroupId) {
         for kind in ["state", "kept"] {
             // The file may not have been created yet.
             let _ = fs::remove_file(self.partial.join(format!("group-{group}.{kind}.zst")));
@@ -151,10 +151,10 @@ impl Target {
             state: files.state.finish()?,
             kept: files.kept.finish()?,
             remarks: Vec::new(),
-            state_hash: files.state_hash.map(hash_text),
+            state_hash: files.state_hash.map(format_hash),
             history: files.history.as_ref().map(ballots_of),
         };
-        let outline = saved.check(&self.partial, pacer)?;
+        let outline = saved.verify(&self.partial, pacer)?;
         (saved.index, saved.term) = (outline.index.number(), outline.term.number());
         saved.committed = saved.index;
         if let Some(stream) = &self.stream {
@@ -182,12 +182,12 @@ impl Target {
             return stream.finish(pacer);
         }
         self.require_intact(manifest)?;
-        let failed = |error| write_failure(&self.path, error);
-        self.directory.sync_all().map_err(failed)?;
+        let to_failure = |error| write_failure(&self.path, error);
+        self.directory.sync_all().map_err(to_failure)?;
         // The rename fails if another backup has taken the name in the meantime.
-        fs::rename(&self.partial, &self.path).map_err(failed)?;
+        fs::rename(&self.partial, &self.path).map_err(to_failure)?;
         self.is_renamed = true;
-        self.parent.sync_all().map_err(failed)
+        self.parent.sync_all().map_err(to_failure)
     }
 
     /// Checks that the manifest is unchanged, and that the files of the groups still have their sizes.
@@ -195,7 +195,7 @@ impl Target {
     /// The lock on the directory does not guarantee that: on some file systems, locks do not work or apply to only one
     /// host. Another command may then have cleared the directory.
     fn require_intact(&self, manifest: &Manifest) -> Result<(), Failure> {
-        let changed = |name: &str| {
+        let changed_failure = |name: &str| {
             write_failure(
                 &self.partial.join(name),
                 "another program has removed or changed it",
@@ -206,12 +206,12 @@ impl Target {
             // Open the file rather than only `stat` it, because a network file system revalidates its cache on open.
             let found = File::open(self.partial.join(&file.name)).and_then(|it| it.metadata());
             if !found.is_ok_and(|it| it.len() == file.bytes) {
-                return Err(changed(&file.name));
+                return Err(changed_failure(&file.name));
             }
         }
         match Manifest::read(&self.partial)? == *manifest {
             true => Ok(()),
-            false => Err(changed(MANIFEST)),
+            false => Err(changed_failure(MANIFEST)),
         }
     }
 }

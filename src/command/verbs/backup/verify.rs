@@ -21,8 +21,8 @@ pub(super) struct Verify {
 impl Verify {
     pub(super) fn execute(&self, console: &Console) -> Outcome {
         let mut pacer = Pacer::new(console, None);
-        let found = stream::find(&self.directory, &mut pacer)?;
-        let directory = &found.path;
+        let input = stream::resolve_input(&self.directory, &mut pacer)?;
+        let directory = &input.path;
         if let Some(file) = import::file_of(directory) {
             return import::verify(console, &file).map(|()| Exit::Done);
         }
@@ -35,7 +35,7 @@ impl Verify {
             pacer.begin_part(done, groups.len());
             pacer.begin_task(format!("checking {keyspace}, group {}", group.group), 0);
             group
-                .check(directory, &mut pacer)
+                .verify(directory, &mut pacer)
                 .map_err(|it| it.with("keyspace", keyspace))?;
         }
         drop(pacer);

@@ -219,7 +219,7 @@ fn say<R: Request>(out: &mut Vec<u8>, frame: &Frame<'_>, answer: &R::Answer) {
 fn bootstrap(name: &str, nodes: &[&Handle]) -> Result<FormedCluster, Failure> {
     let quiet = Arguments::try_parse_from(["margay", "--quiet", "status"]).expect("it makes sense");
     let nodes: Vec<String> = nodes.iter().map(|node| node.address()).collect();
-    Bootstrap::of(name, &nodes)?.form(&Console::new(&quiet.globals), Deadline::after(TIMEOUT))
+    Bootstrap::new(name, &nodes)?.form(&Console::new(&quiet.globals), Deadline::after(TIMEOUT))
 }
 
 fn genesis(name: &str, nodes: &[&Handle]) -> Genesis {

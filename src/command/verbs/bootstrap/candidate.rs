@@ -27,8 +27,8 @@ pub(super) struct Candidate<'a> {
     pub(super) endpoint: &'a Endpoint,
     pub(super) info: NodeInfo,
     /// The newest cluster version that the node's binary supports. The code calls a cluster version `Rules`.
-    pub(super) newest_rules_known: Rules,
-    line: Mutex<Line>,
+    pub(super) newest_supported: Rules,
+    connection: Mutex<Line>,
 }
 
 impl<'a> Candidate<'a> {
@@ -37,37 +37,40 @@ impl<'a> Candidate<'a> {
     /// # Errors
     /// Fails if the node refuses or has not answered by the deadline, or if the endpoint's host name resolves to
     /// several different nodes.
-    pub(super) fn find(endpoint: &'a Endpoint, deadline: Deadline) -> Result<Self, Failure> {
+    pub(super) fn identify(endpoint: &'a Endpoint, deadline: Deadline) -> Result<Self, Failure> {
         let name = endpoint.to_string();
-        let mut line = Line::to(name.clone());
+        let mut connection = Line::to(name.clone());
         let failure =
             |error| with_addresses(operator_failure(error, AddressSource::NodesOption), &name);
-        let info = ask_with_retries(&mut line, &NodeInfoRequest, deadline).map_err(failure)?;
-        let newest_rules_known = newest_rules(&name, deadline).map_err(failure)?;
+        let info =
+            ask_with_retries(&mut connection, &NodeInfoRequest, deadline).map_err(failure)?;
+        let newest_supported = newest_rules(&name, deadline).map_err(failure)?;
         require_one_node(&name, &info)?;
-        let line = Mutex::new(line);
+        let connection = Mutex::new(connection);
         Ok(Self {
             endpoint,
             info,
-            newest_rules_known,
-            line,
+            newest_supported,
+            connection,
         })
     }
 
     /// Returns the connection to the node.
-    pub(super) fn line(&self) -> MutexGuard<'_, Line> {
-        self.line.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn connection(&self) -> MutexGuard<'_, Line> {
+        self.connection
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Sends a request to a node, and retries after transient errors until the deadline. All requests of a bootstrap are
 /// safe to repeat.
 pub(super) fn ask_with_retries<Q: Question>(
-    line: &mut Line,
+    connection: &mut Line,
     question: &Q,
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
-    let attempt = || line.ask(question, deadline);
+    let attempt = || connection.ask(question, deadline);
     retry(deadline, PAUSE, attempt, |it| {
         it.as_ref().is_err_and(OperatorError::may_pass)
     })
@@ -86,12 +89,12 @@ fn with_addresses(failure: Failure, name: &str) -> Failure {
 }
 
 /// Checks that the endpoint `name` stands for a single node. Each of its IP addresses that answers must report the same
-/// incarnation (the id of a node's data directory) as `first`.
+/// incarnation (the id of a node's data directory) as `expected`.
 ///
 /// The name of a Kubernetes headless service, or of a scaled Compose service, resolves to the addresses of all nodes.
 /// On each host, the resolver puts that host's own address first. Without this check, every node would reach only
 /// itself under the name, and would create a cluster of its own.
-fn require_one_node(name: &str, first: &NodeInfo) -> Result<(), Failure> {
+fn require_one_node(name: &str, expected: &NodeInfo) -> Result<(), Failure> {
     let addresses = resolve(name, Deadline::after(ADDRESS_TIMEOUT));
     let mut addresses =
         addresses.map_err(|error| operator_failure(error, AddressSource::NodesOption))?;
@@ -110,7 +113,7 @@ fn require_one_node(name: &str, first: &NodeInfo) -> Result<(), Failure> {
         ))
     });
     let answers: Vec<_> = answers.into_iter().flatten().collect();
-    if answers.iter().all(|(_, it)| *it == first.incarnation) {
+    if answers.iter().all(|(_, it)| *it == expected.incarnation) {
         return Ok(());
     }
     let addresses: Vec<String> = answers

@@ -15,7 +15,7 @@
 //! claim.
 
 use super::candidate::{Candidate, ask_with_retries};
-use super::conflict::{ForeignNode, conflict};
+use super::conflict::{ForeignNode, conflict_failure};
 use crate::cluster::{AddressSource, in_parallel, operator_failure};
 use crate::terminal::refused;
 use margay_client::operator::{Claim, Claimed, Deadline, OperatorError, PAUSE};
@@ -42,21 +42,21 @@ pub(super) fn claim(
     genesis: &Genesis,
     deadline: Deadline,
 ) -> Result<Deadline, Failure> {
-    let outcome = loop {
-        let forming = deadline.at_most(CLAIM_DURATION / 2);
+    let claim_failure = loop {
+        let form_deadline = deadline.at_most(CLAIM_DURATION / 2);
         match claim_each(candidates, genesis, deadline) {
-            Ok(None) if forming.left().is_some() => return Ok(forming),
+            Ok(None) if form_deadline.left().is_some() => return Ok(form_deadline),
             // All nodes are claimed, but that took so long that the first claims may expire before the nodes are
             // formed. Renew all claims.
             Ok(None) if deadline.left().is_some() => {}
-            Ok(None) => return Ok(forming),
+            Ok(None) => return Ok(form_deadline),
             Ok(Some(busy)) if !deadline.pause(PAUSE) => break busy,
             Ok(Some(_)) => {}
             Err(failure) => break failure,
         }
     };
     release(candidates, genesis);
-    Err(outcome)
+    Err(claim_failure)
 }
 
 /// Releases the claims on all nodes. If a node does not receive the request, its claim expires by itself.
@@ -66,7 +66,10 @@ pub(super) fn release(candidates: &[Candidate<'_>], genesis: &Genesis) {
         hold_ms: 0,
     };
     in_parallel(candidates, |it| {
-        drop(it.line().ask(&request, Deadline::after(RELEASE_TIMEOUT)))
+        drop(
+            it.connection()
+                .ask(&request, Deadline::after(RELEASE_TIMEOUT)),
+        )
     });
 }
 
@@ -88,7 +91,7 @@ fn claim_each(
         let endpoint = candidate.endpoint;
         let refused =
             |reason: String, remedy: &str| refused::node(endpoint).because(reason).remedy(remedy);
-        let answer = ask_with_retries(&mut candidate.line(), &request, deadline);
+        let answer = ask_with_retries(&mut candidate.connection(), &request, deadline);
         match answer {
             Ok(Claimed::Yours) => {}
             Ok(Claimed::Busy { cluster, name }) => {
@@ -108,7 +111,7 @@ fn claim_each(
                     cluster,
                     name,
                 };
-                return Err(conflict(&foreign, candidates, genesis));
+                return Err(conflict_failure(&foreign, candidates, genesis));
             }
             Ok(Claimed::NotMe { incarnation }) => {
                 let reason = format!("it is node incarnation {incarnation} now");

@@ -34,7 +34,7 @@ pub(super) struct ForeignNode<'a> {
 }
 
 /// Returns the failure for a listed node that belongs to another cluster, with advice on how to proceed.
-pub(super) fn conflict(
+pub(super) fn conflict_failure(
     foreign: &ForeignNode<'_>,
     candidates: &[Candidate<'_>],
     genesis: &Genesis,
@@ -44,7 +44,7 @@ pub(super) fn conflict(
         Formation::Member { cluster, .. } => *cluster == ours,
         Formation::Blank => false,
     };
-    let holders: Vec<String> = candidates
+    let formed_nodes: Vec<String> = candidates
         .iter()
         .filter(|candidate| is_ours(&candidate.info.formation))
         .map(|candidate| candidate.endpoint.to_string())
@@ -52,25 +52,25 @@ pub(super) fn conflict(
     let failure = Failure::new(Code::NodeNotBlank)
         .with("node", foreign.endpoint)
         .with("cluster", format!("{} {}", foreign.name, foreign.cluster));
-    if holders.is_empty() {
+    if formed_nodes.is_empty() {
         let map = operator::map(&[foreign.endpoint.to_string()], MAP_TIMEOUT);
         return match map.ok().filter(|map| map.cluster == foreign.cluster) {
-            Some(map) => advise(failure, foreign, &map, candidates, genesis),
+            Some(map) => advise_on_other_cluster(failure, foreign, &map, candidates, genesis),
             None => failure
                 .remedy(status_remedy(foreign.endpoint))
                 .remedy("to complete it, repeat the first attempt: the same name, nodes and order")
                 .remedy(OTHER_NODES_REMEDY),
         };
     }
-    let names = holders.join(" ");
+    let names = formed_nodes.join(" ");
     let ours = format!("{names} by an attempt with this name and list");
     let failure = failure.with("formed", ours);
-    if holders.len() > genesis.nodes().len() / 2 {
+    if formed_nodes.len() > genesis.nodes().len() / 2 {
         // A majority of the nodes has accepted this genesis, so the new cluster may be in use too.
         return failure
             .remedy(format!(
                 "margay status --endpoints {}   shows the cluster of the others",
-                holders.join(",")
+                formed_nodes.join(",")
             ))
             .remedy("change nothing until you know which of the two clusters you want");
     }
@@ -87,7 +87,7 @@ pub(super) fn conflict(
 ///
 /// A listed node may be blank (without a cluster) although `map` has a member at its address. The advice is then about
 /// that member's missing data. Otherwise the advice is how to inspect or complete the other cluster.
-fn advise(
+fn advise_on_other_cluster(
     failure: Failure,
     foreign: &ForeignNode<'_>,
     map: &Map,
@@ -96,13 +96,13 @@ fn advise(
 ) -> Failure {
     let ForeignNode { endpoint, name, .. } = foreign;
     let mut failure = failure.with("nodes", node_names(map, map.nodes.iter().map(|it| it.node)));
-    let was = |candidate: &Candidate<'_>| {
+    let former_member = |candidate: &Candidate<'_>| {
         let address = candidate.endpoint.to_string();
         let known = map.nodes.iter().find(|node| node.address == address)?;
         let is_blank = candidate.info.formation == Formation::Blank;
         (is_blank && known.incarnation != candidate.info.incarnation).then_some(known)
     };
-    let wiped: Vec<&MapNode> = candidates.iter().filter_map(was).collect();
+    let wiped: Vec<&MapNode> = candidates.iter().filter_map(former_member).collect();
     for MapNode { node, address, .. } in &wiped {
         let reason = format!("{address} is blank, and was node {node} of {name}");
         failure = failure.with("reason", reason);
@@ -116,11 +116,11 @@ fn advise(
         return failure
             .remedy("else start it with its own data directory; leave the others as they are");
     }
-    let first: Vec<&str> = map.nodes.iter().map(|it| it.address.as_str()).collect();
-    let typed: Vec<&str> = genesis.nodes().iter().map(|it| &*it.address).collect();
-    let is_listed = |address: &&str| typed.contains(address);
-    if name == genesis.name() && first.len() == typed.len() && first.iter().all(is_listed) {
-        if first == typed {
+    let existing: Vec<&str> = map.nodes.iter().map(|it| it.address.as_str()).collect();
+    let listed: Vec<&str> = genesis.nodes().iter().map(|it| &*it.address).collect();
+    let is_listed = |address: &&str| listed.contains(address);
+    if name == genesis.name() && existing.len() == listed.len() && existing.iter().all(is_listed) {
+        if existing == listed {
             let reason = "the cluster is formed, and its nodes have changed since";
             return failure
                 .with("reason", reason)
@@ -133,7 +133,7 @@ fn advise(
     failure
         .remedy(format!(
             "to complete that cluster: margay bootstrap --name {name} --nodes {}",
-            first.join(",")
+            existing.join(",")
         ))
         .remedy(OTHER_NODES_REMEDY)
 }

@@ -26,7 +26,7 @@ use margay_wire::admin::{Formation, MapNode, MapRequest, ServiceState};
 use std::time::Duration;
 
 /// How far in the future `cluster.found_until` may be. Without a limit, the permission to found could be permanent.
-pub(in crate::verbs) const AHEAD_SECONDS_MAX: u64 = 24 * 60 * 60;
+pub(in crate::verbs) const FOUND_UNTIL_AHEAD_MAX: u64 = 24 * 60 * 60;
 pub(in crate::verbs) const FAR_AHEAD_REASON: &str =
     "`cluster.found_until` is more than a day ahead";
 /// The timeout of a step that asks all nodes in parallel. Such a step takes at most seven round trips, with TLS.
@@ -53,7 +53,7 @@ pub(in crate::verbs) fn require_founding_open(
 /// Returns whether a value of `cluster.found_until` is more than a day ahead. Such a value does not permit founding
 /// now, but it will do so once it is at most a day ahead.
 pub(in crate::verbs) fn is_far_ahead(until_seconds: u64) -> bool {
-    until_seconds > margay_tls::unix_seconds() + AHEAD_SECONDS_MAX
+    until_seconds > margay_tls::unix_seconds() + FOUND_UNTIL_AHEAD_MAX
 }
 
 /// Runs the attempts of one node to found its cluster.
@@ -72,15 +72,15 @@ impl Founder {
             let failure = Failure::new(Code::ValueRefused).with("setting", "cluster.name");
             failure.with("reason", reason)
         })?;
-        let bootstrap = Bootstrap::of(&config.name, &config.nodes)?;
+        let bootstrap = Bootstrap::new(&config.name, &config.nodes)?;
         let checked = bootstrap.check_addresses();
         checked.map_err(|it| it.with("setting", "cluster.nodes"))?;
         let nodes = config.nodes.clone();
         Ok(Self { bootstrap, nodes })
     }
 
-    /// Makes one attempt to found the cluster. `own` is the incarnation (the id of the data directory) of this blank
-    /// node.
+    /// Makes one attempt to found the cluster. `own_incarnation` is the incarnation (the id of the data directory) of
+    /// this blank node.
     ///
     /// Also returns `Ok`, without founding, if a listed node has not yet waited long enough for members to contact it.
     /// That is a normal stage, and a later attempt can proceed.
@@ -90,19 +90,20 @@ impl Founder {
     pub(in crate::verbs) fn attempt(
         &self,
         console: &Console,
-        own: Incarnation,
+        own_incarnation: Incarnation,
     ) -> Result<(), Failure> {
-        let answers = self
-            .bootstrap
-            .find_candidates(Deadline::after(STEP_TIMEOUT));
+        let answers = self.bootstrap.identify_nodes(Deadline::after(STEP_TIMEOUT));
         let is_member = |it: &&Candidate<'_>| it.info.formation != Formation::Blank;
         let member = answers.iter().flatten().find(is_member);
         let has_begun = member.is_some();
         // If a cluster already exists without this node, report that first. `require_distinct` would instead report the
         // listed nodes that do not answer, and those may have left the cluster long ago.
-        member.map_or(Ok(()), |it| require_known_to(it, own))?;
+        member.map_or(Ok(()), |it| require_in_cluster_of(it, own_incarnation))?;
         let candidates = require_distinct(console, answers)?;
-        if !candidates.iter().any(|it| it.info.incarnation == own) {
+        if !candidates
+            .iter()
+            .any(|it| it.info.incarnation == own_incarnation)
+        {
             return Err(refused::because("this node is not among `cluster.nodes`")
                 .remedy("correct the list, or once the cluster exists: margay node join HOST"));
         }
@@ -131,7 +132,7 @@ impl Founder {
         candidate: &Candidate<'_>,
         deadline: Deadline,
     ) -> Result<ServiceState, Failure> {
-        let state = ask_service_state(&mut candidate.line(), deadline);
+        let state = ask_service_state(&mut candidate.connection(), deadline);
         let state = state.map_err(|error| operator_failure(error, AddressSource::NodesOption))?;
         let (node, settings) = (refused::node(candidate.endpoint), &state.services);
         if let Some(cluster) = &state.contacted_by {
@@ -160,37 +161,40 @@ impl Founder {
     }
 }
 
-/// Checks that the cluster of `member` lists this node, whose incarnation is `own`. A cluster lists a blank node if its
-/// founding has begun, but has not reached that node yet.
+/// Checks that the cluster of `member` lists this node, whose incarnation is `own_incarnation`. A cluster lists a blank
+/// node if its founding has begun, but has not reached that node yet.
 ///
 /// The check also passes if the member cannot supply the cluster map (the list of nodes). The caller then compares the
 /// member's genesis (initial configuration) with the genesis of this attempt.
 ///
 /// # Errors
 /// Fails if the cluster exists without this node. The remedy names the command that adds the node.
-fn require_known_to(member: &Candidate<'_>, own: Incarnation) -> Result<(), Failure> {
+fn require_in_cluster_of(
+    member: &Candidate<'_>,
+    own_incarnation: Incarnation,
+) -> Result<(), Failure> {
     let map = member
-        .line()
+        .connection()
         .ask(&MapRequest, Deadline::after(STEP_TIMEOUT));
     let (Ok(map), Formation::Member { cluster, name, .. }) = (map, &member.info.formation) else {
         return Ok(());
     };
-    if map.nodes.iter().any(|it| it.incarnation == own) {
+    if map.nodes.iter().any(|it| it.incarnation == own_incarnation) {
         return Ok(());
     }
-    let leads_here = in_parallel(&map.nodes, |node: &MapNode| {
-        node_info(&node.address, STEP_TIMEOUT).is_ok_and(|it| it.incarnation == own)
+    let reaches_self = in_parallel(&map.nodes, |node: &MapNode| {
+        node_info(&node.address, STEP_TIMEOUT).is_ok_and(|it| it.incarnation == own_incarnation)
     });
-    let former = map
+    let former_member = map
         .nodes
         .iter()
-        .zip(leads_here)
+        .zip(reaches_self)
         .find_map(|(node, is_here)| is_here.then_some(node));
     let endpoint = member.endpoint;
     let failure = Failure::new(Code::NodeNotBlank)
         .with("node", endpoint)
         .with("cluster", format!("{name} {cluster}"));
-    Err(match former {
+    Err(match former_member {
         Some(MapNode { node, address, .. }) => failure
             .with("reason", format!("{address} is blank, and was node {node} of {name}"))
             .remedy(format!(

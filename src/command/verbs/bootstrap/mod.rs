@@ -18,13 +18,13 @@ mod conflict;
 pub(super) mod founder;
 
 use crate::cluster::{
-    AddressSource, attempts, in_parallel, node_at, operator_failure, reject_wildcard_address,
+    AddressSource, attempts, in_parallel, node_label, operator_failure, reject_wildcard_address,
 };
 use crate::terminal::{Console, Globals, Outcome, argument_value, refused};
 use candidate::{Candidate, ask_with_retries};
 use claims::{claim, release};
 use clap::Args;
-use conflict::{ForeignNode, conflict};
+use conflict::{ForeignNode, conflict_failure};
 use margay_client::input::Endpoint;
 use margay_client::operator::{Deadline, Line, OperatorError, PAUSE, ask};
 use margay_engine::codes::{Code, Exit, Failure};
@@ -96,7 +96,7 @@ impl Bootstrap {
     ///
     /// # Errors
     /// Fails if the address of a node is invalid.
-    pub(super) fn of(name: &str, nodes: &[String]) -> Result<Self, Failure> {
+    pub(super) fn new(name: &str, nodes: &[String]) -> Result<Self, Failure> {
         let endpoint = |text: &String| text.parse();
         let nodes: Result<Vec<Endpoint>, String> = nodes.iter().map(endpoint).collect();
         let nodes =
@@ -136,7 +136,7 @@ impl Bootstrap {
         deadline: Deadline,
     ) -> Result<FormedCluster, Failure> {
         self.check_addresses()?;
-        let candidates = require_distinct(console, self.find_candidates(deadline))?;
+        let candidates = require_distinct(console, self.identify_nodes(deadline))?;
         let genesis = self.genesis(&candidates)?;
         require_blank_or_same(&candidates, &genesis)?;
         claim_and_form(console, candidates, &genesis, deadline)?;
@@ -145,16 +145,20 @@ impl Bootstrap {
     }
 
     /// Returns the deadline of a bootstrap without `--timeout`. Sends one request to each node, and extends the
-    /// standard deadline `usual` in two cases:
+    /// standard deadline `standard` in two cases:
     ///
     /// * If a request times out, allows `FIRST_START_TIMEOUT`. The node may be starting for the first time, and then
     ///   creates its logs before it answers.
-    /// * If all nodes answer, but too slowly to finish by `usual`, allows the estimated duration of the bootstrap, up
-    ///   to `FIRST_START_TIMEOUT`.
-    fn default_deadline(&self, console: &Console, usual: Deadline) -> Deadline {
+    /// * If all nodes answer, but too slowly to finish by `standard`, allows the estimated duration of the bootstrap,
+    ///   up to `FIRST_START_TIMEOUT`.
+    fn default_deadline(&self, console: &Console, standard: Deadline) -> Deadline {
         let first_start = Deadline::after(FIRST_START_TIMEOUT);
         let answers = in_parallel(&self.nodes, |endpoint: &Endpoint| {
-            ask_with_retries(&mut Line::to(endpoint.to_string()), &NodeInfoRequest, usual)
+            ask_with_retries(
+                &mut Line::to(endpoint.to_string()),
+                &NodeInfoRequest,
+                standard,
+            )
         });
         for (endpoint, answer) in self.nodes.iter().zip(&answers) {
             if let Err(OperatorError::TimedOut { .. }) = answer {
@@ -165,12 +169,12 @@ impl Bootstrap {
             }
         }
         let nodes = u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
-        let needed = usual
+        let needed = standard
             .elapsed()
             .saturating_mul(nodes.saturating_mul(REQUEST_TIMES_PER_NODE));
-        match answers.iter().all(Result::is_ok) && usual.left() < Some(needed) {
+        match answers.iter().all(Result::is_ok) && standard.left() < Some(needed) {
             true => first_start.at_most(needed),
-            false => usual,
+            false => standard,
         }
     }
 
@@ -191,9 +195,9 @@ impl Bootstrap {
     }
 
     /// Asks all nodes in parallel for their identities. The results are in the order of the list.
-    fn find_candidates(&self, deadline: Deadline) -> Vec<Result<Candidate<'_>, Failure>> {
+    fn identify_nodes(&self, deadline: Deadline) -> Vec<Result<Candidate<'_>, Failure>> {
         let endpoints: Vec<&Endpoint> = self.nodes.iter().collect();
-        in_parallel(&endpoints, |it| Candidate::find(it, deadline))
+        in_parallel(&endpoints, |it| Candidate::identify(it, deadline))
     }
 
     /// Builds the genesis of a cluster that consists of `candidates`.
@@ -213,7 +217,7 @@ impl Bootstrap {
                     .with("nodes", self.nodes.len())
                     .with("reason", error)
             })?;
-        let rules = rules_for(candidates, &genesis);
+        let rules = choose_rules(candidates, &genesis);
         Ok(genesis.with_rules(rules))
     }
 
@@ -243,12 +247,12 @@ fn require_distinct<'a>(
         let candidate = candidate?;
         let (endpoint, incarnation) = (candidate.endpoint, candidate.info.incarnation);
         console.detail(&format!("{endpoint} is node incarnation {incarnation}"));
-        if let Some(twin) = candidates
+        if let Some(duplicate) = candidates
             .iter()
             .find(|it| it.info.incarnation == incarnation)
         {
             return Err(Failure::new(Code::DuplicateNode)
-                .with("node", format!("{} and {endpoint}", twin.endpoint))
+                .with("node", format!("{} and {endpoint}", duplicate.endpoint))
                 .with("both are", format!("node incarnation {incarnation}"))
                 .remedy("name each node once; a copied data directory is not a second node"));
         }
@@ -267,8 +271,8 @@ fn claim_and_form(
 ) -> Result<(), Failure> {
     // To avoid a deadlock, all attempts must claim nodes in the same order, which is by incarnation.
     candidates.sort_by_key(|candidate| candidate.info.incarnation);
-    let forming = claim(&candidates, genesis, deadline)?;
-    form_all(console, &mut candidates, genesis, forming)
+    let form_deadline = claim(&candidates, genesis, deadline)?;
+    form_all(console, &mut candidates, genesis, form_deadline)
         .inspect_err(|_| release(&candidates, genesis))
 }
 
@@ -277,13 +281,13 @@ fn claim_and_form(
 ///
 /// The version is part of the genesis, and so affects the cluster's id. If a node has already accepted `genesis` with
 /// an older version, returns that version, so that the earlier attempt can be finished.
-fn rules_for(candidates: &[Candidate<'_>], genesis: &Genesis) -> Rules {
-    let all_know = candidates
+fn choose_rules(candidates: &[Candidate<'_>], genesis: &Genesis) -> Rules {
+    let newest_common = candidates
         .iter()
-        .map(|candidate| candidate.newest_rules_known)
+        .map(|candidate| candidate.newest_supported)
         .min();
-    let all_know = all_know.unwrap_or(Rules::FIRST).min(Rules::NEWEST);
-    let is_under_way = |rules: &Rules| {
+    let newest_common = newest_common.unwrap_or(Rules::FIRST).min(Rules::NEWEST);
+    let is_accepted = |rules: &Rules| {
         let cluster = genesis.clone().with_rules(*rules).cluster_id();
         let is_member = |formation: &Formation| match formation {
             Formation::Member { cluster: own, .. } => *own == cluster,
@@ -292,8 +296,8 @@ fn rules_for(candidates: &[Candidate<'_>], genesis: &Genesis) -> Rules {
         let mut formations = candidates.iter().map(|candidate| &candidate.info.formation);
         formations.any(is_member)
     };
-    let mut known = (Rules::FIRST.number()..=all_know.number()).map(Rules::new);
-    known.find(is_under_way).unwrap_or(all_know)
+    let mut supported = (Rules::FIRST.number()..=newest_common.number()).map(Rules::new);
+    supported.find(is_accepted).unwrap_or(newest_common)
 }
 
 /// Checks that every node is blank or already has this genesis, so that the bootstrap does not change nodes of other
@@ -309,7 +313,7 @@ fn require_blank_or_same(candidates: &[Candidate<'_>], genesis: &Genesis) -> Res
                 cluster: *cluster,
                 name: name.clone(),
             };
-            return Err(conflict(&foreign, candidates, genesis));
+            return Err(conflict_failure(&foreign, candidates, genesis));
         }
     }
     Ok(())
@@ -323,9 +327,9 @@ fn form_all(
     genesis: &Genesis,
     deadline: Deadline,
 ) -> Result<(), Failure> {
-    for at in 0..candidates.len() {
-        form(candidates, at, genesis, deadline)?;
-        let (cluster, candidate) = (genesis.cluster_id(), &mut candidates[at]);
+    for index in 0..candidates.len() {
+        form(candidates, index, genesis, deadline)?;
+        let (cluster, candidate) = (genesis.cluster_id(), &mut candidates[index]);
         let member = genesis.member(candidate.info.incarnation);
         let member = member.expect("the genesis was made of these nodes");
         candidate.info.formation = Formation::Member {
@@ -339,18 +343,18 @@ fn form_all(
     Ok(())
 }
 
-/// Sends the genesis to the node `candidates[at]`. On success, the genesis is durable on that node.
+/// Sends the genesis to the node `candidates[index]`. On success, the genesis is durable on that node.
 fn form(
     candidates: &[Candidate<'_>],
-    at: usize,
+    index: usize,
     genesis: &Genesis,
     deadline: Deadline,
 ) -> Result<(), Failure> {
     let request = Form {
         genesis: genesis.encode(),
     };
-    let endpoint = candidates[at].endpoint;
-    let answer = ask_with_retries(&mut candidates[at].line(), &request, deadline)
+    let endpoint = candidates[index].endpoint;
+    let answer = ask_with_retries(&mut candidates[index].connection(), &request, deadline)
         .map_err(|error| operator_failure(error, AddressSource::NodesOption))?;
     match answer {
         BootstrapAnswer::Formed | BootstrapAnswer::SameAttempt => Ok(()),
@@ -360,7 +364,7 @@ fn form(
                 cluster,
                 name,
             };
-            Err(conflict(&foreign, candidates, genesis))
+            Err(conflict_failure(&foreign, candidates, genesis))
         }
         BootstrapAnswer::NotBlank => Err(Failure::new(Code::NodeNotBlank)
             .with("node", endpoint)
@@ -400,7 +404,7 @@ fn report(console: &Console, formed: &FormedCluster, deadline: Deadline) {
     console.result(&report, |report| {
         let members = genesis.members();
         let names: Vec<String> = members
-            .map(|it| node_at(it.node, &it.genesis.address))
+            .map(|it| node_label(it.node, &it.genesis.address))
             .collect();
         format!(
             "cluster {} {} formed: {}; node {} leads group 0   [{:.1} s]",

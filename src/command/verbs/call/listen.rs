@@ -44,7 +44,7 @@ pub(crate) struct Listen {
 
 /// One line of the JSON output.
 #[derive(Serialize)]
-struct Line {
+struct EventLine {
     event: Value,
 }
 
@@ -58,19 +58,21 @@ impl Listen {
         catalog: &Catalog,
     ) -> Outcome {
         let input = read_input(self.input.as_deref())?;
-        let first = (
+        let first_command = (
             Kind::Command,
             self.command.as_deref().unwrap_or_default(),
             &input,
         );
-        let connection = self.target.connect(console, globals, catalog, first)?;
+        let connection = self
+            .target
+            .connect(console, globals, catalog, first_command)?;
         if *connection.description.event() == false {
             return Err(refused::because(format!(
                 "the machine `{}` has no events",
                 connection.machine
             )));
         }
-        let should_stop = stop_flag()?;
+        let should_stop = catch_stop_signals()?;
         let session = connection
             .session
             .open()
@@ -81,8 +83,8 @@ impl Listen {
             console.note(&format!("{command}: {output}"));
         }
         console.note(&format!("listening in session {}", session.id()));
-        let mut left = self.count.unwrap_or(u64::MAX);
-        while left > 0 && has_reader() && !should_stop.load(Ordering::Relaxed) {
+        let mut remaining = self.count.unwrap_or(u64::MAX);
+        while remaining > 0 && has_reader() && !should_stop.load(Ordering::Relaxed) {
             match events.next_within(POLL_PAUSE) {
                 Ok(event) => {
                     let json = connection.description.event_json(&event.0);
@@ -90,11 +92,11 @@ impl Listen {
                         json.map_err(|it| refused::because(format!("an event is lost: {it}")))?;
                     let event =
                         serde_json::from_str(&json).unwrap_or_else(|_| json.as_str().into());
-                    console.result(&Line { event }, |_| {
+                    console.result(&EventLine { event }, |_| {
                         crate::terminal::terminal_safe_json(&json)
                     });
                     console.require_printed()?;
-                    left -= 1;
+                    remaining -= 1;
                 }
                 Err(EventError::TimedOut) => {}
                 Err(notice @ (EventError::Suspended | EventError::Resumed)) => {
@@ -109,9 +111,9 @@ impl Listen {
 
 /// Installs signal handlers, and returns a flag that the first SIGINT or SIGTERM sets. The caller can then close its
 /// session, instead of leaving it to expire. A second signal ends the process.
-fn stop_flag() -> Result<Arc<AtomicBool>, Failure> {
+fn catch_stop_signals() -> Result<Arc<AtomicBool>, Failure> {
     let should_stop = Arc::new(AtomicBool::new(false));
-    interruption::catch_first(&should_stop).map_err(|error| {
+    interruption::catch_first_signal(&should_stop).map_err(|error| {
         Failure::new(Code::KernelRefused)
             .with("call", "sigaction")
             .with("reason", error)

@@ -168,8 +168,8 @@ impl Query {
 
 /// Prints `output`, which is JSON text. With `-o json`, wraps it in a `Report`.
 fn print(console: &Console, connection: &Connection, output: String, received: Option<bool>) {
-    let is_for_programs = console.output() == crate::terminal::Output::Json;
-    let token = is_for_programs.then(|| connection.session.token().ok());
+    let is_json = console.output() == crate::terminal::Output::Json;
+    let token = is_json.then(|| connection.session.token().ok());
     let report = Report {
         output: serde_json::from_str(&output).unwrap_or_else(|_| output.as_str().into()),
         token: token.flatten().map(|it| it.to_string()),

@@ -63,9 +63,9 @@ impl Target {
         (kind, operation, input): (Kind, &str, &Value),
     ) -> Result<Connection, Failure> {
         let (name, deadline) = (self.keyspace.as_str(), globals.deadline());
-        let found =
+        let connected =
             keyspaces::connect_with_map(console, globals, name, Options::default(), deadline);
-        let ((client, _), endpoints) = (found?, globals.addresses());
+        let ((client, _), endpoints) = (connected?, globals.addresses());
         let find = || client.any_keyspace(name);
         let (keyspace, names) = keyspaces::retry_lookup(&client, &endpoints, name, deadline, find)?;
         let refused = |reason: &str| refused::keyspace(name).because(reason);
@@ -88,16 +88,16 @@ impl Target {
             Some(group) => keyspace.sessions().find(|it| it.group().number() == group),
             None => Some(keyspace.of(chosen.unwrap_or_default())),
         };
-        let show = format!("margay keyspace show {name}   lists its groups");
-        let session =
-            session.ok_or_else(|| refused("this --group has none of its keys").remedy(show))?;
-        if let Some(right) = key
+        let show_remedy = format!("margay keyspace show {name}   lists its groups");
+        let session = session
+            .ok_or_else(|| refused("this --group has none of its keys").remedy(show_remedy))?;
+        if let Some(key_group) = key
             .map(|it| keyspace.of(it).group())
             .filter(|it| *it != session.group())
         {
             let chosen = session.group();
             console.warn(&format!(
-                "warning: this goes to group {chosen}, but its key belongs to group {right}"
+                "warning: this goes to group {chosen}, but its key belongs to group {key_group}"
             ));
         }
         Ok(Connection {
@@ -122,8 +122,8 @@ impl Connection {
         let encoded = encoded.and_then(|it| Ok((it, self.description.encode(it, input)?)));
         encoded.map_err(|mistake| {
             let failure = Failure::new(Code::ValueRefused).with(kind.word(), name);
-            let show = format!("margay machine show {}   lists all", self.machine);
-            with_mistake(failure, &mistake).remedy(show)
+            let show_remedy = format!("margay machine show {}   lists all", self.machine);
+            with_mistake(failure, &mistake).remedy(show_remedy)
         })
     }
 
@@ -139,23 +139,23 @@ impl Connection {
         until: Until,
     ) -> Result<(String, bool), Failure> {
         let (operation, bytes) = self.encode(Kind::Command, name, input)?;
-        let no_output = |reason: String| {
+        let output_lost = |reason: String| {
             Failure::new(Code::OutcomeUnknown)
                 .with("reason", reason)
                 .remedy("do not repeat it: it was applied")
         };
         let done = match session.call_encoded(operation.id(), &bytes, until) {
-            Fate::OutputGone(error) => return Err(no_output(error.to_string())),
-            fate @ (Fate::Done(_)
+            Fate::OutputGone(error) => return Err(output_lost(error.to_string())),
+            outcome @ (Fate::Done(_)
             | Fate::NotSent(_)
             | Fate::Refused(_)
             | Fate::UnderWay(_)
-            | Fate::Unknown(_)) => fate.into_result().map_err(|error| self.failure(error))?,
+            | Fate::Unknown(_)) => outcome.into_result().map_err(|error| self.failure(error))?,
         };
         let output = self.complete_output(operation, &bytes, done.output.bytes);
-        let output = output.map_err(|it| no_output(format!("applied, but {it}")))?;
+        let output = output.map_err(|it| output_lost(format!("applied, but {it}")))?;
         let output = self.description.output_json(operation, &output);
-        let output = output.map_err(|it| no_output(format!("applied, but {it}")))?;
+        let output = output.map_err(|it| output_lost(format!("applied, but {it}")))?;
         Ok((output, done.is_received_by_all))
     }
 
@@ -187,23 +187,23 @@ impl Connection {
     /// has stopped, cannot be run, or has panicked in a query. For a `BadOperation` without such a cause, adds the
     /// flaws that the nodes report in the machine's types.
     pub(super) fn failure(&self, error: ClientError) -> Failure {
-        let is_unknown = error == ClientError::Refused(Refusal::BadOperation);
-        let is_unexplained = is_unknown || error == ClientError::TimedOut;
-        let trouble = is_unexplained
+        let is_bad_operation = error == ClientError::Refused(Refusal::BadOperation);
+        let needs_diagnosis = is_bad_operation || error == ClientError::TimedOut;
+        let health_problem = needs_diagnosis
             .then(|| machine_trouble(&self.endpoints, self.session.group()))
             .flatten();
         let failure = call_failure(self.client.driver(), &self.endpoints, error);
-        match trouble {
-            Some((Code::QueryPanicked, text)) if is_unknown => {
+        match health_problem {
+            Some((Code::QueryPanicked, text)) if is_bad_operation => {
                 refused::because(text).remedy("margay explain M259")
             }
 
-            None if is_unknown => {
+            None if is_bad_operation => {
                 let flaws = flaws_of(&self.endpoints, &self.machine).into_iter();
                 let failure = flaws.fold(failure, |all, it| all.with("flaw", it));
                 failure.remedy("margay upgrade status   shows whether an older version or older types are in force")
             }
-            Some(_) | None => with_stop_reason(failure, trouble),
+            Some(_) | None => with_stop_reason(failure, health_problem),
         }
     }
 }

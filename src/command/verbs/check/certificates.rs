@@ -24,43 +24,43 @@ pub(super) fn problems(config: &Config, layers: &Layers) -> Vec<Problem> {
         remedy: None,
     };
     let Some(security) = &config.security else {
-        let forgotten = || problem("security.mode", Code::Unprotected, MODE_WARNING.to_owned());
+        let missing_mode = || problem("security.mode", Code::Unprotected, MODE_WARNING.to_owned());
         return config
             .lacks_security_mode
-            .then(forgotten)
+            .then(missing_mode)
             .into_iter()
             .collect();
     };
-    let paths @ [(own, _), ..] = security.paths();
+    let paths @ [(cert_setting, _), ..] = security.paths();
     let credentials = match Credentials::read(&security.files(), Usage::Node) {
         Ok(credentials) => credentials,
         Err(error) => {
             let key = paths.iter().find(|(_, path)| **path == error.path);
             return vec![problem(
-                key.map_or(own, |it| it.0),
+                key.map_or(cert_setting, |it| it.0),
                 Code::CertificateUnfit,
                 error.reason,
             )];
         }
     };
     let listen = Some(config.listen).filter(|it| !it.ip().is_unspecified());
-    let known = identity::known_address(&config.data);
+    let cluster_address = identity::known_address(&config.data);
     // If the node has not joined a cluster, its address there is not known yet. It could be the listen address, or a
     // host name. Assume the listen address only if the certificate has no host names besides `localhost`.
-    let has_names = credentials
+    let has_host_names = credentials
         .certificate()
         .hosts()
         .iter()
         .any(|it| it != "localhost" && it.parse::<std::net::IpAddr>().is_err());
-    let address = known.or(listen.filter(|_| !has_names).map(|it| it.to_string()));
+    let address = cluster_address.or(listen.filter(|_| !has_host_names).map(|it| it.to_string()));
     let host = address.and_then(|it| missing_host_warning(credentials.certificate(), &it));
     let expiry = credentials.expiry_warning();
-    let found = [
+    let warnings = [
         (Code::CertificateLacksHost, host),
         (Code::CertificateExpires, expiry),
     ];
-    let found = found.into_iter();
-    found
-        .filter_map(|(code, text)| Some(problem(own, code, text?)))
+    let warnings = warnings.into_iter();
+    warnings
+        .filter_map(|(code, text)| Some(problem(cert_setting, code, text?)))
         .collect()
 }

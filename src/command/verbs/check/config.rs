@@ -67,34 +67,38 @@ struct Row {
 impl CheckConfig {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Exit {
         let layers = self.settings.layers(globals);
-        let found = Config::new(&layers);
-        let local_problems = found.iter().flat_map(|it| {
+        let parsed = Config::new(&layers);
+        let local_problems = parsed.iter().flat_map(|it| {
             let certificates = certificates::problems(it, &layers);
             // After a certificate problem, ignore a problem of the proxies. It could be about the same file.
             let services = services_problem(it, &layers).filter(|_| certificates.is_empty());
-            local_problem(it, &layers)
+            host_problem(it, &layers)
                 .into_iter()
                 .chain(certificates)
                 .chain(services)
         });
         let local_problems: Vec<Problem> = local_problems.collect();
-        let owner = found
+        let owner_warning = parsed
             .as_ref()
             .ok()
             .and_then(|config| ownership::warning(&config.data));
-        let name = found
+        let name = parsed
             .as_ref()
             .ok()
             .and_then(|it| cluster_name::warning(&it.data, cluster_name::configured(&layers)));
-        for (code, text) in settings::warnings(&layers).chain(owner).chain(name).chain(
-            found
-                .iter()
-                .filter(|it| it.security.is_some())
-                .flat_map(warnings),
-        ) {
+        for (code, text) in settings::warnings(&layers)
+            .chain(owner_warning)
+            .chain(name)
+            .chain(
+                parsed
+                    .iter()
+                    .filter(|it| it.security.is_some())
+                    .flat_map(warnings),
+            )
+        {
             console.warn(&format!("{code} {text}"));
         }
-        let problems = match &found {
+        let problems = match &parsed {
             Ok(_) => local_problems.as_slice(),
             Err(problems) => problems.all(),
         };
@@ -103,13 +107,13 @@ impl CheckConfig {
             problems: problems.iter().map(row).collect(),
         };
         console.result(&report, |_| text(problems));
-        exit(problems)
+        exit_code(problems)
     }
 }
 
 /// Checks whether the node could start on this host, given its data directory, the CPU cores and the file descriptor
 /// limit. Returns the first problem. Returns `None` if there is none, or if this host does not have the data directory.
-fn local_problem(config: &Config, layers: &Layers) -> Option<Problem> {
+fn host_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     if !has_manifest(&config.data) {
         return None;
     }
@@ -135,20 +139,20 @@ fn local_problem(config: &Config, layers: &Layers) -> Option<Problem> {
                 failure.facts_line(),
                 failure.first_remedy().map(ToOwned::to_owned),
             );
-            return problem(DATA, failure.code(), details);
+            return problem(DATA_KEY, failure.code(), details);
         }
     };
-    let placed = ShardPlan::new(config, &HostCores::detect(), fixed_shard_count(&node));
-    let placed = placed.and_then(|it| it.shortage.map_or(Ok(it.shards), Err));
-    let (code, details) = match placed {
+    let shards = ShardPlan::new(config, &HostCores::detect(), fixed_shard_count(&node));
+    let shards = shards.and_then(|it| it.disk_error.map_or(Ok(it.shards), Err));
+    let (code, details) = match shards {
         Err(error) => (error.code, (error.reason, Some(error.remedy))),
-        Ok(placed) => {
+        Ok(shards) => {
             let (limits, reserved) = (raise_limits(), config.http_descriptors());
-            let refused = descriptor_shares_reserving(limits, placed.len(), reserved).err()?;
+            let refused = descriptor_shares_reserving(limits, shards.len(), reserved).err()?;
             (refused.code(), (refused.to_string(), None))
         }
     };
-    problem(CORES, code, details)
+    problem(CORES_KEY, code, details)
 }
 
 /// Checks the settings of the node's optional *services*: the automatic creation of the cluster, the etcd proxy and the
@@ -157,8 +161,8 @@ fn services_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     let failure = Services::plan(config)
         .and_then(|it| it.check_certificates())
         .err()?;
-    let named = failure.facts().find(|(key, _)| *key == "setting");
-    let key = named
+    let setting_fact = failure.facts().find(|(key, _)| *key == "setting");
+    let key = setting_fact
         .map(|it| it.1)
         .or(config.services.proxies().next().map(|it| it.0))?;
     let (value, source) = layers.get(key)?;
@@ -174,17 +178,17 @@ fn services_problem(config: &Config, layers: &Layers) -> Option<Problem> {
 }
 
 /// The key of the setting that names the node's data directory.
-const DATA: &str = "data";
+const DATA_KEY: &str = "data";
 /// The key of the setting that assigns CPU cores to the shards (the node's worker threads).
-const CORES: &str = "shards.cores";
+const CORES_KEY: &str = "shards.cores";
 
 /// Returns the exit code for `problems`. An unreadable file takes precedence over other problems, because the check was
 /// then incomplete.
-fn exit(problems: &[Problem]) -> Exit {
-    let is_unread = |problem: &Problem| problem.code == Code::FileUnreadable;
+fn exit_code(problems: &[Problem]) -> Exit {
+    let is_unreadable = |problem: &Problem| problem.code == Code::FileUnreadable;
     if problems.is_empty() {
         Exit::Done
-    } else if problems.iter().any(is_unread) {
+    } else if problems.iter().any(is_unreadable) {
         Exit::Configuration
     } else {
         Exit::ConditionFalse
@@ -226,11 +230,11 @@ fn text(problems: &[Problem]) -> String {
             location(problem),
             problem.code.to_string(),
             what(problem),
-            sentence(problem),
+            problem_cell(problem),
         ]
     });
     let codes: BTreeSet<Code> = problems.iter().map(|problem| problem.code).collect();
-    let explained: Vec<String> = codes.iter().map(explain_command).collect();
+    let explain_commands: Vec<String> = codes.iter().map(explain_command).collect();
     let count = match problems.len() {
         1 => "1 problem".to_owned(),
         count => format!("{count} problems"),
@@ -238,7 +242,7 @@ fn text(problems: &[Problem]) -> String {
     format!(
         "{}\n{count}   {}",
         table(&["SOURCE", "CODE", "WHAT", "PROBLEM"], rows),
-        explained.join("   ")
+        explain_commands.join("   ")
     )
 }
 
@@ -254,7 +258,7 @@ fn location(problem: &Problem) -> String {
         (None, Subject::File(name) | Subject::Profile(name)) => {
             format!("{} {name}", subject.kind())
         }
-        (None, Subject::Setting(_) | Subject::Flag(_)) => NOTHING.to_owned(),
+        (None, Subject::Setting(_) | Subject::Flag(_)) => EMPTY_CELL.to_owned(),
     }
 }
 
@@ -266,15 +270,15 @@ fn what(problem: &Problem) -> String {
         // An unknown profile was named as a parent, with the key `extends`. The column `SOURCE` shows that line, so the
         // profile's name goes into this column.
         (Subject::Profile(name), _) if problem.source.is_some() => name.clone(),
-        (Subject::File(_) | Subject::Profile(_), _) => NOTHING.to_owned(),
+        (Subject::File(_) | Subject::Profile(_), _) => EMPTY_CELL.to_owned(),
     }
 }
 
 /// The placeholder for an empty table cell.
-const NOTHING: &str = "-";
+const EMPTY_CELL: &str = "-";
 
 /// Returns the column `PROBLEM`: the problem's title, reason and remedy on one line.
-fn sentence(problem: &Problem) -> String {
+fn problem_cell(problem: &Problem) -> String {
     let mut sentence = problem.code.title().to_owned();
     if let Some(reason) = &problem.reason {
         sentence += &format!(": {}", reason.replace('\n', " "));

@@ -2,7 +2,7 @@
 //! compares the results with a *tuning profile*, a named set of settings and of expectations about the host.
 
 use super::report::{EXIT_CODES, Report};
-use super::this_host::{profile, this_host};
+use super::this_host::{profile_or_base, this_host};
 use crate::local::data_directory::io_failure;
 use crate::local::runtime_failure;
 use crate::local::settings::{self, SettingOptions};
@@ -75,8 +75,8 @@ impl CheckDisk {
             .measure
             .then(|| Throughput::measure(&config.data, disk))
             .transpose()?;
-        let report = Report::new(&host, profile(&mut layers), Fact::concerns_disk);
-        let exit = report.exit();
+        let report = Report::new(&host, profile_or_base(&mut layers), Fact::concerns_disk);
+        let exit = report.exit_code();
         let probe = host.probe_results().ok().map(ProbeReport::new);
         console.result(
             &DiskReport {
@@ -118,14 +118,14 @@ fn temporary_folder(directory: &Path) -> Result<TempDir, Failure> {
 /// Probes the disk in a temporary folder. If the disk does not support direct I/O, falls back to buffered I/O even
 /// though the settings may forbid that. The report can then show a failed check, instead of the command ending with an
 /// error.
-fn probe(directory: &Path, wanted: DirectIo) -> Result<DiskFacts, Failure> {
+fn probe(directory: &Path, direct_io: DirectIo) -> Result<DiskFacts, Failure> {
     let folder = temporary_folder(directory)?;
-    let wanted = if wanted == DirectIo::On {
+    let direct_io = if direct_io == DirectIo::On {
         DirectIo::Auto
     } else {
-        wanted
+        direct_io
     };
-    disk_probe::probe(folder.path(), wanted).map_err(runtime_failure)
+    disk_probe::probe(folder.path(), direct_io).map_err(runtime_failure)
 }
 
 impl ProbeReport {

@@ -2,7 +2,7 @@
 //! named set of node settings and of expectations about the host. The subcommand changes nothing.
 
 use super::report::{EXIT_CODES, Report, Verdict};
-use super::this_host::{profile, this_host};
+use super::this_host::{profile_or_base, this_host};
 use crate::local::settings::{self, SettingOptions};
 use crate::terminal::shell_word::quoted;
 use crate::terminal::{Console, Globals, Outcome};
@@ -53,9 +53,9 @@ impl CheckHost {
             Some(try_io_uring(host.shard_count).map_err(|error| error.to_string()));
         let is_wanted =
             |fact: Fact| !fact.needs_test_writes() && (has_data || fact != Fact::LogsFit);
-        let report = Report::new(&host, profile(&mut layers), is_wanted);
-        let exit = report.exit();
-        let fix_script = self.fix_script.then(|| script(&report));
+        let report = Report::new(&host, profile_or_base(&mut layers), is_wanted);
+        let exit = report.exit_code();
+        let fix_script = self.fix_script.then(|| build_fix_script(&report));
         console.result(&HostReport { report, fix_script }, |it| {
             it.fix_script.clone().unwrap_or_else(|| it.report.text())
         });
@@ -65,12 +65,12 @@ impl CheckHost {
 
 /// Returns a shell script for the checks that did not pass. The script describes each of them in comments. If a kernel
 /// setting can fix a check, the script also has the command that changes the setting.
-fn script(report: &Report) -> String {
+fn build_fix_script(report: &Report) -> String {
     let mut lines = vec![
         "#!/bin/sh".to_owned(),
-        comment(&report.summary()),
-        comment("Read this, then run it as root. What it changes lasts until the next boot."),
-        comment(&margay_engine::codes::program::rename_commands(
+        shell_comment(&report.summary()),
+        shell_comment("Read this, then run it as root. What it changes lasts until the next boot."),
+        shell_comment(&margay_engine::codes::program::rename_commands(
             "`margay generate systemd --tune` prints a unit that does it at each boot.",
         )),
         "set -eu".to_owned(),
@@ -83,12 +83,12 @@ fn script(report: &Report) -> String {
         let (check, required) = (row.check, &row.required);
         let current = row.current.as_deref().unwrap_or("unknown");
         lines.push(String::new());
-        lines.push(comment(&format!(
+        lines.push(shell_comment(&format!(
             "{check}: found {current}, required {required}"
         )));
         lines.extend(
             row.notes()
-                .map(|(key, text)| comment(&format!("{key}: {text}"))),
+                .map(|(key, text)| shell_comment(&format!("{key}: {text}"))),
         );
         for (file, value) in &row.writes {
             lines.push(format!("echo {} > {}", quoted(value), quoted(file)));
@@ -99,6 +99,6 @@ fn script(report: &Report) -> String {
 
 /// Turns the text into a single comment line of a shell script. Text from a profile may contain line breaks, and the
 /// shell would run the further lines as commands.
-fn comment(text: &str) -> String {
+fn shell_comment(text: &str) -> String {
     format!("# {}", text.replace(char::is_control, " "))
 }

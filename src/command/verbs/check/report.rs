@@ -77,7 +77,7 @@ impl Report {
         let checks: Vec<Row> = wanted.map(|it| Row::new(host, it)).collect();
         let compare = profile.proof_compare.clone();
         Self {
-            good: !checks.iter().any(Row::is_fatal),
+            good: !checks.iter().any(Row::is_critical_failure),
             profile: profile.name.clone(),
             directory: host.directory.as_ref().map(|it| it.display().to_string()),
             cores: host.cores.clone(),
@@ -89,7 +89,7 @@ impl Report {
         }
     }
 
-    pub(super) fn exit(&self) -> Exit {
+    pub(super) fn exit_code(&self) -> Exit {
         if self.good {
             Exit::Done
         } else {
@@ -134,11 +134,14 @@ impl Report {
                 .filter(|row| row.result == result)
                 .count()
         };
-        let fatal = self.checks.iter().filter(|row| row.is_fatal());
-        let fatal: Vec<&str> = fatal.map(|row| row.check).collect();
+        let critical_failures = self.checks.iter().filter(|row| row.is_critical_failure());
+        let critical_failures: Vec<&str> = critical_failures.map(|row| row.check).collect();
         let (verdict, critical) = match self.good {
             true => ("good", "all critical checks passed".to_owned()),
-            false => ("not good", format!("critical: {}", fatal.join(", "))),
+            false => (
+                "not good",
+                format!("critical: {}", critical_failures.join(", ")),
+            ),
         };
         format!(
             "{verdict} for profile {}: {} passed, {} failed, {} unknown; {critical}",
@@ -184,7 +187,7 @@ impl Row {
     }
 
     /// Returns whether this is a critical check that has failed or whose result is unknown.
-    fn is_fatal(&self) -> bool {
+    fn is_critical_failure(&self) -> bool {
         self.severity == Severity::Critical.name() && self.result != Verdict::Passed
     }
 
@@ -209,8 +212,8 @@ impl Verdict {
         let Ok(values) = reading else {
             return Self::Unknown;
         };
-        let met = |all: bool, value: &String| Some(expectation.is_met_by(value)? && all);
-        match values.iter().try_fold(true, met) {
+        let all_met = |all: bool, value: &String| Some(expectation.is_met_by(value)? && all);
+        match values.iter().try_fold(true, all_met) {
             Some(true) => Self::Passed,
             Some(false) => Self::Failed,
             None => Self::Unknown,

@@ -16,16 +16,20 @@ use std::path::{self, Path, PathBuf};
 ///
 /// Neither io_uring nor the disk is probed here, so `io_uring_test` and `disk_probe` are `None` in the result.
 pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<InspectedHost, Failure> {
-    let node = data
+    let manifest = data
         .filter(|data| has_manifest(data))
         .map(identity::read)
         .transpose()?;
     let cores = HostCores::detect();
     let ShardPlan {
-        shards, shortage, ..
-    } = ShardPlan::new(config, &cores, node.as_ref().and_then(fixed_shard_count))
-        .map_err(|error| error.failure(&config.cores))?;
-    let pinned = shards.iter().map(|shard| match shard {
+        shards, disk_error, ..
+    } = ShardPlan::new(
+        config,
+        &cores,
+        manifest.as_ref().and_then(fixed_shard_count),
+    )
+    .map_err(|error| error.into_failure(&config.cores))?;
+    let pinned_cores = shards.iter().map(|shard| match shard {
         ShardPlacement::Core(core) => Some(*core),
         ShardPlacement::Anywhere => None,
     });
@@ -36,13 +40,13 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Inspecte
     ];
     Ok(InspectedHost {
         root: HostRoot::real(),
-        cores: pinned.collect::<Option<_>>().unwrap_or(cores.allowed),
+        cores: pinned_cores.collect::<Option<_>>().unwrap_or(cores.allowed),
         shard_count: shards.len(),
         port: config.listen.port(),
         directory: directory.transpose()?,
         io_uring_test: None,
         disk_probe: None,
-        log_space: data.map(|_| shortage.map_or(Ok(()), |it| Err(it.reason))),
+        log_space: data.map(|_| disk_error.map_or(Ok(()), |it| Err(it.reason))),
         reserved_descriptors: config.http_descriptors(),
         required_facts: required.into_iter().flatten().collect(),
     })
@@ -50,7 +54,7 @@ pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<Inspecte
 
 /// Returns the tuning profile (a set of expectations about the host) that the user chose. If there is none, adds the
 /// base profile to `layers` and returns it. The base profile has the expectations that apply to every host.
-pub(super) fn profile(layers: &mut Layers) -> &Profile {
+pub(super) fn profile_or_base(layers: &mut Layers) -> &Profile {
     if layers.profile().is_none() {
         layers.add_profile(Profile::BASE);
     }

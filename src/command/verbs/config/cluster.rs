@@ -75,8 +75,8 @@ fn value(text: &str) -> Result<Value, String> {
     {
         return Ok(Value::Keyword(text.to_owned()));
     }
-    let others = |reason| format!("{reason}; or `{NEVER}`; for `leases`: auto, on or off");
-    let time_ms = u64::try_from(argument_value::time(text).map_err(others)?.as_millis());
+    let with_hint = |reason| format!("{reason}; or `{NEVER}`; for `leases`: auto, on or off");
+    let time_ms = u64::try_from(argument_value::time(text).map_err(with_hint)?.as_millis());
     Ok(Value::TimeMs(time_ms.unwrap_or(ClusterSetting::NEVER)))
 }
 
@@ -100,16 +100,16 @@ struct Row {
 }
 
 impl Row {
-    /// Describes a setting. `set` is its explicitly set value, or `None` if it has its default.
-    fn new(setting: ClusterSetting, set: Option<u64>) -> Self {
-        let value = set.unwrap_or(setting.default_ms);
+    /// Describes a setting. `explicit` is its explicitly set value, or `None` if it has its default.
+    fn new(setting: ClusterSetting, explicit: Option<u64>) -> Self {
+        let value = explicit.unwrap_or(setting.default_ms);
         let keyword = setting.word(value);
         let value_ms = Some(value).filter(|it| *it != ClusterSetting::NEVER && keyword.is_none());
         Self {
             key: setting.name,
             value: value_ms.map_or_else(|| keyword.unwrap_or(NEVER).to_owned(), time),
             value_ms,
-            is_default: set.is_none(),
+            is_default: explicit.is_none(),
             meaning: setting.meaning,
         }
     }
@@ -119,7 +119,7 @@ impl Row {
 ///
 /// If `put` is `Some((name, value))`, first changes that setting. If `value` is `None`, the setting returns to its
 /// default.
-fn ask(
+fn request_settings(
     globals: &Globals,
     put: Option<(String, Option<u64>)>,
 ) -> Result<Vec<(String, u64)>, Failure> {
@@ -147,10 +147,10 @@ fn print(console: &Console, settings: Vec<Row>, dry_run: bool) {
 
 impl Get {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Result<(), Failure> {
-        let set = ask(globals, None)?;
+        let explicit = request_settings(globals, None)?;
         let all = ClusterSetting::ALL.iter();
-        let meant = all.filter(|it| self.setting.is_none_or(|named| named == **it));
-        let rows = meant.map(|it| Row::new(*it, it.among(&set)));
+        let selected = all.filter(|it| self.setting.is_none_or(|named| named == **it));
+        let rows = selected.map(|it| Row::new(*it, it.among(&explicit)));
         print(console, rows.collect(), false);
         Ok(())
     }
@@ -164,22 +164,27 @@ impl Set {
             Value::Keyword(keyword) => setting.value_of(keyword),
         };
         let value = value.ok_or_else(|| changes::change_failure(&setting.out_of_range(), None))?;
-        self.named.put(console, globals, Some(value))
+        self.named.update(console, globals, Some(value))
     }
 }
 
 impl Unset {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Result<(), Failure> {
-        self.put(console, globals, None)
+        self.update(console, globals, None)
     }
 
     /// Sets the setting to `value`, or to its default for `None`, and prints the result. Used by both `set` and
     /// `unset`. A dry run contacts the cluster, but changes nothing.
-    fn put(&self, console: &Console, globals: &Globals, value: Option<u64>) -> Result<(), Failure> {
+    fn update(
+        &self,
+        console: &Console,
+        globals: &Globals,
+        value: Option<u64>,
+    ) -> Result<(), Failure> {
         let checked = self.setting.check(value);
         checked.map_err(|refusal| changes::change_failure(&refusal, None))?;
         let put = (self.setting.name.to_owned(), value);
-        ask(globals, Some(put).filter(|_| !self.dry_run))?;
+        request_settings(globals, Some(put).filter(|_| !self.dry_run))?;
         print(console, vec![Row::new(self.setting, value)], self.dry_run);
         Ok(())
     }

@@ -45,13 +45,13 @@ struct Show {
 /// The JSON output of `margay config reference`.
 #[derive(Serialize)]
 struct Reference {
-    settings: Vec<Row>,
+    settings: Vec<ReferenceRow>,
 }
 
 /// The definition of a setting. `least` and `greatest` are null if it has no range. `default` is null if the user must
 /// supply a value.
 #[derive(Serialize)]
-struct Row {
+struct ReferenceRow {
     key: &'static str,
     /// The name of the environment variable for this setting.
     variable: String,
@@ -103,7 +103,7 @@ impl Config {
     }
 
     /// Returns whether the subcommand reads the configuration of a node.
-    pub(super) const fn reads_file(&self) -> bool {
+    pub(super) const fn reads_node_config(&self) -> bool {
         matches!(self.verb, ConfigVerb::Show(_))
     }
 
@@ -133,8 +133,8 @@ impl Show {
     }
 }
 
-fn row(setting: &Setting) -> Row {
-    Row {
+fn row(setting: &Setting) -> ReferenceRow {
+    ReferenceRow {
         key: setting.key,
         variable: setting.variable(),
         default: setting.default,
@@ -193,9 +193,9 @@ fn text(reference: &Reference) -> String {
     lines.join("\n")
 }
 
-/// Formats the table of values, with a column for their sources if `has_sources` is set.
-fn values_text(values: &Values, has_sources: bool) -> String {
-    let sources = has_sources.then_some("SOURCE");
+/// Formats the table of values, with a column for their sources if `shows_sources` is set.
+fn values_text(values: &Values, shows_sources: bool) -> String {
+    let sources = shows_sources.then_some("SOURCE");
     let header: Vec<&str> = ["KEY", "VALUE"]
         .into_iter()
         .chain(sources)
@@ -204,9 +204,9 @@ fn values_text(values: &Values, has_sources: bool) -> String {
     let rows = SETTINGS
         .iter()
         .zip(&values.settings)
-        .map(|(setting, shown)| {
-            let value = shown.value.as_deref().unwrap_or("must be given");
-            let source = has_sources.then(|| shown.source.as_deref().unwrap_or("-"));
+        .map(|(setting, entry)| {
+            let value = entry.value.as_deref().unwrap_or("must be given");
+            let source = shows_sources.then(|| entry.source.as_deref().unwrap_or("-"));
             let unit = match setting.range {
                 Some(range) => format!("{range} {}", setting.unit),
                 None => setting.unit.to_owned(),
@@ -214,7 +214,7 @@ fn values_text(values: &Values, has_sources: bool) -> String {
             [setting.key, value]
                 .into_iter()
                 .chain(source)
-                .chain([unit.as_str(), restart_label(shown.restart_needed)])
+                .chain([unit.as_str(), restart_label(entry.restart_needed)])
                 .map(str::to_owned)
                 .collect()
         });

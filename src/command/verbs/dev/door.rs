@@ -71,7 +71,7 @@ impl DevDoor {
         listen: Option<IpAddr>,
         globals: &Globals,
     ) -> Result<Self, Failure> {
-        let ((option, usual, likely_holder), mut admission) =
+        let ((option, default_address, likely_holder), mut admission) =
             (api.option_and_defaults(), Admission::default());
         // The door does not authenticate its clients, but acts as the cluster's administrator. With `--tls` it must
         // stay on loopback, or remote clients could use it to bypass TLS.
@@ -80,7 +80,9 @@ impl DevDoor {
             Failure::new(Code::DoorExposed)
                 .with("address", address)
                 .with("reason", "the door of `dev` asks nobody for a certificate")
-                .remedy(format!("keep it on this host with {option} {usual},"))
+                .remedy(format!(
+                    "keep it on this host with {option} {default_address},"
+                ))
                 .remedy("or open it with --listen 0.0.0.0 and without --tls")
         })?;
         let (listener, mut address) = bind(address, &format!("{option}=IP:PORT"), likely_holder)?;
@@ -131,8 +133,8 @@ impl DevDoor {
     /// Stops the door and joins its thread. Returns the door's error if it has failed.
     pub(super) fn stop(self) -> Result<(), Failure> {
         self.should_stop.store(true, Ordering::Relaxed);
-        let ended = self.thread.map_or(Ok(Ok(())), JoinHandle::join);
-        let ended = ended.unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")));
-        ended.map_err(|it| self.api.failure(it))
+        let result = self.thread.map_or(Ok(Ok(())), JoinHandle::join);
+        let result = result.unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")));
+        result.map_err(|it| self.api.failure(it))
     }
 }

@@ -72,7 +72,7 @@ pub(super) struct DevFolder {
     /// temporary.
     _temporary: Option<TempDir>,
     /// Whether the folder will be deleted when `dev` exits.
-    is_removed: bool,
+    will_be_removed: bool,
 }
 
 /// Whether the folder had a `dev.json` when it was opened.
@@ -121,12 +121,12 @@ impl DevFolder {
         };
         let given = temporary.as_ref().map(TempDir::path).or(options.data);
         let path = given.expect("a folder is given or was made").to_owned();
-        let known = read_plan(&path)?;
-        if known.is_none() {
+        let stored_plan = read_plan(&path)?;
+        if stored_plan.is_none() {
             require_empty(&path)?;
         }
         let lock = DirectoryLock::acquire(&path).map_err(runtime_failure)?;
-        let (plan, state) = match known {
+        let (plan, state) = match stored_plan {
             Some(plan) => (plan.require_match(&path, options)?, FolderState::Existing),
             None => (Plan::new(options), FolderState::New),
         };
@@ -139,7 +139,7 @@ impl DevFolder {
             state,
             listen: options.listen,
             _lock: lock,
-            is_removed: temporary.is_some() && options.temporary == TempFolderPolicy::Removed,
+            will_be_removed: temporary.is_some() && options.temporary == TempFolderPolicy::Removed,
             _temporary: temporary,
         })
     }
@@ -150,8 +150,8 @@ impl DevFolder {
     }
 
     /// Returns whether the folder will be deleted when `dev` exits.
-    pub(super) fn is_removed(&self) -> bool {
-        self.is_removed
+    pub(super) fn will_be_removed(&self) -> bool {
+        self.will_be_removed
     }
 
     /// Returns a spec for each node. `http` and `settings` are left empty for the caller to fill in.
@@ -176,7 +176,7 @@ impl DevFolder {
     pub(super) fn require_free_ports(&self) -> Result<(), Failure> {
         for spec in self.node_specs() {
             if let Err(error) = listen(listen_address(spec.address, self.listen)) {
-                return Err(port_refused(&spec, self.state, &error));
+                return Err(bind_failure(&spec, self.state, &error));
             }
         }
         Ok(())
@@ -303,16 +303,16 @@ fn read_plan(path: &Path) -> Result<Option<Plan>, Failure> {
     Ok(Some(plan))
 }
 
-fn temporary(kept: TempFolderPolicy) -> Result<TempDir, Failure> {
+fn temporary(policy: TempFolderPolicy) -> Result<TempDir, Failure> {
     tempfile::Builder::new()
         .prefix("margay-dev-")
-        .disable_cleanup(kept == TempFolderPolicy::Kept)
+        .disable_cleanup(policy == TempFolderPolicy::Kept)
         .tempdir()
         .map_err(|error| io_failure(&std::env::temp_dir(), &error))
 }
 
 /// Builds the failure for a node whose port could not be bound.
-fn port_refused(spec: &DevNodeSpec, state: FolderState, error: &io::Error) -> Failure {
+fn bind_failure(spec: &DevNodeSpec, state: FolderState, error: &io::Error) -> Failure {
     let failure = |code| {
         Failure::new(code)
             .with("node", &spec.name)

@@ -41,7 +41,7 @@ fn a_new_folder_has_the_nodes_and_ports_that_were_asked_for() {
     });
     let folder = folder.expect("it is made");
     assert_eq!(ports(&folder), [9000, 9001]);
-    assert!(!folder.is_removed());
+    assert!(!folder.will_be_removed());
     let spec = &folder.node_specs()[1];
     assert_eq!(
         (spec.name.as_str(), &spec.log),
@@ -124,7 +124,7 @@ fn a_plan_that_makes_no_sense_is_refused_by_name() {
 #[test]
 fn a_temporary_folder_goes_unless_it_is_kept() {
     let gone = DevFolder::open(THREE).expect("it is made");
-    assert!(gone.is_removed());
+    assert!(gone.will_be_removed());
     let path = gone.path().to_owned();
     drop(gone);
     assert!(!path.exists());
@@ -134,7 +134,7 @@ fn a_temporary_folder_goes_unless_it_is_kept() {
         ..THREE
     });
     let kept = kept.expect("it is made");
-    assert!(!kept.is_removed());
+    assert!(!kept.will_be_removed());
     kept.write_plan().expect("it is writable");
     let path = kept.path().to_owned();
     drop(kept);

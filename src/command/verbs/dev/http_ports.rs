@@ -12,15 +12,15 @@ const HTTP_PORT_OFFSET: u16 = 80;
 /// If `first` (the value of `--http-port`) is given, the nodes get consecutive ports from there, whether or not these
 /// are free. Otherwise they get the first free ports, starting at the first node's main port plus `HTTP_PORT_OFFSET`.
 pub(super) fn assign(specs: &mut [DevNodeSpec], first: Option<u16>) {
-    let own: Vec<u16> = specs.iter().map(|spec| spec.address.port()).collect();
-    let usual = own
+    let main_ports: Vec<u16> = specs.iter().map(|spec| spec.address.port()).collect();
+    let default_first = main_ports
         .first()
         .and_then(|port| port.checked_add(HTTP_PORT_OFFSET));
     let ip = specs.first().and_then(|spec| spec.listen);
     let is_free = |address: &SocketAddr| {
-        !own.contains(&address.port()) && listen(listen_address(*address, ip)).is_ok()
+        !main_ports.contains(&address.port()) && listen(listen_address(*address, ip)).is_ok()
     };
-    let mut addresses = (first.or(usual).unwrap_or(7400 + HTTP_PORT_OFFSET)..=u16::MAX)
+    let mut addresses = (first.or(default_first).unwrap_or(7400 + HTTP_PORT_OFFSET)..=u16::MAX)
         .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
         .filter(|address| first.is_some() || is_free(address));
     for spec in specs {
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_in_use_is_passed_over_unless_the_user_named_it() {
+    fn a_port_in_use_is_skipped_unless_the_user_named_it() {
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = taken.local_addr().unwrap();
         let mut specs = [DevNodeSpec {

@@ -45,7 +45,7 @@ use tls::DevTls;
 const CLUSTER_NAME: &str = "dev";
 /// The general key-value keyspace. It is named `kv`, but runs the built-in machine `map`. Its keys are not spread over
 /// its groups, so they can be listed in order.
-const KEYS: Keyspace = Keyspace {
+const KEY_VALUE: Keyspace = Keyspace {
     groups: 4,
     ..Keyspace::new("kv", "map")
 };
@@ -63,7 +63,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for all stages together. A longer `--timeout` overrides it.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval at which `watch` checks for exited nodes.
-const WATCH_PAUSE: Duration = Duration::from_millis(200);
+const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 /// The upper limit of `--port` and `--http-port`. It leaves enough higher ports for the other nodes.
 const PORT_MAX: i64 = u16::MAX as i64 - NODES_MAX as i64;
 
@@ -97,7 +97,7 @@ pub(crate) struct Dev {
     http_port: Option<u16>,
 
     /// 0.0.0.0 or :: opens all its ports to the network, as a container needs
-    #[arg(long, value_name = "IP", value_parser = wildcard)]
+    #[arg(long, value_name = "IP", value_parser = parse_wildcard_ip)]
     listen: Option<IpAddr>,
 
     /// Serve the API of etcd, too [default: 127.0.0.1:2379, or at --listen]
@@ -204,7 +204,7 @@ impl Dev {
         let endpoints = specs.iter().map(|spec| spec.address.to_string());
         let endpoints: Vec<String> = endpoints.collect();
         let mut nodes = DevNodes::start(specs, globals)?;
-        let start = Startup {
+        let startup = Startup {
             console,
             signals: &signals,
             nodes: &mut nodes,
@@ -213,22 +213,22 @@ impl Dev {
             endpoints,
             deadline: Deadline::after(START_TIMEOUT.max(globals.timeout())),
         };
-        let watched =
-            match start.run_stages(&folder, catalog) {
+        let outcome =
+            match startup.run_stages(&folder, catalog) {
                 Ok(report) => {
                     console.result(&report, |report| text(report, &folder, catalog));
                     watch(console, &signals, &mut nodes)
                 }
                 Err(StartAbort::Interrupted) => Ok(Exit::Done),
-                Err(StartAbort::Failed(failure)) if folder.is_removed() => Err(failure
+                Err(StartAbort::Failed(failure)) if folder.will_be_removed() => Err(failure
                     .remedy("margay dev --keep   keeps the folder with the logs of all nodes")),
                 Err(StartAbort::Failed(failure)) => Err(failure),
             };
-        let watched = doors
+        let outcome = doors
             .into_iter()
-            .fold(watched, |all, it| it.stop().and(all));
+            .fold(outcome, |all, it| it.stop().and(all));
         let stopped = nodes.stop(&signals);
-        let exit = watched?;
+        let exit = outcome?;
         stopped?;
         console.note(&farewell(
             &folder,
@@ -265,20 +265,22 @@ impl Startup<'_> {
                 ask(&endpoint, &NodeInfoRequest, attempt).map_err(endpoint_failure)
             })?;
         }
-        self.note_stage(&format!(
+        self.print_stage(&format!(
             "started {}",
             counted(self.endpoints.len(), "node")
         ));
-        let bootstrap = Bootstrap::of(CLUSTER_NAME, &self.endpoints).map_err(StartAbort::Failed)?;
-        let formed = self.retry_stage(|start, attempt| bootstrap.form(start.console, attempt))?;
+        let bootstrap =
+            Bootstrap::new(CLUSTER_NAME, &self.endpoints).map_err(StartAbort::Failed)?;
+        let formed =
+            self.retry_stage(|startup, attempt| bootstrap.form(startup.console, attempt))?;
         let cluster = formed.cluster().to_string();
-        self.note_stage(&format!("cluster {CLUSTER_NAME} {cluster}"));
-        let (keyspace, locks) = (self.create(KEYS)?, self.create(LOCKS)?);
+        self.print_stage(&format!("cluster {CLUSTER_NAME} {cluster}"));
+        let (keyspace, locks) = (self.create(KEY_VALUE)?, self.create(LOCKS)?);
         let queues = self.create(QUEUES)?;
         let [etcd, gateway] = self.open_doors(catalog)?;
-        let mut own = Vec::new();
-        for name in own_machines::machines(catalog) {
-            own.extend(self.create(Keyspace::new(name, name))?);
+        let mut custom = Vec::new();
+        for name in own_machines::described_names(catalog) {
+            custom.extend(self.create(Keyspace::new(name, name))?);
         }
         // Create the demo keyspace last, because groups are numbered in order of creation, and scripts rely on the
         // numbers of the other keyspaces' groups. Skip it if the binary registers a custom machine named `demo` or
@@ -287,8 +289,8 @@ impl Startup<'_> {
             true => None,
             false => self.create(DEMO)?,
         };
-        self.retry_stage(|start, attempt| require_healthy(&start.endpoints, attempt))?;
-        self.note_stage("all is well");
+        self.retry_stage(|startup, attempt| require_healthy(&startup.endpoints, attempt))?;
+        self.print_stage("all is well");
         Ok(Report {
             cluster,
             name: CLUSTER_NAME,
@@ -296,7 +298,7 @@ impl Startup<'_> {
             keyspace,
             locks,
             queues,
-            own,
+            own: custom,
             etcd,
             gateway,
             tls: self.tls,
@@ -311,12 +313,12 @@ impl Startup<'_> {
     fn open_doors(&mut self, catalog: &Catalog) -> Result<[Option<String>; 2], StartAbort> {
         let [mut etcd, mut gateway] = [None, None];
         for door in std::mem::take(&mut self.doors) {
-            let url = self.retry_stage(|start, _| door.open(&start.endpoints, catalog))?;
+            let url = self.retry_stage(|startup, _| door.open(&startup.endpoints, catalog))?;
             let (what, slot) = match door.api() == Api::Gateway {
                 true => ("gateway", &mut gateway),
                 false => ("keyspace etcd: machine kv,", &mut etcd),
             };
-            self.note_stage(&format!("{what} at {url}"));
+            self.print_stage(&format!("{what} at {url}"));
             *slot = Some(url);
         }
         Ok([etcd, gateway])
@@ -326,9 +328,9 @@ impl Startup<'_> {
     /// skipped.
     fn create(&mut self, wanted: Keyspace) -> Result<Option<&'static str>, StartAbort> {
         let (name, machine, groups) = (wanted.name, wanted.machine, wanted.groups);
-        let keyspace =
-            self.retry_stage(|start, attempt| create_keyspace(&start.endpoints, wanted, attempt))?;
-        self.note_stage(&match (keyspace, groups) {
+        let keyspace = self
+            .retry_stage(|startup, attempt| create_keyspace(&startup.endpoints, wanted, attempt))?;
+        self.print_stage(&match (keyspace, groups) {
             (Some(_), 1) => format!("keyspace {name}: machine {machine}"),
             (Some(_), _) => format!("keyspace {name}: {groups} groups, machine {machine}"),
             (None, _) => format!(
@@ -363,7 +365,7 @@ impl Startup<'_> {
     }
 
     /// Prints a line of progress, with the time since the startup began.
-    fn note_stage(&self, text: &str) {
+    fn print_stage(&self, text: &str) {
         let seconds = self.deadline.elapsed().as_secs_f32();
         self.console.note(&format!("{text:<60} [{seconds:.1} s]"));
     }
@@ -381,7 +383,7 @@ impl Keyspace {
 
 /// Parses `--listen`, which must be a wildcard address. The nodes always reach each other at 127.0.0.1, so that a
 /// folder stays usable when the address of its container changes.
-fn wildcard(text: &str) -> Result<IpAddr, &'static str> {
+fn parse_wildcard_ip(text: &str) -> Result<IpAddr, &'static str> {
     let ip = text.trim_matches(['[', ']']).parse().ok();
     ip.filter(IpAddr::is_unspecified)
         .ok_or("write 0.0.0.0, or :: for IPv6 too; --port chooses the ports")
@@ -395,7 +397,7 @@ fn is_transient(failure: &Failure) -> bool {
 /// Creates a keyspace if it does not exist, and returns its name.
 ///
 /// Returns `None` if the cluster refuses because the machine is unknown, or because a different keyspace has the name.
-/// Any other refusal also yields `None`, except for the keyspace `KEYS`, where it is an error.
+/// Any other refusal also yields `None`, except for the keyspace `KEY_VALUE`, where it is an error.
 fn create_keyspace(
     endpoints: &[String],
     wanted: Keyspace,
@@ -425,9 +427,9 @@ fn create_keyspace(
         KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine | KeyspaceRefusal::Exists) => {
             Ok(None)
         }
-        // Keyspaces other than `KEYS` are optional. They may be refused in a folder from an older release, or if the
-        // binary has a custom machine named `lock` or `queue`.
-        KeyspaceCreated::Refused(_) if name != KEYS.name => Ok(None),
+        // Keyspaces other than `KEY_VALUE` are optional. They may be refused in a folder from an older release, or if
+        // the binary has a custom machine named `lock` or `queue`.
+        KeyspaceCreated::Refused(_) if name != KEY_VALUE.name => Ok(None),
         KeyspaceCreated::Refused(_) => Err(refused::keyspace(name)
             .because(format!(
                 "it cannot be created with {}",
@@ -453,9 +455,12 @@ fn require_healthy(endpoints: &[String], attempt: Deadline) -> Result<(), Failur
 /// code of the last failure that it reported, or `Exit::Done` if there was none.
 fn watch(console: &Console, signals: &Signals, nodes: &mut DevNodes) -> Outcome {
     let mut exit = Exit::Done;
-    while !signals.wait_timeout(WATCH_PAUSE).map_err(runtime_failure)? {
+    while !signals
+        .wait_timeout(WATCH_INTERVAL)
+        .map_err(runtime_failure)?
+    {
         for ended in nodes.take_ended() {
-            let failure = ended.failure_among_others();
+            let failure = ended.failure_with_restart_hint();
             console.print_failure(&failure);
             exit = failure.exit();
         }
@@ -468,7 +473,7 @@ fn watch(console: &Console, signals: &Signals, nodes: &mut DevNodes) -> Outcome 
 }
 
 fn greeting(folder: &DevFolder, specs: &[DevNodeSpec]) -> String {
-    let retention = if folder.is_removed() {
+    let retention = if folder.will_be_removed() {
         "removed at the end, unless --keep"
     } else {
         "kept"
@@ -481,14 +486,15 @@ fn greeting(folder: &DevFolder, specs: &[DevNodeSpec]) -> String {
     )
 }
 
-/// Returns the last line of output. `more` holds the options to append to the command that restarts the cluster.
-fn farewell(folder: &DevFolder, more: &str) -> String {
+/// Returns the last line of output. `extra_options` holds the options to append to the command that restarts the
+/// cluster.
+fn farewell(folder: &DevFolder, extra_options: &str) -> String {
     let path = shell_word::quoted(&folder.path().to_string_lossy());
-    if folder.is_removed() {
+    if folder.will_be_removed() {
         format!("all nodes stopped; {path} removed")
     } else {
         program::rename_commands(&format!(
-            "all nodes stopped; margay dev --data {path}{more}   starts the same cluster again"
+            "all nodes stopped; margay dev --data {path}{extra_options}   starts the same cluster again"
         ))
     }
 }

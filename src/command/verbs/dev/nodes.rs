@@ -58,7 +58,7 @@ impl NodeExit {
     }
 
     /// Returns the failure to report if the other nodes keep running. It includes the command that restarts this node.
-    pub(super) fn failure_among_others(self) -> Failure {
+    pub(super) fn failure_with_restart_hint(self) -> Failure {
         let words = run_arguments(&self.spec);
         let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
         let run_line = words.join(" ");
@@ -168,7 +168,7 @@ impl Drop for DevNodes {
 
 impl DevNode {
     /// Returns the process id, or `None` once the process has been reaped.
-    pub(super) fn process(&self) -> Option<u32> {
+    pub(super) fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_ended_is_told_once_with_its_last_words_and_how_to_start_it() {
+    fn an_exit_is_reported_once_with_log_tail_and_restart_command() {
         let folder = tempfile::tempdir().expect("there is room");
         let mut nodes = nodes(
             folder.path(),
@@ -295,7 +295,7 @@ mod tests {
         let child = nodes.0[0].child.as_mut().expect("it was started");
         child.wait().expect("it is our child");
         let ended = nodes.take_ended().pop().expect("it has ended");
-        let text = ended.failure_among_others().to_string();
+        let text = ended.failure_with_restart_hint().to_string();
         for words in [
             "M160",
             "n1 127.0.0.1:7400",
@@ -313,7 +313,7 @@ mod tests {
     fn nothing_runs_any_more_when_the_nodes_are_dropped() {
         let folder = tempfile::tempdir().expect("there is room");
         let nodes = nodes(folder.path(), "exec cat /dev/zero > /dev/null");
-        let process = nodes.0[0].process().expect("it runs");
+        let process = nodes.0[0].pid().expect("it runs");
         assert!(Path::new(&format!("/proc/{process}")).exists());
         drop(nodes);
         assert!(!Path::new(&format!("/proc/{process}")).exists());

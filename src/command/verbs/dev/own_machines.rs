@@ -11,17 +11,17 @@ use margay_json::{Catalog, Kind};
 ///
 /// `dev` creates no keyspace for an undescribed machine. Users' scripts create such keyspaces, and would fail if the
 /// name were already taken.
-pub(super) fn machines(catalog: &Catalog) -> Vec<&'static str> {
+pub(super) fn described_names(catalog: &Catalog) -> Vec<&'static str> {
     let is_described = |name: &&str| catalog.is_own(name) && catalog.get(name).is_some();
     catalog.names().filter(is_described).collect()
 }
 
 /// Returns an example `keyspace create` command line for each undescribed custom machine.
-pub(super) fn create_examples(catalog: &Catalog) -> impl Iterator<Item = String> {
-    let others = catalog
+pub(super) fn keyspace_create_examples(catalog: &Catalog) -> impl Iterator<Item = String> {
+    let undescribed = catalog
         .names()
         .filter(|it| catalog.is_own(it) && catalog.get(it).is_none());
-    others.map(|name| format!("  margay keyspace create {name} --machine {name}"))
+    undescribed.map(|name| format!("  margay keyspace create {name} --machine {name}"))
 }
 
 /// Returns example command lines for the machine `name`: `call` with its first command, `query` with its first query,

@@ -57,7 +57,7 @@ impl ReportNode {
             name: spec.name.clone(),
             address: spec.address.to_string(),
             http: spec.http.map(|address| format!("http://{address}/")),
-            process: node.process(),
+            process: node.pid(),
             data: spec.data.display().to_string(),
             log: spec.log.display().to_string(),
         }
@@ -85,14 +85,14 @@ pub(super) fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> St
     lines.extend(path_line());
     let endpoints = report.endpoints.join(",");
     lines.push(format!("  export MARGAY_ENDPOINTS={endpoints}"));
-    lines.extend(report.tls.iter().flat_map(DevTls::lines));
+    lines.extend(report.tls.iter().flat_map(DevTls::example_commands));
     lines.extend(
         report
             .own
             .iter()
             .flat_map(|it| own_machines::call_examples(catalog, it)),
     );
-    lines.extend(own_machines::create_examples(catalog));
+    lines.extend(own_machines::keyspace_create_examples(catalog));
     if let Some(keyspace) = report.demo.or(report.keyspace) {
         lines.push(format!("  margay kv put {keyspace} greeting hello"));
         lines.push(format!("  margay kv get {keyspace} greeting"));
@@ -128,7 +128,7 @@ pub(super) fn text(report: &Report, folder: &DevFolder, catalog: &Catalog) -> St
     for verb in ["status", "health", "keyspace list", "group list"] {
         lines.push(format!("  margay {verb}"));
     }
-    lines.push(if folder.is_removed() {
+    lines.push(if folder.will_be_removed() {
         "Ctrl-C stops the nodes and removes their data.".to_owned()
     } else {
         "Ctrl-C stops the nodes and keeps their data.".to_owned()

@@ -14,7 +14,7 @@ use std::path::{Path, absolute};
 const ADMINISTRATOR: &str = "admin";
 
 /// How many days the generated certificates are valid.
-const DAYS: u16 = 3_650;
+const VALIDITY_DAYS: u16 = 3_650;
 
 /// The paths of the files that the administrator needs for TLS. They are part of the JSON output.
 #[derive(Serialize)]
@@ -33,9 +33,9 @@ pub(super) struct DevTls {
 /// Fails if the command line names certificate files, because `dev` creates its own. Also fails for the TLS mode
 /// `prefer`, because the nodes of `dev --tls` require TLS.
 pub(super) fn is_wanted(globals: &Globals) -> Result<bool, Failure> {
-    let mut typed = globals.tls.explicit();
-    let mode = typed.mode.take();
-    if typed != Choice::default() || mode == Some(Mode::Prefer) {
+    let mut given = globals.tls.explicit();
+    let mode = given.mode.take();
+    if given != Choice::default() || mode == Some(Mode::Prefer) {
         let reason = "`dev` makes its own certificates, and requires them: give it --tls alone";
         return Err(Failure::new(Code::Misused).with("reason", reason));
     }
@@ -52,12 +52,12 @@ impl DevTls {
     ) -> Result<Self, Failure> {
         let folder = CertificateFolder(absolute(path).unwrap_or(path.into()).join("certs"));
         if folder.existing_file(AUTHORITY).is_none() {
-            folder.init(cluster, days(DAYS))?;
+            folder.create_authority(cluster, days(VALIDITY_DAYS))?;
         }
         let files = |name: &str| folder.files(name).map(|it| it.display().to_string());
         let provide = |holder, name: &str| {
             if folder.existing_file(name).is_none() {
-                folder.issue(holder, name, &[], days(DAYS))?;
+                folder.issue(holder, name, &[], days(VALIDITY_DAYS))?;
             }
             Ok::<_, Failure>(files(name))
         };
@@ -75,8 +75,8 @@ impl DevTls {
             ];
         }
         let [cert, key] = provide(Holder::Client, ADMINISTRATOR)?;
-        let own = Tls::new(&ca, &cert, &key).map_err(|error| file_failure(&error))?;
-        tls::set_default(Some(own));
+        let admin_tls = Tls::new(&ca, &cert, &key).map_err(|error| file_failure(&error))?;
+        tls::set_default(Some(admin_tls));
         let folder = folder.0.display().to_string();
         Ok(Self {
             ca,
@@ -88,18 +88,18 @@ impl DevTls {
 
     /// Returns example shell commands. They export the paths of the administrator's files, then issue a certificate to
     /// the user `alice` and grant her read access.
-    pub(super) fn lines(&self) -> Vec<String> {
+    pub(super) fn example_commands(&self) -> Vec<String> {
         let files = Choice::VARIABLES[1..]
             .iter()
             .zip([&self.ca, &self.cert, &self.key]);
         let exports = files.map(|(name, path)| format!("  export {name}={}", quoted(path)));
-        let more = [
+        let grant_example = [
             format!(
                 "  margay certs client {} alice --renew",
                 quoted(&self.folder)
             ),
             "  margay access grant alice read kv".to_owned(),
         ];
-        exports.chain(more).collect()
+        exports.chain(grant_example).collect()
     }
 }

@@ -62,8 +62,8 @@ impl Etcd {
         self.options.retention()?;
         let [mut listeners, for_metrics] = self.options.bind()?;
         let (listener, address) = listeners.remove(0);
-        let _lines = logging::start(globals);
-        warn_of_variables();
+        let _log_guard = logging::start(globals);
+        warn_of_etcd_variables();
         let tls = self.options.admission.watched_certificates(
             self.options
                 .advertised()
@@ -101,7 +101,7 @@ impl Etcd {
 
 /// Logs a warning if `ETCD_*` environment variables are set, because the door ignores them. An operator who migrates
 /// from etcd might otherwise believe that the door uses the certificates that these variables name.
-fn warn_of_variables() {
+fn warn_of_etcd_variables() {
     // `ETCD_PORT*` and `ETCD_SERVICE_*` are not settings: Kubernetes sets them for a service that is called etcd.
     let is_setting = |it: &String| {
         it.strip_prefix("ETCD_")
@@ -127,7 +127,7 @@ pub(super) fn open(
     globals: &Globals,
 ) -> Result<Door, Failure> {
     let (keyspace, budget) = (options.keyspace(), options.admission.set_up_limits());
-    if store::provide(globals, keyspace, !options.no_create)? {
+    if store::ensure(globals, keyspace, !options.no_create)? {
         tracing::info!(keyspace, machine = store::MACHINE, "created the keyspace");
     }
     let write_bytes = budget.bytes() / WRITE_DIVISOR;
@@ -159,7 +159,7 @@ pub(super) fn open(
         settings.token_ttl_seconds = options.auth_token_ttl;
         settings.requires_login = options.require_login;
         settings.allows_stale_snapshot = options.allow_stale_snapshot;
-        settings.takes_tls12 = options.takes_tls12();
+        settings.takes_tls12 = options.allows_tls12();
         settings.takes_common_names = options.client_cert_auth.is_some();
         settings.txn_operations_max = options
             .max_txn_ops

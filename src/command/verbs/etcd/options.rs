@@ -61,7 +61,7 @@ pub(crate) struct DoorOptions {
     pub(super) max_txn_ops: Option<u32>,
 
     /// Size of one write, up to 120MiB [default: 1536KiB]
-    #[arg(long, value_name = "SIZE", value_parser = request_bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_request_bytes)]
     pub(super) max_request_bytes: Option<u32>,
 
     /// Raise the limit of the keyspace at the start [default: leave it]
@@ -116,7 +116,7 @@ impl DoorOptions {
         Some(host.to_owned())
     }
 
-    pub(super) fn takes_tls12(&self) -> bool {
+    pub(super) fn allows_tls12(&self) -> bool {
         self.tls_min_version.as_deref() == Some(TLS12)
     }
 
@@ -221,7 +221,7 @@ impl DoorOptions {
 }
 
 /// Parses the value of `--max-request-bytes`.
-fn request_bytes(text: &str) -> Result<u32, String> {
+fn parse_request_bytes(text: &str) -> Result<u32, String> {
     let bytes = u32::try_from(margay_client::input::size(text)?).ok();
     bytes
         .filter(|it| (1..=REQUEST_BYTES_MAX).contains(it))
@@ -233,14 +233,16 @@ fn request_bytes(text: &str) -> Result<u32, String> {
 fn url(text: &str) -> Result<String, String> {
     let url = text.trim().trim_end_matches('/');
     let host = url.strip_prefix("http://").or(url.strip_prefix("https://"));
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-_:[]".contains(it);
-    let is_any = |host: &str| {
+    let is_host_char = |it: char| it.is_ascii_alphanumeric() || ".-_:[]".contains(it);
+    let is_wildcard = |host: &str| {
         host.parse()
             .is_ok_and(|it: SocketAddr| it.ip().is_unspecified())
     };
     match host {
-        Some(host) if is_any(host) => Err("write an address that clients can reach".to_owned()),
-        Some(host) if host.chars().all(is_plain) => Ok(url.to_owned()),
+        Some(host) if is_wildcard(host) => {
+            Err("write an address that clients can reach".to_owned())
+        }
+        Some(host) if host.chars().all(is_host_char) => Ok(url.to_owned()),
         Some(_) | None => {
             Err("write a URL without a path, such as http://10.0.0.1:2379".to_owned())
         }

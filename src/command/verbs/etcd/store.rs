@@ -1,7 +1,7 @@
 //! Finds the *store* of a door, and creates it if it is missing.
 //!
 //! A door is a proxy that serves etcd's API, and its store is the keyspace that holds the data. A door either runs
-//! standalone (`provide`), or as a child process of a node (`provide_for_node`).
+//! standalone (`ensure`), or as a child process of a node (`ensure_for_node`).
 
 use crate::cluster::service_state::{service_answers, service_states};
 use crate::cluster::services::door_disagreement;
@@ -16,7 +16,7 @@ use margay_wire::admin::{
 
 /// The built-in state machine that implements etcd's data model.
 pub(super) const MACHINE: &str = "kv";
-/// The number of replicas of a store that `provide_for_node` creates, if the cluster has at least this many nodes.
+/// The number of replicas of a store that `ensure_for_node` creates, if the cluster has at least this many nodes.
 const REPLICAS_IF_LARGE: u16 = 5;
 
 /// Ensures that the store of a standalone door exists. Returns whether this call created it.
@@ -24,16 +24,16 @@ const REPLICAS_IF_LARGE: u16 = 5;
 /// # Errors
 /// Fails if the cluster does not answer, or if a door cannot serve the existing keyspace. Also fails if the keyspace is
 /// missing, and `may_create` is false or the creation is refused.
-pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result<bool, Failure> {
+pub(super) fn ensure(globals: &Globals, name: &str, may_create: bool) -> Result<bool, Failure> {
     let map = read_map(globals)?;
-    if let Some(check) = find(&map.keyspaces, name) {
+    if let Some(check) = find_and_check(&map.keyspaces, name) {
         return check.map(|()| false);
     }
     if !may_create {
         // The cluster map of a node that has just started may be outdated, so ask for the list of keyspaces too.
         let list =
             keyspace_list(&globals.addresses(), globals.timeout()).map_err(endpoint_failure)?;
-        if let Some(check) = find(&list.keyspaces, name) {
+        if let Some(check) = find_and_check(&list.keyspaces, name) {
             return check.map(|()| false);
         }
         return Err(Failure::new(Code::DoorWithoutStore)
@@ -52,16 +52,16 @@ pub(super) fn provide(globals: &Globals, name: &str, may_create: bool) -> Result
 /// An empty store must not take the place of one that is about to be restored or imported. So the store is created only
 /// if `may_create` is set and `require_consent` succeeds.
 ///
-/// `takeover` records whether another program has listened on the door's port, such as an etcd that is being migrated.
+/// `conflicts` records whether another program has listened on the door's port, such as an etcd that is being migrated.
 ///
 /// # Errors
 /// Returns the reason why the door cannot start yet, for example that the store is being restored.
-pub(in crate::verbs) fn provide_for_node(
+pub(in crate::verbs) fn ensure_for_node(
     globals: &Globals,
     map: &Map,
     name: &str,
     may_create: bool,
-    takeover: &mut PortConflicts,
+    conflicts: &mut PortConflicts,
 ) -> Result<bool, Failure> {
     let missing = |reason: &str| {
         let failure = Failure::new(Code::DoorWithoutStore).with("keyspace", name);
@@ -70,17 +70,17 @@ pub(in crate::verbs) fn provide_for_node(
     if let Some(keyspace) = map.keyspace(name) {
         require_servable(keyspace)?;
         if groups_being_restored(globals).contains(&keyspace.groups[0]) {
-            takeover.note_no_store();
+            conflicts.note_no_store();
             return Err(missing("it is being restored"));
         }
         let ask_nodes = || service_answers(map, globals.deadline());
-        return takeover
-            .open_for(name, keyspace.groups[0], ask_nodes)
+        return conflicts
+            .open_store(name, keyspace.groups[0], ask_nodes)
             .map(|()| true);
     }
     // The cluster map of a node that has just started may be outdated, so ask for the list of keyspaces too.
     let list = keyspace_list(&globals.addresses(), globals.timeout()).map_err(endpoint_failure)?;
-    if find(&list.keyspaces, name).is_some() {
+    if find_and_check(&list.keyspaces, name).is_some() {
         return Err(missing("this node does not know of it yet"));
     }
     // Five nodes get five replicas, so that the store survives the loss of two nodes, as a five-member etcd does. The
@@ -91,11 +91,11 @@ pub(in crate::verbs) fn provide_for_node(
         0
     };
     let consent = match may_create {
-        true => require_consent(map, globals.deadline(), takeover),
+        true => require_consent(map, globals.deadline(), conflicts),
         false => Err("the cluster is not being founded".to_owned()),
     };
     if let Err(why) = consent {
-        takeover.note_no_store();
+        conflicts.note_no_store();
         let option = if replicas > 0 {
             format!(" --replicas {replicas}")
         } else {
@@ -104,9 +104,9 @@ pub(in crate::verbs) fn provide_for_node(
         let reason = format!("missing, and not created because {why}");
         // The store may exist under another name, if `--keyspace` was dropped from the configuration file. Suggest that
         // first, so that the operator does not create a second store.
-        let other_name =
+        let other_name_hint =
             "if the store has another name, give all nodes the same --keyspace in `etcd.options`";
-        return Err(missing(&reason).remedy(other_name).remedy(format!(
+        return Err(missing(&reason).remedy(other_name_hint).remedy(format!(
             "otherwise margay restore --from PATH, or for an empty store: \
              margay keyspace create {name} --machine {MACHINE}{option}"
         )));
@@ -126,10 +126,10 @@ pub(in crate::verbs) fn provide_for_node(
 ///
 /// # Errors
 /// Returns the reason why no store may be created.
-fn require_consent(map: &Map, deadline: Deadline, takeover: &PortConflicts) -> Result<(), String> {
+fn require_consent(map: &Map, deadline: Deadline, conflicts: &PortConflicts) -> Result<(), String> {
     let states = service_states(map, deadline);
     if states.iter().any(|(_, it)| it.services.awaits_import) {
-        takeover.await_import();
+        conflicts.note_awaited_import();
         return Err(
             "a node has had `etcd.create = false`, or found the port of its door taken".to_owned(),
         );
@@ -153,7 +153,7 @@ fn require_consent(map: &Map, deadline: Deadline, takeover: &PortConflicts) -> R
 }
 
 /// Looks up the keyspace `name`. Returns `None` if it is missing, or else the result of `require_servable`.
-fn find(all: &[Keyspace], name: &str) -> Option<Result<(), Failure>> {
+fn find_and_check(all: &[Keyspace], name: &str) -> Option<Result<(), Failure>> {
     all.iter().find(|it| it.name == name).map(require_servable)
 }
 
@@ -164,7 +164,7 @@ fn create(globals: &Globals, map: &Map, name: &str, replicas: u16) -> Result<boo
     let request = KeyspaceCreate {
         name: name.to_owned(),
         machine: MACHINE.to_owned(),
-        machine_version: offers.first_version(MACHINE),
+        machine_version: offers.default_version(MACHINE),
         options: Vec::new(),
         groups: 1,
         replicas,
@@ -175,11 +175,14 @@ fn create(globals: &Globals, map: &Map, name: &str, replicas: u16) -> Result<boo
         KeyspaceCreated::Refused(refusal) => refusal,
     };
     if matches!(refusal, KeyspaceRefusal::UnknownMachine) {
-        return Err(not_offered(name, offers.names().contains(MACHINE)));
+        return Err(unknown_machine_failure(
+            name,
+            offers.names().contains(MACHINE),
+        ));
     }
     // Another process may have created the keyspace first, with other settings.
     let list = keyspace_list(&endpoints, timeout).map_err(endpoint_failure)?;
-    let check = find(&list.keyspaces, name).ok_or_else(|| {
+    let check = find_and_check(&list.keyspaces, name).ok_or_else(|| {
         refused::keyspace(name)
             .because("it is missing, and cannot be created")
             .remedy(format!(
@@ -206,12 +209,12 @@ fn require_servable(keyspace: &Keyspace) -> Result<(), Failure> {
         .remedy("the door of a node takes --keyspace in `etcd.options`"))
 }
 
-/// Builds the failure for a cluster that refuses `MACHINE` as unknown. `is_known` says whether any node has that
+/// Builds the failure for a cluster that refuses `MACHINE` as unknown. `is_on_some_node` says whether any node has that
 /// machine. If one does, the cluster's upgrade still has to be finalized.
-fn not_offered(name: &str, is_known: bool) -> Failure {
+fn unknown_machine_failure(name: &str, is_on_some_node: bool) -> Failure {
     let failure = Failure::new(Code::DoorWithoutStore).with("keyspace", name);
     let finalize = "start the new binary on all nodes, then: margay upgrade finalize";
-    if is_known {
+    if is_on_some_node {
         let reason = format!("the machine `{MACHINE}` is not in force yet");
         return failure.with("reason", reason).remedy(finalize);
     }

@@ -70,13 +70,17 @@ impl Alerts {
         // A JSON string literal is also a valid string in PromQL and in YAML.
         let job = format!("job={}", json!(self.job));
         let alerts = failure_alerts(&job).into_iter().chain(warning_alerts(&job));
-        let named = |job: &String| format!("job={}", json!(job));
+        let job_matcher = |job: &String| format!("job={}", json!(job));
         let alerts = alerts.chain(backup_alerts(&job, self.backup_age.as_secs()));
-        let alerts = alerts.chain(self.etcd_job.iter().flat_map(|it| door_alerts(&named(it))));
+        let alerts = alerts.chain(
+            self.etcd_job
+                .iter()
+                .flat_map(|it| door_alerts(&job_matcher(it))),
+        );
         let alerts = alerts.chain(
             self.gateway_job
                 .iter()
-                .flat_map(|it| gateway_alerts(&named(it))),
+                .flat_map(|it| gateway_alerts(&job_matcher(it))),
         );
         let rules: Vec<Value> = alerts.map(|alert| self.rule(&alert)).collect();
         let file = json!({ "groups": [{ "name": self.job, "rules": rules }] });
@@ -105,7 +109,7 @@ impl Alerts {
 
 /// Returns the alerts for nodes and groups that are already failing.
 fn failure_alerts(job: &str) -> Vec<Alert> {
-    let of = |metric: &Metric| format!("{}{{{job}}}", metric.name);
+    let series = |metric: &Metric| format!("{}{{{job}}}", metric.name);
     let reasons = table::REASONS.name;
     let urgent = table::URGENT_REASONS.map(|code| code.to_string()).join("|");
     alerts! {
@@ -117,10 +121,10 @@ fn failure_alerts(job: &str) -> Vec<Alert> {
             format!("absent(up{{{job}}})");
         "ShardHangs", critical, 1, "A shard of {{ $labels.instance }} hangs",
             "Its /livez names the shard. See `margay explain M215`.",
-            format!("{} == 0", of(&table::LIVE));
+            format!("{} == 0", series(&table::LIVE));
         "NoLeader", critical, 1, "{{ $value }} replicas on {{ $labels.instance }} know no leader",
             "Their groups have no quorum, or this node is cut off. `margay health` says which.",
-            format!("{} > 0", of(&table::WITHOUT_LEADER));
+            format!("{} > 0", series(&table::WITHOUT_LEADER));
         "InDanger", critical, 1, "{{ $labels.instance }} reports {{ $labels.code }}",
             "See `margay health`, and `margay explain {{ $labels.code }}`.",
             format!("{reasons}{{{job},code=~\"{urgent}\"}} > 0");
@@ -129,32 +133,32 @@ fn failure_alerts(job: &str) -> Vec<Alert> {
             format!("{reasons}{{{job},code!~\"{urgent}|{}\"}} > 0", Code::CertificateExpires);
         "PeerSilent", warning, 2, "{{ $labels.instance }} does not hear node {{ $labels.peer }}",
             "That node is down, or the network between the two is. See `margay health`.",
-            format!("{} == 0", of(&table::PEER_UP));
+            format!("{} == 0", series(&table::PEER_UP));
         "NotReady", warning, 15, "{{ $labels.instance }} is not ready",
             "Its /readyz says why.",
-            format!("{} == 0", of(&table::READY));
+            format!("{} == 0", series(&table::READY));
     }
 }
 
 /// Returns the alerts for slowness, and for conditions that will lead to a failure.
 fn warning_alerts(job: &str) -> Vec<Alert> {
-    let of = |metric: &Metric| format!("{}{{{job}}}", metric.name);
+    let series = |metric: &Metric| format!("{}{{{job}}}", metric.name);
     let p99 = |metric: &Metric| {
         let name = metric.name;
         format!("histogram_quantile(0.99, rate({name}_bucket{{{job}}}[5m]))")
     };
     let gauge = table::MACHINE.name;
-    let (refusals, limit) = (table::REFUSALS.name, of(&table::CONNECTIONS_LIMIT));
+    let (refusals, limit) = (table::REFUSALS.name, series(&table::CONNECTIONS_LIMIT));
     alerts! {
         "DiskFilling", warning, 5, "{{ $labels.instance }} has less than 15 % of its disk left",
             "Commands are refused when the disks of a quorum are full. See `margay explain M212`.",
-            format!("{} / {} < 0.15", of(&table::DISK_FREE), of(&table::DISK_SIZE));
+            format!("{} / {} < 0.15", series(&table::DISK_FREE), series(&table::DISK_SIZE));
         "MemoryFilling", warning, 2, "{{ $labels.instance }} uses over 80 % of its memory",
             "At 90 % it refuses to grow. See `margay explain M254`.",
-            format!("{} / {} > 0.8", of(&table::MEMORY_USED), of(&table::MEMORY_LIMIT));
+            format!("{} / {} > 0.8", series(&table::MEMORY_USED), series(&table::MEMORY_LIMIT));
         "KeyspaceFilling", warning, 5, "Keyspace {{ $labels.keyspace }} is above 85 % of its limit",
             "Its machine refuses to grow at the limit. `margay keyspace show {{ $labels.keyspace }}` shows it.",
-            format!("max by (job, keyspace) ({}) > 0.85", of(&table::FULL));
+            format!("max by (job, keyspace) ({}) > 0.85", series(&table::FULL));
         "DeadItems", warning, 5, "The queues of keyspace {{ $labels.keyspace }} have {{ $value }} dead items",
             "`margay queue dead` shows them, and `margay queue retry` returns them.",
             format!("sum by (job, keyspace) ({gauge}{{{job},name=\"queue_dead_items\"}}) > 0");
@@ -172,27 +176,27 @@ fn warning_alerts(job: &str) -> Vec<Alert> {
             format!("{} > 1", p99(&table::COMMAND_TIME));
         "ManyElections", warning, 15, "Leaders on {{ $labels.instance }} change again and again",
             "Look for pauses of the hosts or of the network, or raise `election_timeout`.",
-            format!("increase({}[10m]) > 3 * {}", of(&table::ELECTIONS), of(&table::REPLICAS));
+            format!("increase({}[10m]) > 3 * {}", series(&table::ELECTIONS), series(&table::REPLICAS));
         "Refusing", warning, 10, "{{ $labels.instance }} keeps refusing: {{ $labels.code }}",
             "Clients ask for more than the node can take.",
             format!("rate({refusals}{{{job},code=~\"overloaded|no_space|too_many_sessions\"}}[2m]) > 0");
         "ManyConnections", warning, 5, "A shard of {{ $labels.instance }} nears its limit of connections",
             "See `margay explain M406`.",
-            format!("{} / ignoring (shard) group_left {limit} > 0.85", of(&table::CONNECTIONS));
+            format!("{} / ignoring (shard) group_left {limit} > 0.85", series(&table::CONNECTIONS));
     }
 }
 
 /// Returns the alerts for old and missing backups. One fires if a keyspace's last backup is older than `age_seconds`.
 /// The other fires if a keyspace has had no backup at all for that long.
 fn backup_alerts(job: &str, age_seconds: u64) -> Vec<Alert> {
-    let taken = format!("max by (job, keyspace) ({}{{{job}}})", table::BACKUP.name);
+    let last_backup = format!("max by (job, keyspace) ({}{{{job}}})", table::BACKUP.name);
     alerts! {
         "BackupOld", warning, 5, "The last backup of keyspace {{ $labels.keyspace }} is too old",
             "See the unit that takes the backups, and its timer. `margay audit` shows which backups have finished.",
-            format!("time() - ({taken} > 0) > {age_seconds}");
+            format!("time() - ({last_backup} > 0) > {age_seconds}");
         "BackupMissing", warning, age_seconds.div_ceil(60), "Keyspace {{ $labels.keyspace }} was never saved",
             "`margay generate systemd --backup` sets up nightly backups.",
-            format!("{taken} == 0");
+            format!("{last_backup} == 0");
     }
 }
 
@@ -210,7 +214,7 @@ fn gateway_alerts(job: &str) -> Vec<Alert> {
 
 /// Returns the alerts for doors (etcd proxies), and for the keyspace that stores the etcd clients' keys.
 fn door_alerts(job: &str) -> Vec<Alert> {
-    let of = |name: &str| format!("margay_etcd_{name}{{{job}}}");
+    let series = |name: &str| format!("margay_etcd_{name}{{{job}}}");
     let calls = |codes: &str| {
         format!("sum by (job, instance) (rate(grpc_server_handled_total{{{job}{codes}}}[5m]))")
     };
@@ -220,23 +224,23 @@ fn door_alerts(job: &str) -> Vec<Alert> {
             format!("up{{{job}}} == 0 or absent(up{{{job}}})");
         "DoorWithoutStore", critical, 1, "The keyspace does not answer the etcd door {{ $labels.instance }}",
             "See `margay health`, and the log of the door.",
-            format!("{} == 0", of("has_leader"));
+            format!("{} == 0", series("has_leader"));
         "StoreFull", critical, 1, "The store of the etcd doors refuses puts",
             "Delete keys, or raise `bytes_max` with `margay keyspace alter`.",
-            format!("max by (job) ({}) > 0", of("no_space"));
+            format!("max by (job) ({}) > 0", series("no_space"));
         "StoreFilling", warning, 5, "Keys and leases take over 85 % of the store of the etcd doors",
             "Delete keys, or raise `bytes_max` with `margay keyspace alter`.",
             format!("max by (job) (({} - {}) / {}) > 0.85",
-                of("store_bytes"), of("history_bytes"), of("store_limit_bytes"));
+                series("store_bytes"), series("history_bytes"), series("store_limit_bytes"));
         "DoorFailing", warning, 10, "Over 5 % of the calls at the etcd door {{ $labels.instance }} fail",
             "The metric `grpc_server_handled_total` has their methods and codes.",
             format!("{} / {} > 0.05", calls(",grpc_code=~\"Unavailable|ResourceExhausted\""), calls(""));
         "DoorCrowded", warning, 5, "The etcd door {{ $labels.instance }} nears its limit of connections",
             "Raise its `--memory-budget`, or add a door.",
-            format!("{} / {} > 0.85", of("connections"), of("connections_limit"));
+            format!("{} / {} > 0.85", series("connections"), series("connections_limit"));
         "DoorCertificate", warning, 5, "A certificate of the etcd door {{ $labels.instance }} needs attention",
             "It expires soon, or its successor was refused. The log of the door says which: M271 or M273.",
-            format!("{} > 0", of("certificate_problems"));
+            format!("{} > 0", series("certificate_problems"));
     }
 }
 
@@ -244,14 +248,17 @@ fn door_alerts(job: &str) -> Vec<Alert> {
 fn yaml(job: &str, rules: &[Value]) -> String {
     let mut text = format!("groups:\n  - name: {}\n    rules:", json!(job));
     for rule in rules {
-        let (labels, notes) = (&rule["labels"], &rule["annotations"]);
+        let (labels, annotations) = (&rule["labels"], &rule["annotations"]);
         for (key, value) in [
             ("- alert:", &rule["alert"]),
             ("  expr:", &rule["expr"]),
             ("  for:", &rule["for"]),
             ("  labels:\n          severity:", &labels["severity"]),
-            ("  annotations:\n          summary:", &notes["summary"]),
-            ("    description:", &notes["description"]),
+            (
+                "  annotations:\n          summary:",
+                &annotations["summary"],
+            ),
+            ("    description:", &annotations["description"]),
         ] {
             // In a single-quoted YAML string, only the single quote must be escaped.
             let value = value.as_str().unwrap_or_default().replace('\'', "''");

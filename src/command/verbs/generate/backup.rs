@@ -1,6 +1,6 @@
 //! `margay generate systemd --backup`: writes a systemd service that takes a backup, and a timer that starts it.
 
-use super::client_unit::{ClientCommand, Verb, misused};
+use super::client_unit::{ClientCommand, ClientVerb, misused};
 use super::unit::{Account, mounts, sandbox, unit_name};
 use super::unit_word::{absolute, word};
 use crate::terminal::{Console, Globals};
@@ -12,7 +12,7 @@ use std::process::{Command, Output};
 
 const KEEP_DEFAULT: u32 = 7;
 const SCHEDULE_DEFAULT: &str = "03:00";
-const UNITS_DEFAULT: &str = "/etc/systemd/system";
+const UNIT_DIR_DEFAULT: &str = "/etc/systemd/system";
 
 /// The options for the units of a backup.
 #[derive(Args, Debug)]
@@ -64,7 +64,7 @@ impl BackupUnits {
             &format!("--to={folder}"),
             &format!("--keep={}", self.keep.unwrap_or(KEEP_DEFAULT)),
         ];
-        let verb = Verb {
+        let verb = ClientVerb {
             noun: "backup",
             words: words.map(str::to_owned).to_vec(),
             files: Vec::new(),
@@ -85,7 +85,10 @@ impl BackupUnits {
             name = name,
             schedule = schedule
         );
-        let units = self.units.clone().unwrap_or_else(|| UNITS_DEFAULT.into());
+        let units = self
+            .units
+            .clone()
+            .unwrap_or_else(|| UNIT_DIR_DEFAULT.into());
         require_same_backups(&units.join(format!("{name}-backup.service")), &service)?;
         for (kind, text) in [
             ("service", service + &sandbox(&paths, false)),
@@ -117,16 +120,16 @@ impl BackupUnits {
     /// that never fires would not be reported at all.
     fn checked_schedule(&self) -> Result<&str, Failure> {
         let schedule = self.schedule.as_deref().unwrap_or(SCHEDULE_DEFAULT);
-        let is_plain = !schedule.is_empty()
+        let has_safe_chars = !schedule.is_empty()
             && !schedule.contains(|it: char| it.is_control() || "%\\".contains(it));
         let parsed = Command::new("systemd-analyze")
             .args(["calendar", "--", schedule])
             .output();
         // Whether `systemd-analyze` accepts the schedule, and says that the timer will fire.
-        let comes = |it: Output| {
+        let will_fire = |it: Output| {
             it.status.success() && !String::from_utf8_lossy(&it.stdout).contains(": never")
         };
-        match is_plain && parsed.ok().is_none_or(comes) {
+        match has_safe_chars && parsed.ok().is_none_or(will_fire) {
             true => Ok(schedule),
             false => Err(Failure::new(Code::ValueRefused)
                 .with("schedule", schedule.escape_debug())
@@ -155,17 +158,19 @@ fn require_same_backups(unit: &Path, new: &str) -> Result<(), Failure> {
 /// Returns whether two unit texts back up the same cluster to the same folder. If both have `--cluster`, the names are
 /// compared. Otherwise, the clusters count as the same if the units have an endpoint in common.
 fn takes_same_backups(old: &str, new: &str) -> bool {
-    let both = |key: &str, ends: &[char]| {
+    let values_after = |key: &str, ends: &[char]| {
         [old, new].map(|unit| unit.split_once(key)?.1.split(ends).next())
     };
-    let [old_folder, new_folder] = both("\nReadWritePaths=", &['\n']);
+    let [old_folder, new_folder] = values_after("\nReadWritePaths=", &['\n']);
     let word_ends = [' ', '"', '\n'];
     let is_same_cluster = match (
-        both("--cluster=", &word_ends),
-        both("--endpoints=", &word_ends),
+        values_after("--cluster=", &word_ends),
+        values_after("--endpoints=", &word_ends),
     ) {
         ([Some(old), Some(new)], _) => old == new,
-        (_, [Some(old), Some(new)]) => old.split(',').any(|it| new.split(',').any(|own| own == it)),
+        (_, [Some(old), Some(new)]) => old
+            .split(',')
+            .any(|it| new.split(',').any(|other| other == it)),
         _ => false,
     };
     old_folder == new_folder && is_same_cluster

@@ -2,7 +2,7 @@
 //! gateway, or a backup.
 
 use super::readable;
-use super::unit::{Account, with_targets};
+use super::unit::{Account, with_link_targets};
 use super::unit_word::{absolute, argument, program};
 use crate::terminal::{CLUSTER_VARIABLE, Console, ENDPOINTS_VARIABLE, Globals};
 use margay_client::tls::Mode;
@@ -19,7 +19,7 @@ pub(super) struct ClientCommand {
 }
 
 /// The subcommand that a unit runs.
-pub(super) struct Verb {
+pub(super) struct ClientVerb {
     /// What error messages call the service, such as `gateway`.
     pub(super) noun: &'static str,
     /// The subcommand and its options, except those in `files`.
@@ -33,13 +33,13 @@ impl ClientCommand {
     /// cluster name and timeout. These options must be explicit, because the service does not inherit the caller's
     /// environment variables.
     pub(super) fn new(
-        verb: Verb,
+        verb: ClientVerb,
         account: &Account,
         console: &Console,
         globals: &Globals,
     ) -> Result<Self, Failure> {
         let (
-            Verb {
+            ClientVerb {
                 noun,
                 mut words,
                 mut files,
@@ -52,26 +52,26 @@ impl ClientCommand {
             )));
         }
         globals
-            .take_endpoints(var_os(ENDPOINTS_VARIABLE))
+            .apply_endpoints_variable(var_os(ENDPOINTS_VARIABLE))
             .map_err(misused)?;
         globals
-            .take_cluster(var_os(CLUSTER_VARIABLE))
+            .apply_cluster_variable(var_os(CLUSTER_VARIABLE))
             .map_err(misused)?;
         words.push(format!("--endpoints={}", globals.addresses().join(",")));
-        let own = globals.tls.apply()?;
-        if own.mode != Some(Mode::Off) {
+        let tls = globals.tls.apply()?;
+        if tls.mode != Some(Mode::Off) {
             // The certificate must be named on the command line. One that comes from an environment variable is
             // probably the administrator's, and not meant for the service.
-            if own.certificate != globals.tls.explicit().certificate {
+            if tls.certificate != globals.tls.explicit().certificate {
                 return Err(misused(format!(
                     "name the {noun}'s own certificate with --tls-cert and --tls-key, or say --tls off"
                 )));
             }
-            words.extend((own.mode == Some(Mode::Prefer)).then(|| "--tls=prefer".to_owned()));
+            words.extend((tls.mode == Some(Mode::Prefer)).then(|| "--tls=prefer".to_owned()));
             files.extend([
-                ("--tls-ca", own.authorities),
-                ("--tls-cert", own.certificate),
-                ("--tls-key", own.key),
+                ("--tls-ca", tls.authorities),
+                ("--tls-cert", tls.certificate),
+                ("--tls-key", tls.key),
             ]);
         }
         let mut paths = vec![account.binary.clone()];
@@ -90,7 +90,7 @@ impl ClientCommand {
         let words: Result<Vec<String>, _> = words.iter().map(|it| argument(it)).collect();
         Ok(Self {
             line: format!("{} {}", program(&account.binary)?, words?.join(" ")),
-            paths: with_targets(paths.iter().map(String::as_str)),
+            paths: with_link_targets(paths.iter().map(String::as_str)),
         })
     }
 }

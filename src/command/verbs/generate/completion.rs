@@ -29,8 +29,11 @@ impl Completion {
         // If the program's name has a hyphen, the bash script of `clap_complete` completes nothing after the first
         // word. So generate the script for a name with underscores. Then put the real name back into the `complete`
         // commands, which register the script with bash.
-        let plain = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
-        let registered = |name: &str| format!(" -o default {name}\n");
-        script(&plain).replace(&registered(&plain), &registered(&quoted(name)))
+        let safe_name = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
+        let complete_suffix = |name: &str| format!(" -o default {name}\n");
+        script(&safe_name).replace(
+            &complete_suffix(&safe_name),
+            &complete_suffix(&quoted(name)),
+        )
     }
 }

@@ -141,7 +141,7 @@ fn door_row(id: usize, top: usize) -> Value {
 /// doors.
 fn panels() -> Vec<Value> {
     let (mut panels, mut top) = (Vec::new(), 0);
-    for section in METRICS.chunk_by(|one, next| one.section == next.section) {
+    for section in METRICS.chunk_by(|previous, next| previous.section == next.section) {
         panels.push(json!({
             "id": panels.len() + 1, "type": "row", "title": section[0].section, "collapsed": false,
             "gridPos": { "x": 0, "y": top, "w": COLUMNS * WIDTH, "h": 1 },
@@ -165,9 +165,12 @@ fn panels() -> Vec<Value> {
         }
     }
     let width = COLUMNS * WIDTH / QUEUE_PANELS.len();
-    for (column, (title, names, sum, unit)) in QUEUE_PANELS.into_iter().enumerate() {
-        let chosen = SELECTOR.replace('}', &format!(",name=~\"{names}\"}}"));
-        let query = format!("{sum} by (keyspace, name) ({}{chosen})", MACHINE.name);
+    for (column, (title, names, aggregation, unit)) in QUEUE_PANELS.into_iter().enumerate() {
+        let selector = SELECTOR.replace('}', &format!(",name=~\"{names}\"}}"));
+        let query = format!(
+            "{aggregation} by (keyspace, name) ({}{selector})",
+            MACHINE.name
+        );
         panels.push(json!({
             "id": panels.len() + 1, "type": "timeseries", "title": title,
             "description": MACHINE.help,
@@ -191,7 +194,7 @@ fn targets(metric: &Metric) -> Vec<Value> {
         json!({ "refId": id, "expr": query, "legendFormat": legend })
     };
     let rate = |suffix: &str| format!("rate({name}{suffix}{SELECTOR}[$__rate_interval])");
-    let quantile = |share: f64| format!("histogram_quantile({share}, {})", rate("_bucket"));
+    let quantile = |level: f64| format!("histogram_quantile({level}, {})", rate("_bucket"));
     let query = match metric.source {
         Source::Gauge(_) => format!("{name}{SELECTOR}"),
         Source::Counter(_) => rate(""),
@@ -207,8 +210,8 @@ fn targets(metric: &Metric) -> Vec<Value> {
     }
     // The label `code` has many values, and their series are mostly zero. To keep the legend short, show only the
     // nonzero series. If a node has none, show its sum, which is zero.
-    let all = format!("sum by (instance) ({query})");
-    let shown = format!("{query} > 0 or on (instance) {all}");
+    let total = format!("sum by (instance) ({query})");
+    let shown = format!("{query} > 0 or on (instance) {total}");
     vec![target("A", shown, "")]
 }
 
@@ -222,6 +225,8 @@ fn unit(metric: &Metric) -> &'static str {
         ("_seconds", "s"),
         ("_ratio", "percentunit"),
     ];
-    let unit = units.iter().find(|(end, _)| metric.name.ends_with(end));
+    let unit = units
+        .iter()
+        .find(|(suffix, _)| metric.name.ends_with(suffix));
     unit.map_or("short", |(_, unit)| unit)
 }

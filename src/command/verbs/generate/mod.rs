@@ -61,7 +61,7 @@ impl Generate {
         globals: &Globals,
         definitions: fn() -> Command,
     ) -> Outcome {
-        let named = || definitions().name(program::name());
+        let renamed_cli = || definitions().name(program::name());
         let text = match &self.verb {
             GenerateVerb::Systemd(systemd) => systemd.text(console, globals)?,
             // These four subcommands print their own results, because their JSON output is structured.
@@ -69,8 +69,8 @@ impl Generate {
             GenerateVerb::Alerts(alerts) => return alerts.execute(console),
             GenerateVerb::Dashboard(dashboard) => return dashboard.execute(console),
             GenerateVerb::Seccomp => return seccomp::execute(console),
-            GenerateVerb::Completion(completion) => completion.text(named()),
-            GenerateVerb::Man(man) => man.render_or_write(named())?,
+            GenerateVerb::Completion(completion) => completion.text(renamed_cli()),
+            GenerateVerb::Man(man) => man.render_or_write(renamed_cli())?,
             GenerateVerb::Project(project) => project.write_project()?,
         };
         console.result(&Report { text }, |it| it.text.trim_end().to_owned());

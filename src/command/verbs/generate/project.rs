@@ -92,8 +92,8 @@ impl Project {
 
 /// Validates a project name from the command line.
 fn name(text: &str) -> Result<String, String> {
-    let is_plain = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || "-_".contains(it);
-    if !text.starts_with(|it: char| it.is_ascii_lowercase()) || !text.chars().all(is_plain) {
+    let is_allowed = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || "-_".contains(it);
+    if !text.starts_with(|it: char| it.is_ascii_lowercase()) || !text.chars().all(is_allowed) {
         return Err("begin with one of a-z, and go on with a-z 0-9 - _".to_owned());
     }
     match RESERVED_NAMES

@@ -4,7 +4,7 @@
 //! These commands take the options of `margay etcd` or `margay gateway`, and copy them into the unit's command line.
 //! The options that both proxies share, such as `--listen`, are parsed by `DoorOptions`, even for a gateway.
 
-use super::client_unit::{ClientCommand, Verb, misused};
+use super::client_unit::{ClientCommand, ClientVerb, misused};
 use super::unit::{Account, UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name};
 use crate::terminal::{Console, Globals};
 #[cfg(feature = "etcd")]
@@ -101,9 +101,10 @@ impl ProxyUnit {
             .iter()
             .try_for_each(|it| admission.check_listen_address(*it).map(drop))?;
         let mut words = [vec![verb.to_owned()], shared, for_door, for_gateway].concat();
-        let strict = "--refuse-wrong-groups".to_owned();
-        words.extend((self.gateway && !words.contains(&strict)).then_some(strict));
-        let command = ClientCommand::new(Verb { noun, words, files }, account, console, globals)?;
+        let refuse_flag = "--refuse-wrong-groups".to_owned();
+        words.extend((self.gateway && !words.contains(&refuse_flag)).then_some(refuse_flag));
+        let command =
+            ClientCommand::new(ClientVerb { noun, words, files }, account, console, globals)?;
         let unit = format!(
             include_str!("proxy.service"),
             name = unit_name(),
@@ -122,9 +123,9 @@ impl ProxyUnit {
     }
 }
 
-/// Fails if `option` is `Some`, with the message "OPTION is for " followed by `whose`.
-fn reject_option(option: Option<&String>, whose: &str) -> Result<(), Failure> {
+/// Fails if `option` is `Some`, with the message "OPTION is for " followed by `hint`.
+fn reject_option(option: Option<&String>, hint: &str) -> Result<(), Failure> {
     option.map_or(Ok(()), |option| {
-        Err(misused(format!("`{option}` is for {whose}")))
+        Err(misused(format!("`{option}` is for {hint}")))
     })
 }

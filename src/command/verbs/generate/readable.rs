@@ -13,23 +13,23 @@ const ENTER: u32 = 1;
 /// Prints a warning for each path that `user` cannot read, judging only by the permission bits. Does nothing if the
 /// user does not exist yet. If a file does not exist yet, only its existing ancestor folders are checked.
 pub(super) fn warn<'a>(console: &Console, user: &str, paths: impl Iterator<Item = &'a str>) {
-    // `owner` has one element, the uid of `user`. It equals `[0]` for root, who may read everything.
-    let (Some(owner), Some(groups)) = (ids("-u", user), ids("-G", user)) else {
+    // `user_ids` has one element, the uid of `user`. It equals `[0]` for root, who may read everything.
+    let (Some(user_ids), Some(groups)) = (ids("-u", user), ids("-G", user)) else {
         return;
     };
-    let lacks = |path: &Path, right: u32| {
+    let lacks = |path: &Path, bit: u32| {
         path.metadata().is_ok_and(|it| {
-            let shift = match (owner.contains(&it.uid()), groups.contains(&it.gid())) {
+            let shift = match (user_ids.contains(&it.uid()), groups.contains(&it.gid())) {
                 (true, _) => 6,
                 (false, true) => 3,
                 (false, false) => 0,
             };
-            owner != [0] && (it.mode() >> shift) & right == 0
+            user_ids != [0] && (it.mode() >> shift) & bit == 0
         })
     };
     for path in paths.map(Path::new) {
-        let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        let mut folders = path.ancestors().skip(1).chain(real.ancestors().skip(1));
+        let resolved = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        let mut folders = path.ancestors().skip(1).chain(resolved.ancestors().skip(1));
         let cause = match folders.find(|it| lacks(it, ENTER)) {
             Some(folder) => format!("it may not enter {}", folder.display()),
             None if lacks(path, READ) => "its mode forbids that".to_owned(),

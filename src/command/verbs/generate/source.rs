@@ -26,7 +26,7 @@ pub(super) struct SourceChoice {
     git: Option<String>,
 
     /// Pin this commit or tag [default without --git: the commit of this binary]
-    #[arg(long, value_name = "COMMIT", value_parser = parse_plain)]
+    #[arg(long, value_name = "COMMIT", value_parser = parse_toml_safe)]
     rev: Option<String>,
 
     /// Take Margay from this folder of its sources, instead of a repository
@@ -54,10 +54,10 @@ impl SourceChoice {
                 .remedy("name Margay's repository with --git URL, or its sources with --path DIR")
         })?;
         // Pin this binary's commit only without `--git`, because another repository may lack that commit.
-        let own = || self.git.is_none().then(own_commit).flatten();
+        let default_commit = || self.git.is_none().then(build_commit).flatten();
         Ok(Source::Repository {
             url: url.to_owned(),
-            commit: self.rev.clone().or_else(own),
+            commit: self.rev.clone().or_else(default_commit),
         })
     }
 }
@@ -106,7 +106,7 @@ impl fmt::Display for Source {
 
 /// Returns the commit that this binary was built from. A release build has it embedded. Otherwise, it is approximated
 /// by the current `HEAD` of the source tree that was built.
-fn own_commit() -> Option<String> {
+fn build_commit() -> Option<String> {
     option_env!("MARGAY_BUILT_AT")
         .map(str::to_owned)
         .or_else(|| {
@@ -118,7 +118,7 @@ fn own_commit() -> Option<String> {
 }
 
 /// Accepts text that can appear between double quotes in `Cargo.toml` without escaping.
-fn parse_plain(text: &str) -> Result<String, String> {
+fn parse_toml_safe(text: &str) -> Result<String, String> {
     match text.is_empty() || text.contains(|it: char| it.is_control() || "\"\\".contains(it)) {
         true => Err("it must not be empty, or have quotes, backslashes or line breaks".to_owned()),
         false => Ok(text.to_owned()),
@@ -127,7 +127,7 @@ fn parse_plain(text: &str) -> Result<String, String> {
 
 /// Validates the URL that `--git` names.
 fn url(text: &str) -> Result<String, String> {
-    let url = parse_plain(text).ok().filter(|it| it.contains("://"));
+    let url = parse_toml_safe(text).ok().filter(|it| it.contains("://"));
     let advice = "write a URL, such as https://HOST/PATH, ssh://git@HOST/PATH or file:///PATH";
     url.ok_or_else(|| advice.to_owned())
 }
@@ -136,9 +136,9 @@ fn url(text: &str) -> Result<String, String> {
 /// Cargo would resolve it from the folder of the generated project.
 fn parse_source_folder(text: &str) -> Result<String, String> {
     let folder = fs::canonicalize(text).map_err(|error| error.to_string())?;
-    let folder = parse_plain(&folder.to_string_lossy())?;
-    let has = |subfolder| Path::new(&format!("{folder}{subfolder}/Cargo.toml")).is_file();
-    match CRATES.iter().all(|(_, subfolder)| has(subfolder)) {
+    let folder = parse_toml_safe(&folder.to_string_lossy())?;
+    let has_manifest = |subfolder| Path::new(&format!("{folder}{subfolder}/Cargo.toml")).is_file();
+    match CRATES.iter().all(|(_, subfolder)| has_manifest(subfolder)) {
         true => Ok(folder),
         false => Err("name the top folder of Margay's sources".to_owned()),
     }

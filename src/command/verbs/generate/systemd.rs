@@ -5,7 +5,7 @@ use super::backup::BackupUnits;
 use super::proxy::ProxyUnit;
 use super::readable;
 use super::unit::{
-    Account, INSTALL_SECTION, UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name, with_targets,
+    Account, INSTALL_SECTION, UNPRIVILEGED_PORT_MIN, mounts, sandbox, unit_name, with_link_targets,
 };
 use super::unit_word::{self, absolute, argument, word};
 use crate::local::settings::{self, SettingOptions};
@@ -76,8 +76,8 @@ impl Systemd {
         if let Some(unit) = self.proxy.text(&account, console, globals)? {
             return Ok(unit);
         }
-        if let Some(done) = self.backup.write(&account, console, globals)? {
-            return Ok(done);
+        if let Some(instructions) = self.backup.write(&account, console, globals)? {
+            return Ok(instructions);
         }
         if globals.tls.explicit() != Choice::default() {
             let reason = "the options of TLS are for a door, a gateway or a backup; a node has the settings security.*";
@@ -132,8 +132,8 @@ impl Systemd {
     /// Returns the validated name of the service's user: `--user`, or else the program's name.
     fn user(&self) -> Result<String, Failure> {
         let user = self.user.as_deref().unwrap_or(program::name());
-        let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-.".contains(it);
-        if user.is_empty() || user.starts_with(['-', '.']) || !user.chars().all(is_plain) {
+        let is_allowed = |it: char| it.is_ascii_alphanumeric() || "_-.".contains(it);
+        if user.is_empty() || user.starts_with(['-', '.']) || !user.chars().all(is_allowed) {
             return Err(Failure::new(Code::ValueRefused)
                 .with("user", user.escape_debug())
                 .remedy("give --user a name of letters, digits, `_`, `-` and `.`"));
@@ -203,11 +203,11 @@ impl Service {
             .services
             .proxies()
             .flat_map(|(_, it)| &it.options);
-        let of_doors = options.map(|it| it.rsplit('=').next().filter(|it| it.starts_with('/')));
-        with_targets(
+        let proxy_paths = options.map(|it| it.rsplit('=').next().filter(|it| it.starts_with('/')));
+        with_link_targets(
             paths
                 .into_iter()
-                .chain(of_doors)
+                .chain(proxy_paths)
                 .chain(files.map(|(_, it)| it.to_str()))
                 .flatten(),
         )

@@ -22,9 +22,9 @@ pub(super) fn unit_name() -> String {
 }
 
 /// Returns the paths, each followed by its canonical form if that differs. This adds the targets of symbolic links.
-pub(super) fn with_targets<'a>(named: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+pub(super) fn with_link_targets<'a>(given: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let mut paths = Vec::new();
-    for path in named {
+    for path in given {
         paths.push(path.to_owned());
         let real = Path::new(path).canonicalize().ok();
         paths.extend(real.and_then(|it| it.into_os_string().into_string().ok()));
@@ -42,10 +42,10 @@ pub(super) fn mounts(paths: &[String]) -> Result<String, Failure> {
 /// Returns the sandboxing directives of a service. `ProtectHome=` and `PrivateTmp=` are relaxed if they would hide one
 /// of `paths`. With `has_privileged_port`, the service keeps the capability to bind such a port.
 pub(super) fn sandbox(paths: &[String], has_privileged_port: bool) -> String {
-    let is_below = |tops: &[&str]| {
+    let is_below = |roots: &[&str]| {
         paths
             .iter()
-            .any(|it| tops.iter().any(|top| Path::new(it).starts_with(top)))
+            .any(|it| roots.iter().any(|top| Path::new(it).starts_with(top)))
     };
     let has_home = is_below(&["/home", "/root", "/run/user"]);
     let has_tmp = is_below(&["/tmp", "/var/tmp"]);

@@ -42,13 +42,13 @@ pub(super) fn program(path: &str) -> Result<String, Failure> {
 /// Makes `path` absolute, and resolves any `..`. A unit needs absolute paths, because the service has a different
 /// working directory than this process.
 pub(super) fn absolute(path: &Path) -> Result<String, Failure> {
-    let whole = match path.components().any(|it| it == Component::ParentDir) {
+    let resolved = match path.components().any(|it| it == Component::ParentDir) {
         true => path.canonicalize(),
         false => path::absolute(path),
     };
     let shown = path.to_string_lossy();
-    let whole = whole.map_err(|error| refused(&shown, &error.to_string()))?;
-    whole
+    let resolved = resolved.map_err(|error| refused(&shown, &error.to_string()))?;
+    resolved
         .into_os_string()
         .into_string()
         .map_err(|_| refused(&shown, "it is not UTF-8"))

@@ -11,7 +11,7 @@ use margay_wire::admin::{GroupAcknowledge, HealthReason};
 use serde::Serialize;
 
 /// The codes of the health warnings that remain until an operator acknowledges them.
-const LASTING: [Code; 3] = [
+const STICKY_CODES: [Code; 3] = [
     Code::StateReplaced,
     Code::CommandsMayBeLost,
     Code::OlderDiskInUse,
@@ -40,12 +40,12 @@ impl Acknowledge {
         let (group, deadline) = (GroupId::new(self.group), globals.deadline());
         let snapshot = ClusterSnapshot::of_group(&globals.addresses(), group, deadline)?;
         require_known_group(group, &snapshot.map)?;
-        let is_lasting = |reason: &HealthReason| {
-            reason.group == Some(group) && LASTING.map(Code::number).contains(&reason.code)
+        let needs_ack = |reason: &HealthReason| {
+            reason.group == Some(group) && STICKY_CODES.map(Code::number).contains(&reason.code)
         };
         let mut nodes = Vec::new();
         for (node, status) in snapshot.up() {
-            if status.health.iter().any(is_lasting) {
+            if status.health.iter().any(needs_ack) {
                 ask(
                     snapshot.contact_address(node),
                     &GroupAcknowledge::new(group),
@@ -55,8 +55,8 @@ impl Acknowledge {
                 nodes.push(node.node);
             }
         }
-        let meant = snapshot.map.groups.iter().filter(|it| it.group == group);
-        let members = meant.flat_map(|it| it.members.iter().copied());
+        let matching = snapshot.map.groups.iter().filter(|it| it.group == group);
+        let members = matching.flat_map(|it| it.members.iter().copied());
         let unreached: Vec<NodeId> = members
             .filter(|it| snapshot.status(*it).is_none())
             .collect();

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn one_replica_that_computed_something_else_is_enough() {
+    fn one_differing_replica_makes_the_verdict_differ() {
         let differ = Verdict::Differ {
             index: Index::new(8),
         };
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn one_alone_and_those_without_a_common_index_are_not_compared() {
+    fn a_single_chain_or_disjoint_chains_are_not_compared() {
         assert_eq!(chains(&[]).verdict(), Verdict::NotCompared);
         assert_eq!(chains(&[&[(9, 1)]]).verdict(), Verdict::NotCompared);
         let apart = chains(&[&[(8, 1)], &[(9, 1)]]);

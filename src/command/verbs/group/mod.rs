@@ -95,17 +95,17 @@ impl List {
 
     fn report(&self, snapshot: &ClusterSnapshot) -> Result<Report, Failure> {
         if let Some(keyspace) = &self.keyspace {
-            keyspaces::named(&snapshot.map.keyspaces, keyspace)?;
+            keyspaces::find_keyspace(&snapshot.map.keyspaces, keyspace)?;
         }
-        let is_meant = |group: &GroupOverview<'_>| match &self.keyspace {
+        let is_selected = |group: &GroupOverview<'_>| match &self.keyspace {
             Some(keyspace) => group.keyspace == keyspace,
             None => true,
         };
         let groups = GroupOverview::all(snapshot);
-        let meant = groups.iter().filter(|group| is_meant(group));
+        let selected = groups.iter().filter(|group| is_selected(group));
         Ok(Report {
             cluster: snapshot.map.cluster.to_string(),
-            groups: meant
+            groups: selected
                 .map(|group| ReportGroup::new(snapshot, group))
                 .collect(),
         })
@@ -210,14 +210,14 @@ mod tests {
     }
 
     #[test]
-    fn a_keyspace_has_its_groups_only() {
+    fn the_keyspace_option_lists_only_its_groups() {
         let report = listed(Some("orders")).expect("it exists");
         let groups: Vec<u32> = report.groups.iter().map(|it| it.summary.group).collect();
         assert_eq!(groups, [1]);
     }
 
     #[test]
-    fn a_keyspace_that_does_not_exist_is_answered_with_those_that_do() {
+    fn an_unknown_keyspace_fails_and_names_the_existing_ones() {
         let Err(failure) = listed(Some("order")) else {
             panic!("there is none")
         };

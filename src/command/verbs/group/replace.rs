@@ -1,6 +1,6 @@
 //! `margay group replace`: replaces a node's replica of a group with a new replica on the same node.
 
-use crate::cluster::{NamedNode, ReplaceTarget, ReplaceTimeouts, node_at, read_map};
+use crate::cluster::{NamedNode, ReplaceTarget, ReplaceTimeouts, node_label, read_map};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_client::operator::Deadline;
@@ -47,7 +47,7 @@ struct Report {
 impl Replace {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let map = &read_map(globals)?;
-        let node = self.node.resolve_or(map, Code::Refused)?;
+        let node = self.node.resolve_with_code(map, Code::Refused)?;
         let target = ReplaceTarget {
             globals,
             map,
@@ -80,7 +80,7 @@ impl Replace {
             old: old.map(ReplicaNumber::number),
             new: new.map_or(0, ReplicaNumber::number),
         };
-        let name = node_at(node.node, &node.address);
+        let name = node_label(node.node, &node.address);
         console.result(&report, |report| text(report, &name));
         Ok(Exit::Done)
     }

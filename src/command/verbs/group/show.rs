@@ -11,7 +11,7 @@ use super::effect_chains::{Chains, Verdict};
 use super::kept::{KeptReports, LiveEntries};
 use crate::cluster::{
     ClusterSnapshot, GroupOverview, GroupSummary, MemberOverview, Reason, UNKNOWN_CELL,
-    member_label, node_at, reasons, require_known_group, rows,
+    member_label, node_label, reasons, require_known_group, rows,
 };
 use crate::terminal::{Console, Globals, Outcome, columns, counted, table, time};
 use clap::Args;
@@ -118,10 +118,10 @@ impl Report {
         kept: &KeptReports,
     ) -> Self {
         let groups = GroupOverview::all(snapshot);
-        let found = groups.iter().find(|known| known.group == group);
-        let found = found.expect("the group is in the map");
-        let members = found.members.iter();
-        let members = members.map(|member| Member::new(snapshot, found, member, chains, kept));
+        let overview = groups.iter().find(|candidate| candidate.group == group);
+        let overview = overview.expect("the group is in the map");
+        let members = overview.members.iter();
+        let members = members.map(|member| Member::new(snapshot, overview, member, chains, kept));
         let (chains_agree, chains_index) = match chains.verdict() {
             Verdict::Agree { index } => (Some(true), Some(index.number())),
             Verdict::Differ { index } => (Some(false), Some(index.number())),
@@ -129,12 +129,12 @@ impl Report {
         };
         Self {
             cluster: snapshot.map.cluster.to_string(),
-            summary: GroupSummary::new(snapshot, found),
+            summary: GroupSummary::new(snapshot, overview),
             members: members.collect(),
             chains_agree,
             chains_index,
-            live: kept.live(found.members.iter().map(|it| it.node)),
-            reasons: reasons_of(snapshot, found),
+            live: kept.live(overview.members.iter().map(|it| it.node)),
+            reasons: reasons_of(snapshot, overview),
         }
     }
 }
@@ -143,13 +143,13 @@ impl Report {
 fn reasons_of(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Vec<Reason> {
     let nodes = group.members.iter().map(|it| snapshot.address(it.node));
     let nodes: Vec<String> = nodes.collect();
-    let is_of_it = |reason: &Reason| match (&reason.group, &reason.node) {
+    let concerns_group = |reason: &Reason| match (&reason.group, &reason.node) {
         (Some(number), _) => *number == group.group.number(),
         (None, Some(node)) => nodes.contains(node),
         (None, None) => false,
     };
     let mut reasons = reasons(snapshot, std::slice::from_ref(group));
-    reasons.retain(is_of_it);
+    reasons.retain(concerns_group);
     reasons
 }
 
@@ -237,7 +237,7 @@ fn text(report: &Report) -> String {
     ];
     lines.extend(report.live.as_ref().map(LiveEntries::text));
     for member in &report.members {
-        let node = node_at(NodeId::new(member.node), &member.address);
+        let node = node_label(NodeId::new(member.node), &member.address);
         if let Some(stopped) = &member.stopped {
             let state = if stopped == Stopped::BEING_BUILT {
                 "starting"
@@ -267,7 +267,7 @@ fn headline(report: &GroupSummary) -> String {
     }
     parts.push(format!("state {}", report.state));
     parts.push(match report.leader.zip(report.leader_address.as_ref()) {
-        Some((node, address)) => format!("leader {}", node_at(NodeId::new(node), address)),
+        Some((node, address)) => format!("leader {}", node_label(NodeId::new(node), address)),
         None => "no leader".to_owned(),
     });
     parts.push(format!("term {}", report.term));
@@ -313,19 +313,19 @@ fn chains_line(report: &Report) -> String {
         .iter()
         .filter(|it| it.chain.is_some())
         .count();
-    let of = format!(
+    let coverage = format!(
         "{chain_count} of {}",
         counted(report.members.len(), "replica")
     );
     match (report.chains_agree, report.chains_index) {
-        (Some(true), Some(index)) => format!("effect chains of {of} agree at index {index}"),
+        (Some(true), Some(index)) => format!("effect chains of {coverage} agree at index {index}"),
         (Some(false), Some(index)) => format!(
             "{} {}: effect chains differ at index {index}; stop writing",
             Code::ReplicaDiverged,
             Code::ReplicaDiverged.title()
         ),
-        _ if chain_count < 2 => format!("effect chains of {of}: nothing to compare"),
-        _ => format!("effect chains of {of}: no common index at the moment, try again"),
+        _ if chain_count < 2 => format!("effect chains of {coverage}: nothing to compare"),
+        _ => format!("effect chains of {coverage}: no common index at the moment, try again"),
     }
 }
 

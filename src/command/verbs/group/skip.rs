@@ -65,23 +65,24 @@ impl Skip {
             };
             ask_leader(globals, &map, group, &request, globals.deadline())
         };
-        let plan = || self.add_rebuilding_nodes(ask((Index::ZERO, 0), Intent::Plan)?, globals);
-        let mut state = plan()?;
-        while self.is_unsettled(&state) && deadline.pause(PAUSE) {
-            state = plan()?;
+        let poll_state =
+            || self.add_rebuilding_nodes(ask((Index::ZERO, 0), Intent::Plan)?, globals);
+        let mut state = poll_state()?;
+        while self.must_wait(&state) && deadline.pause(PAUSE) {
+            state = poll_state()?;
         }
         let skipped = self.callback_to_skip(&state, &map)?;
-        let unknown = |reason: &str| {
+        let outcome_unknown = |reason: &str| {
             let failure = Failure::new(Code::OutcomeUnknown).with("reason", reason);
             failure.remedy("margay health --wait   waits for it")
         };
         let mut has_begun = false;
         while let Some(callback) = skipped.filter(|callback| !is_past(&state, *callback)) {
             if !deadline.pause(PAUSE) {
-                return Err(unknown("the machine is not rebuilt yet"));
+                return Err(outcome_unknown("the machine is not rebuilt yet"));
             }
             state = match ask(callback, Intent::Begin).map_err(Failure::from) {
-                Err(failure) if has_begun => return Err(unknown(&failure.summary())),
+                Err(failure) if has_begun => return Err(outcome_unknown(&failure.summary())),
                 answer => answer?,
             };
             has_begun = true;
@@ -122,8 +123,8 @@ impl Skip {
             let (group, deadline) = (GroupId::new(self.group), globals.deadline());
             let snapshot = ClusterSnapshot::of_group(&globals.addresses(), group, deadline)?;
             let reports = KeptReports::of(&snapshot, group, deadline).0.into_iter();
-            let rebuilt = reports.filter(|(_, it)| it.rebuilding_at.is_some() && !it.is_stopped);
-            unsure.extend(rebuilt.map(|(node, _)| node));
+            let rebuilding = reports.filter(|(_, it)| it.rebuilding_at.is_some() && !it.is_stopped);
+            unsure.extend(rebuilding.map(|(node, _)| node));
         }
         Ok(state)
     }
@@ -132,7 +133,7 @@ impl Skip {
     ///
     /// * The leader's machine is running, and has not reached `--index` yet.
     /// * `--yes` is given without `--force`, and some replica has not confirmed that it has stopped too.
-    fn is_unsettled(&self, state: &SkipState) -> bool {
+    fn must_wait(&self, state: &SkipState) -> bool {
         match state {
             SkipState::Runs(applied) => Some(applied.number()) < self.index,
             SkipState::Panicked { unsure, .. } => self.yes && !self.force && !unsure.is_empty(),
@@ -155,7 +156,7 @@ impl Skip {
                 message,
                 unsure,
             } => (*callback, operation, message, unsure),
-            SkipState::Runs(applied) if self.is_unsettled(state) => {
+            SkipState::Runs(applied) if self.must_wait(state) => {
                 return Err(refused(format!(
                     "its machine runs, and is only at entry {applied}"
                 )));
@@ -171,20 +172,20 @@ impl Skip {
                 return Err(failure.remedy("start a corrected binary on every node"));
             }
         };
-        let (at, number) = (callback.0.number(), callback.1);
-        let named = match number {
-            1 => format!("--index {at}"),
-            _ => format!("--index {at} --callback {number}"),
+        let (panic_index, number) = (callback.0.number(), callback.1);
+        let flags = match number {
+            1 => format!("--index {panic_index}"),
+            _ => format!("--index {panic_index} --callback {number}"),
         };
         match self
             .index
-            .map_or((at, number), |index| (index, self.callback))
+            .map_or((panic_index, number), |index| (index, self.callback))
         {
-            wanted if wanted < (at, number) => Ok(None),
-            wanted if wanted > (at, number) => Err(refused(format!(
-                "its machine has stopped earlier, at {named}"
+            wanted if wanted < (panic_index, number) => Ok(None),
+            wanted if wanted > (panic_index, number) => Err(refused(format!(
+                "its machine has stopped earlier, at {flags}"
             ))),
-            _ if self.is_unsettled(state) => {
+            _ if self.must_wait(state) => {
                 let node = node_name(map, unsure[0]);
                 let why = format!("{node} has not said that it panics, too");
                 Err(refused(why)
@@ -192,7 +193,7 @@ impl Skip {
             }
             _ if self.yes => Ok(Some(callback)),
             _ => Err(Failure::new(Code::Unconfirmed)
-                .with("entry", at)
+                .with("entry", panic_index)
                 .with("panic", message)
                 .with(
                     "then",
@@ -202,7 +203,7 @@ impl Skip {
                             .to_owned(),
                     },
                 )
-                .remedy(format!("margay group skip {} {named} --yes", self.group))),
+                .remedy(format!("margay group skip {} {flags} --yes", self.group))),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! `margay group transfer`: transfers the leadership of a group to another voter.
 
-use crate::cluster::{NamedNode, ask_leader, node_at, node_name, read_map};
+use crate::cluster::{NamedNode, ask_leader, node_label, node_name, read_map};
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
 use margay_engine::codes::Exit;
@@ -38,7 +38,7 @@ impl Transfer {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let map = &read_map(globals)?;
         let (group, to) = (GroupId::new(self.group), self.to.resolve(map)?);
-        let name = node_at(to.node, &to.address);
+        let name = node_label(to.node, &to.address);
         let intent = match self.dry_run {
             true => Intent::Plan,
             false => Intent::Begin,

@@ -9,7 +9,10 @@
 
 use super::file_states::FileStates;
 use super::read_only_disk::{ReadOnlyDisk, poll_once};
-use super::refusal::{changing, in_use, newer, no_node, one_log, require_readable, unreadable};
+use super::refusal::{
+    changed_while_read, in_use, log_folder_given, newer_format, not_a_data_directory,
+    require_readable, storage_failure,
+};
 use crate::local::data_directory::{MANIFEST_FILES, io_failure, require_formatted};
 use crate::terminal::Console;
 use margay_engine::codes::{Code, Failure};
@@ -32,7 +35,7 @@ pub(super) struct DataDirectory {
     /// The node's manifest, which has its identity.
     pub(super) node: FoundManifest<NodeManifest>,
     /// The stored node table. `None` if the directory has no files for that table.
-    pub(super) nodes: Option<FoundManifest<KeptNodes>>,
+    pub(super) node_table: Option<FoundManifest<KeptNodes>>,
     /// The logs that the node's manifest lists. If that manifest is unusable, this holds all logs found in the
     /// directory instead.
     pub(super) logs: Vec<LogDirectory>,
@@ -59,7 +62,7 @@ pub(super) struct FoundManifest<T> {
     /// The copies, as they are on disk.
     pub(super) copies: [FoundCopy; 2],
     /// Whether both copies are intact and identical.
-    pub(super) agree: bool,
+    pub(super) copies_agree: bool,
     /// The write counter of the current copy, or 0 if there is no current copy.
     pub(super) counter: u64,
     /// The content of the current copy, or the reason why the manifest is unusable.
@@ -73,8 +76,8 @@ impl DataDirectory {
     /// Fails if a server is using the directory, if it is not the data directory of a node, if it cannot be read, or if
     /// a manifest has a newer format than this binary knows.
     pub(super) fn open(path: PathBuf, console: &Console) -> Result<Self, Failure> {
-        if let Some(foreign) = require_node(&path)? {
-            console.note(&foreign);
+        if let Some(foreign_note) = require_data_directory(&path)? {
+            console.note(&foreign_note);
         }
         let disk = ReadOnlyDisk::default();
         match DirectoryLock::holder_of(&path) {
@@ -89,8 +92,8 @@ impl DataDirectory {
         file_states.add(&disk, &path);
         let node = read_manifest(&disk, &path, ManifestKind::Node, NodeManifest::parse)?;
         let parse = |body: &[u8]| KeptNodes::decode(body).ok_or(ManifestError::InvalidBody);
-        let has_nodes = NODES_FILE_NAMES.iter().any(|name| path.join(name).exists());
-        let nodes = has_nodes
+        let has_node_table = NODES_FILE_NAMES.iter().any(|name| path.join(name).exists());
+        let node_table = has_node_table
             .then(|| read_manifest(&disk, &path, ManifestKind::Nodes, parse))
             .transpose()?;
         let existing = log_ids(&disk, &path)?;
@@ -113,7 +116,7 @@ impl DataDirectory {
             path,
             disk,
             node,
-            nodes,
+            node_table,
             logs,
             unlisted,
             file_states,
@@ -131,7 +134,7 @@ impl DataDirectory {
             // An error means that the lock cannot be checked. `open` prints a note in that case, so none is printed
             // here.
             Ok(None) | Err(_) => match self.file_states.first_change() {
-                Some(changed) => Err(changing(&self.path, changed)),
+                Some(changed) => Err(changed_while_read(&self.path, changed)),
                 None => Ok(()),
             },
         }
@@ -146,21 +149,21 @@ impl DataDirectory {
     }
 
     /// Returns the stored node table, or `None` if it is absent or unusable.
-    pub(super) fn kept_nodes(&self) -> Option<&KeptNodes> {
-        self.nodes.as_ref()?.content.as_ref().ok()
+    pub(super) fn usable_node_table(&self) -> Option<&KeptNodes> {
+        self.node_table.as_ref()?.content.as_ref().ok()
     }
 
     /// Returns why the node is no longer part of its cluster, if the stored node table records a reason.
-    pub(super) fn end(&self) -> Option<NodeEnd> {
-        let own = self.node.content.as_ref().ok()?;
-        self.kept_nodes()?.end_of(own.incarnation)
+    pub(super) fn departure_reason(&self) -> Option<NodeEnd> {
+        let own_manifest = self.node.content.as_ref().ok()?;
+        self.usable_node_table()?.end_of(own_manifest.incarnation)
     }
 
     /// Returns whether the node is the only node of its cluster.
     pub(super) fn is_alone(&self) -> bool {
         self.node.content.as_ref().is_ok_and(|node| {
-            let kept = self.kept_nodes();
-            let has_peers = kept.and_then(|kept| kept.has_peers(node.incarnation));
+            let table = self.usable_node_table();
+            let has_peers = table.and_then(|table| table.has_peers(node.incarnation));
             has_peers.map_or(node.is_sole_founder(), |has_peers| !has_peers)
         })
     }
@@ -168,7 +171,7 @@ impl DataDirectory {
     /// Returns the first line of the output. It names the directory, the node, the cluster, and the node's
     /// *incarnation* (the random id of its data directory).
     pub(super) fn title(&self) -> String {
-        let who = match &self.node.content {
+        let identity = match &self.node.content {
             Ok(node) if node.cluster.is_zero() => {
                 format!(
                     "node incarnation {}, not in a cluster yet",
@@ -181,7 +184,7 @@ impl DataDirectory {
             ),
             Err(_) => "unknown node".to_owned(),
         };
-        format!("{}   {who}", self.path.display())
+        format!("{}   {identity}", self.path.display())
     }
 }
 
@@ -189,7 +192,7 @@ impl DataDirectory {
     /// Returns notes for the user: that there are no logs, that a log is unlisted, or that the files of the node table
     /// differ or are damaged.
     pub(super) fn notes(&self) -> Vec<String> {
-        let none = match (&self.node.content, self.logs.is_empty()) {
+        let no_logs = match (&self.node.content, self.logs.is_empty()) {
             (Ok(_), true) => {
                 Some("no log yet: the node was formatted and never started".to_owned())
             }
@@ -199,31 +202,38 @@ impl DataDirectory {
         let unlisted = self.unlisted.iter().map(|id| {
             format!("log {id} exists, but is not listed: an interrupted start left it behind")
         });
-        let nodes = self.nodes.as_ref().and_then(|nodes| match nodes.content {
-            Ok(_) if nodes.agree => None,
-            Ok(_) => Some("nodes.a and nodes.b differ: a start writes the newer one to both"),
-            Err(_) => Some("nodes.a and nodes.b are damaged: a running node gets them again"),
-        });
-        let nodes = nodes.map(str::to_owned);
-        none.into_iter().chain(unlisted).chain(nodes).collect()
+        let node_table = self
+            .node_table
+            .as_ref()
+            .and_then(|node_table| match node_table.content {
+                Ok(_) if node_table.copies_agree => None,
+                Ok(_) => Some("nodes.a and nodes.b differ: a start writes the newer one to both"),
+                Err(_) => Some("nodes.a and nodes.b are damaged: a running node gets them again"),
+            });
+        let node_table = node_table.map(str::to_owned);
+        no_logs
+            .into_iter()
+            .chain(unlisted)
+            .chain(node_table)
+            .collect()
     }
 }
 
 /// Checks that `path` is the data directory of a node. This is the check that a starting node makes, with errors
 /// reworded for `inspect`. Returns a note if the directory contains files that do not belong to Margay.
-fn require_node(path: &Path) -> Result<Option<String>, Failure> {
+fn require_data_directory(path: &Path) -> Result<Option<String>, Failure> {
     let failure = match require_formatted(path) {
         Err(failure) => failure,
         found => return found,
     };
     Err(
         match (failure.code() == Code::NotFormatted, path.exists()) {
-            (false, _) if failure.code() == Code::ForeignFile => one_log(path),
+            (false, _) if failure.code() == Code::ForeignFile => log_folder_given(path),
             (false, _) => failure,
-            (true, false) => no_node(path, "it does not exist"),
+            (true, false) => not_a_data_directory(path, "it does not exist"),
             (true, true) => {
                 let missing = format!("it has neither {}", MANIFEST_FILES.join(" nor "));
-                no_node(path, &missing)
+                not_a_data_directory(path, &missing)
             }
         },
     )
@@ -239,20 +249,20 @@ fn read_manifest<T>(
 ) -> Result<FoundManifest<T>, Failure> {
     let copies = poll_once(read_copies(disk, directory, kind));
     require_readable(disk)?;
-    let copies = copies.map_err(|error| unreadable(directory, &error))?;
+    let copies = copies.map_err(|error| storage_failure(directory, &error))?;
     let [first, second] = &copies;
     let chosen = choose_current(first.copy.clone(), second.copy.clone());
     if let Err(ManifestError::Newer { found, known }) = chosen {
-        return Err(newer(directory, found, known));
+        return Err(newer_format(directory, found, known));
     }
-    let (agree, counter) = match &chosen {
+    let (copies_agree, counter) = match &chosen {
         Ok(chosen) => (chosen.copies_agree, chosen.copy.counter),
         Err(_) => (false, 0),
     };
     Ok(FoundManifest {
         content: chosen.and_then(|chosen| parse(&chosen.copy.body)),
         copies,
-        agree,
+        copies_agree,
         counter,
     })
 }

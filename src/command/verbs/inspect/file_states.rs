@@ -13,15 +13,15 @@ use std::path::{Path, PathBuf};
 /// The recorded state of each file and folder. The state is `None` if the metadata could not be read.
 #[derive(Debug, Default)]
 pub(super) struct FileStates {
-    seen: Vec<(PathBuf, Option<FileState>)>,
+    recorded: Vec<(PathBuf, Option<FileState>)>,
 }
 
 /// The size and the modification time of a file or folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileState {
     size_bytes: u64,
-    changed_s: i64,
-    changed_ns: i64,
+    mtime_s: i64,
+    mtime_ns: i64,
 }
 
 impl FileStates {
@@ -32,25 +32,25 @@ impl FileStates {
         let files = names.iter().map(|name| folder.join(name));
         for path in std::iter::once(folder.to_owned()).chain(files) {
             let state = FileState::of(&path);
-            self.seen.push((path, state));
+            self.recorded.push((path, state));
         }
     }
 
     /// Returns the first file or folder that has changed since it was recorded, if any has.
     pub(super) fn first_change(&self) -> Option<&Path> {
-        let mut seen = self.seen.iter();
-        let changed = seen.find(|(path, state)| FileState::of(path) != *state);
+        let mut recorded = self.recorded.iter();
+        let changed = recorded.find(|(path, state)| FileState::of(path) != *state);
         changed.map(|(path, _)| path.as_path())
     }
 }
 
 impl FileState {
     fn of(path: &Path) -> Option<Self> {
-        let found = fs::metadata(path).ok()?;
+        let metadata = fs::metadata(path).ok()?;
         Some(Self {
-            size_bytes: found.size(),
-            changed_s: found.mtime(),
-            changed_ns: found.mtime_nsec(),
+            size_bytes: metadata.size(),
+            mtime_s: metadata.mtime(),
+            mtime_ns: metadata.mtime_nsec(),
         })
     }
 }
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_grows_comes_or_goes_is_a_change() {
+    fn a_grown_added_or_removed_file_is_detected() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("file");
         let changes: [fn(&Path); 3] = [
@@ -70,11 +70,11 @@ mod tests {
         ];
         for change in changes {
             fs::write(&file, "1").unwrap();
-            let mut footprint = FileStates::default();
-            footprint.add(&ReadOnlyDisk::default(), directory.path());
-            assert_eq!(footprint.first_change(), None);
+            let mut states = FileStates::default();
+            states.add(&ReadOnlyDisk::default(), directory.path());
+            assert_eq!(states.first_change(), None);
             change(&file);
-            assert!(footprint.first_change().is_some());
+            assert!(states.first_change().is_some());
         }
     }
 }

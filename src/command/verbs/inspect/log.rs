@@ -9,9 +9,9 @@
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
 use super::log_printer::{BatchRow, LogHead, LogPrinter, RecordRow, Selection};
-use super::manifest_view::{no_usable_copy_text, unusable};
+use super::manifest_view::{manifest_failure, no_usable_copy_text};
 use super::read_only_disk::poll_once;
-use super::refusal::{require_readable, unreadable};
+use super::refusal::{require_readable, storage_failure};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_engine::codes::{Exit, Failure};
@@ -68,8 +68,8 @@ impl Log {
         {
             return Ok(console.usage_error(&format!("--from {from} is greater than --to {to}")));
         }
-        let found = self.data_option.open(console, globals)?;
-        match self.print(console, &found) {
+        let data_dir = self.data_option.open(console, globals)?;
+        match self.print(console, &data_dir) {
             Ok(exit) => Ok(exit),
             Err(PrintError::Failure(failure)) => Err(failure),
             // A closed pipe is not an error: the reader, such as `head`, wants no more output.
@@ -85,7 +85,7 @@ impl Log {
     }
 
     /// Prints all logs. A log whose manifest is unusable is reported and skipped, and makes the exit code nonzero.
-    fn print(&self, console: &Console, found: &DataDirectory) -> Result<Exit, PrintError> {
+    fn print(&self, console: &Console, data_dir: &DataDirectory) -> Result<Exit, PrintError> {
         let selection = Selection {
             group: self.group,
             from: self.from,
@@ -93,62 +93,66 @@ impl Log {
         };
         console.reserve_output();
         let mut printer = LogPrinter::new(BufWriter::new(stdout().lock()), console.output());
-        printer.begin(found, &selection)?;
+        printer.begin(data_dir, &selection)?;
         let mut exit = Exit::Done;
-        for log in &found.logs {
+        for log in &data_dir.logs {
             match &log.manifest.content {
-                Ok(manifest) => print_log(found, log, manifest, &selection, &mut printer)?,
+                Ok(manifest) => print_log(data_dir, log, manifest, &selection, &mut printer)?,
                 Err(error) => {
                     printer.unreadable_log(log.id, &no_usable_copy_text(*error))?;
-                    console.print_failure(&unusable(&log.path, Some(log.id), *error));
+                    console.print_failure(&manifest_failure(&log.path, Some(log.id), *error));
                     exit = Exit::ConditionFalse;
                 }
             }
         }
         printer.end()?;
-        found.require_unused()?;
+        data_dir.require_unused()?;
         Ok(exit)
     }
 }
 
 /// Prints the batches of one log that match `selection`.
 fn print_log<W: Write>(
-    found: &DataDirectory,
+    data_dir: &DataDirectory,
     log: &LogDirectory,
     manifest: &LogManifest,
     selection: &Selection,
     printer: &mut LogPrinter<W>,
 ) -> Result<(), PrintError> {
-    let outline = poll_once(Outline::read(&found.disk, &log.path, manifest));
-    require_readable(&found.disk)?;
-    let outline = outline.map_err(|error| unreadable(&log.path, &error))?;
+    let outline = poll_once(Outline::read(&data_dir.disk, &log.path, manifest));
+    require_readable(&data_dir.disk)?;
+    let outline = outline.map_err(|error| storage_failure(&log.path, &error))?;
     printer.begin_log(&LogHead::new(log, manifest, &outline))?;
-    let mut window = ReadWindow::new(&found.disk, &log.path, manifest);
-    for slot in &outline.batches {
-        let read = poll_once(slot.read(&mut window));
-        let records = read.as_ref().map(|read| rows(slot, read));
+    let mut window = ReadWindow::new(&data_dir.disk, &log.path, manifest);
+    for batch in &outline.batches {
+        let contents = poll_once(batch.read(&mut window));
+        let records = contents
+            .as_ref()
+            .map(|contents| record_rows(batch, contents));
         let mut records = records.unwrap_or_default();
         records.retain(|record| selection.includes(record));
         // If the batch's list of records (its *directory*) is unreadable, the batch may contain records of any group.
         // Show such a batch regardless of the selection.
-        let may_hide = read.as_ref().is_none_or(|read| !read.directory_is_good);
-        if selection.includes_all() || !records.is_empty() || may_hide {
-            printer.batch(&batch_row(slot, read.as_ref()), &records)?;
+        let may_hide_records = contents
+            .as_ref()
+            .is_none_or(|contents| !contents.directory_is_good);
+        if selection.includes_all() || !records.is_empty() || may_hide_records {
+            printer.batch(&batch_row(batch, contents.as_ref()), &records)?;
         }
     }
     printer.end_log(outline.next_sequence)?;
     Ok(())
 }
 
-/// Returns the row for a batch. `read` is `None` if the batch is lost and its contents are unknown.
-fn batch_row(slot: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
-    let header = read.and_then(|read| read.header);
+/// Returns the row for a batch. `contents` is `None` if the batch is lost and its contents are unknown.
+fn batch_row(batch: &BatchOutline, contents: Option<&BatchContents>) -> BatchRow {
+    let header = contents.and_then(|contents| contents.header);
     BatchRow {
-        batch: slot.sequence,
-        segment: slot.extent.map(|extent| extent.segment.number),
-        offset: slot.extent.map(|extent| extent.offset),
-        bytes: slot.extent.map(|extent| extent.length),
-        state: match (slot.outcome, read) {
+        batch: batch.sequence,
+        segment: batch.extent.map(|extent| extent.segment.number),
+        offset: batch.extent.map(|extent| extent.offset),
+        bytes: batch.extent.map(|extent| extent.length),
+        state: match (batch.outcome, contents) {
             (BatchOutcome::Intact, _) => "whole",
             (BatchOutcome::Damaged, _) | (BatchOutcome::Lost, Some(_)) => "damaged",
             (BatchOutcome::Lost, None) => "lost",
@@ -156,32 +160,32 @@ fn batch_row(slot: &BatchOutline, read: Option<&BatchContents>) -> BatchRow {
         },
         epoch: header.map(|header| header.recovery_epoch),
         durable: header.map(|header| header.durable_sequence),
-        reason: reason(slot, read),
-        witness: read.map(|read| read.witness.into()),
+        reason: reason(batch, contents),
+        witness: contents.map(|contents| contents.witness.into()),
     }
 }
 
 /// Returns what is wrong with the batch as a whole, if anything. Damaged records are reported in their own rows.
-fn reason(slot: &BatchOutline, read: Option<&BatchContents>) -> Option<&'static str> {
-    match (slot.outcome, read) {
+fn reason(batch: &BatchOutline, contents: Option<&BatchContents>) -> Option<&'static str> {
+    match (batch.outcome, contents) {
         (BatchOutcome::CutOff, _) => Some("never acknowledged"),
         (_, None) => Some("gone, and its contents are unknown"),
-        (_, Some(read)) if read.header.is_none() => {
+        (_, Some(contents)) if contents.header.is_none() => {
             Some("its header is damaged, but a later batch lists its records")
         }
-        (_, Some(read)) if !read.directory_is_good => Some("its directory is damaged"),
+        (_, Some(contents)) if !contents.directory_is_good => Some("its directory is damaged"),
         (_, Some(_)) => None,
     }
 }
 
 /// Returns the rows for the intact and the damaged records of a batch, ordered by offset.
-fn rows(slot: &BatchOutline, read: &BatchContents) -> Vec<RecordRow> {
-    let base = slot.extent.map_or(0, |extent| extent.offset);
-    let good = read.records.good.iter();
-    let bad = read.records.bad.iter();
+fn record_rows(batch: &BatchOutline, contents: &BatchContents) -> Vec<RecordRow> {
+    let batch_offset = batch.extent.map_or(0, |extent| extent.offset);
+    let good = contents.records.good.iter();
+    let bad = contents.records.bad.iter();
     let mut rows: Vec<RecordRow> = good
-        .map(|record| RecordRow::good(base, record))
-        .chain(bad.map(|bad| RecordRow::bad(base, bad)))
+        .map(|record| RecordRow::intact(batch_offset, record))
+        .chain(bad.map(|bad| RecordRow::damaged(batch_offset, bad)))
         .collect();
     rows.sort_by_key(|row| row.offset);
     rows

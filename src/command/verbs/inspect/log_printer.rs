@@ -10,7 +10,9 @@
 //! Each row of the table is self-contained, so that `grep` can find a group, a batch or damaged records.
 
 use super::data_directory::{DataDirectory, LogDirectory};
-use super::manifest_view::{SegmentView, counted, or_dash, segment_name, segment_table, size};
+use super::manifest_view::{
+    SegmentView, counted, format_size, or_dash, segment_name, segment_table,
+};
 use super::verdict::segments;
 use crate::terminal::{Envelope, Output};
 use margay_engine::admin::recovery::format_entries;
@@ -57,10 +59,10 @@ impl Selection {
 
     /// Returns whether the record is shown.
     pub(super) fn includes(&self, record: &RecordRow) -> bool {
-        let is_of_group = self.group.is_none_or(|group| record.group == Some(group));
-        let is_behind = self.from.is_none_or(|from| record.last_index >= from);
-        let is_before = self.to.is_none_or(|to| record.index <= to);
-        is_of_group && is_behind && is_before
+        let matches_group = self.group.is_none_or(|group| record.group == Some(group));
+        let is_at_or_after_from = self.from.is_none_or(|from| record.last_index >= from);
+        let is_at_or_before_to = self.to.is_none_or(|to| record.index <= to);
+        matches_group && is_at_or_after_from && is_at_or_before_to
     }
 }
 
@@ -153,13 +155,13 @@ pub(super) struct RecordRow {
 }
 
 impl RecordRow {
-    /// Creates the row for an intact record. `base` is the offset of the batch in its segment.
-    pub(super) fn good(base: u32, record: &FoundRecord) -> Self {
+    /// Creates the row for an intact record. `batch_offset` is the offset of the batch in its segment.
+    pub(super) fn intact(batch_offset: u32, record: &FoundRecord) -> Self {
         let fields = &record.fields;
         let class = RunClass::of(fields.kind);
         let copies = copies(&record.content);
         Self {
-            offset: base.saturating_add(record.offset),
+            offset: batch_offset.saturating_add(record.offset),
             kind: Some(fields.kind.name()),
             class: class.name(),
             group: group(fields.group),
@@ -174,10 +176,10 @@ impl RecordRow {
         }
     }
 
-    /// Creates the row for a run of damaged records. `base` is the offset of the batch in its segment.
-    pub(super) fn bad(base: u32, bad: &BadRecords) -> Self {
+    /// Creates the row for a run of damaged records. `batch_offset` is the offset of the batch in its segment.
+    pub(super) fn damaged(batch_offset: u32, bad: &BadRecords) -> Self {
         Self {
-            offset: base.saturating_add(bad.offset),
+            offset: batch_offset.saturating_add(bad.offset),
             kind: None,
             class: bad.class.name(),
             group: group(bad.group),
@@ -244,7 +246,7 @@ fn detail(content: &Content) -> String {
         Content::Pointer(pointer) => format!(
             "{} of {}, entries freed up to {}",
             counted(pointer.chunk_count as usize, "chunk", "chunks"),
-            size(pointer.stream_bytes),
+            format_size(pointer.stream_bytes),
             pointer.floor.index
         ),
         Content::Relocated(found) if found.is_empty() => "no intact entry".to_owned(),
@@ -260,25 +262,25 @@ fn detail(content: &Content) -> String {
 /// Writes the logs to `out`, as a table or as JSON.
 pub(super) struct LogPrinter<W: Write> {
     out: W,
-    form: Output,
+    output_format: Output,
     /// The number of logs written so far. Counted only for JSON.
-    logs: usize,
+    logs_written: usize,
     /// The number of batches of the current log written so far.
     batches: usize,
 }
 
 impl<W: Write> LogPrinter<W> {
-    pub(super) fn new(out: W, form: Output) -> Self {
+    pub(super) fn new(out: W, output_format: Output) -> Self {
         Self {
             out,
-            form,
-            logs: 0,
+            output_format,
+            logs_written: 0,
             batches: 0,
         }
     }
 
     pub(super) fn begin(&mut self, found: &DataDirectory, selection: &Selection) -> io::Result<()> {
-        match self.form {
+        match self.output_format {
             Output::Table => {
                 writeln!(self.out, "{}", found.title())?;
                 let mut notes = found.notes().into_iter();
@@ -297,10 +299,10 @@ impl<W: Write> LogPrinter<W> {
 
     pub(super) fn begin_log(&mut self, head: &LogHead) -> io::Result<()> {
         self.batches = 0;
-        match self.form {
+        match self.output_format {
             Output::Table => {
                 let count = counted(head.segments.len(), "segment", "segments");
-                let size = size(head.segment_bytes);
+                let size = format_size(head.segment_bytes);
                 let LogHead { log, directory, .. } = head;
                 writeln!(self.out, "\nlog {log}   {directory}   {count} of {size}")?;
                 writeln!(self.out, "{}\n", segment_table(&head.segments))?;
@@ -320,7 +322,7 @@ impl<W: Write> LogPrinter<W> {
     pub(super) fn batch(&mut self, batch: &BatchRow, records: &[RecordRow]) -> io::Result<()> {
         let comma = if self.batches == 0 { "" } else { "," };
         self.batches += 1;
-        match self.form {
+        match self.output_format {
             Output::Table => self.write_batch_rows(batch, records),
             Output::Json => {
                 writeln!(self.out, "{comma}")?;
@@ -332,7 +334,7 @@ impl<W: Write> LogPrinter<W> {
 
     /// Ends the output of a log. `next_batch` is the sequence number that the log's next batch would get.
     pub(super) fn end_log(&mut self, next_batch: u64) -> io::Result<()> {
-        match self.form {
+        match self.output_format {
             Output::Table => {
                 if self.batches == 0 {
                     writeln!(self.out, "no batch to show")?;
@@ -344,7 +346,7 @@ impl<W: Write> LogPrinter<W> {
     }
 
     pub(super) fn unreadable_log(&mut self, log: u32, error: &str) -> io::Result<()> {
-        match self.form {
+        match self.output_format {
             Output::Table => writeln!(self.out, "\nlog {log}   {error}"),
             Output::Json => {
                 self.write_log_separator()?;
@@ -360,7 +362,7 @@ impl<W: Write> LogPrinter<W> {
     }
 
     pub(super) fn end(&mut self) -> io::Result<()> {
-        match self.form {
+        match self.output_format {
             Output::Table => {}
             Output::Json => writeln!(self.out, "]}}")?,
         }
@@ -368,8 +370,8 @@ impl<W: Write> LogPrinter<W> {
     }
 
     fn write_log_separator(&mut self) -> io::Result<()> {
-        let comma = if self.logs == 0 { "" } else { "," };
-        self.logs += 1;
+        let comma = if self.logs_written == 0 { "" } else { "," };
+        self.logs_written += 1;
         writeln!(self.out, "{comma}")
     }
 
@@ -436,12 +438,12 @@ impl<W: Write> LogPrinter<W> {
 }
 
 impl BatchRow {
-    /// Returns the text of the batch's `DETAIL` column. `shown` is the number of its records that are printed.
-    fn detail(&self, shown: usize) -> String {
+    /// Returns the text of the batch's `DETAIL` column. `shown_records` is the number of its records that are printed.
+    fn detail(&self, shown_records: usize) -> String {
         let mut detail: Vec<String> = self.reason.iter().map(ToString::to_string).collect();
         detail.extend(self.epoch.map(|epoch| format!("epoch {epoch}")));
         detail.extend(self.durable.map(|durable| format!("durable {durable}")));
-        detail.push(counted(shown, "record", "records"));
+        detail.push(counted(shown_records, "record", "records"));
         match &self.witness {
             Some(witness) if witness.is_damaged => detail.push("its witness is damaged".to_owned()),
             Some(witness) if witness.of_batches > 0 => {

@@ -5,7 +5,7 @@
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
 use super::manifest_view::{
-    CopiesView, SegmentView, counted, or_dash, segment_table, size, unusable,
+    CopiesView, SegmentView, counted, format_size, manifest_failure, or_dash, segment_table,
 };
 use super::table_view::TableView;
 use crate::terminal::{Console, Globals, Outcome};
@@ -74,29 +74,29 @@ struct LogView {
 
 impl Manifest {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let found = self.data_option.open(console, globals)?;
-        found.require_unused()?;
+        let data_dir = self.data_option.open(console, globals)?;
+        data_dir.require_unused()?;
         let report = Report {
-            directory: found.path.display().to_string(),
-            manifest: CopiesView::of(&found.node),
-            node: found.node.content.as_ref().ok().map(NodeView::of),
-            nodes: found.nodes.as_ref().map(TableView::of),
-            logs: found.logs.iter().map(LogView::of).collect(),
-            unlisted_logs: found.unlisted.clone(),
+            directory: data_dir.path.display().to_string(),
+            manifest: CopiesView::of(&data_dir.node),
+            node: data_dir.node.content.as_ref().ok().map(NodeView::of),
+            nodes: data_dir.node_table.as_ref().map(TableView::of),
+            logs: data_dir.logs.iter().map(LogView::of).collect(),
+            unlisted_logs: data_dir.unlisted.clone(),
         };
-        console.result(&report, |report| text(&found, report));
-        Ok(report_unusable(console, &found))
+        console.result(&report, |report| text(&data_dir, report));
+        Ok(report_unusable(console, &data_dir))
     }
 }
 
 /// Prints an error for each unusable manifest of the node or of a log, and returns the exit code. The node needs all
 /// these manifests to start.
-fn report_unusable(console: &Console, found: &DataDirectory) -> Exit {
-    let node = found.node.content.as_ref().err();
-    let node = node.map(|error| unusable(&found.path, None, *error));
-    let logs = found.logs.iter().filter_map(|log| {
+fn report_unusable(console: &Console, data_dir: &DataDirectory) -> Exit {
+    let node = data_dir.node.content.as_ref().err();
+    let node = node.map(|error| manifest_failure(&data_dir.path, None, *error));
+    let logs = data_dir.logs.iter().filter_map(|log| {
         let error = log.manifest.content.as_ref().err()?;
-        Some(unusable(&log.path, Some(log.id), *error))
+        Some(manifest_failure(&log.path, Some(log.id), *error))
     });
     let mut exit = Exit::Done;
     for failure in node.into_iter().chain(logs) {
@@ -185,7 +185,7 @@ impl LogView {
             Some(bytes) => format!(
                 "{} of {}",
                 counted(self.segments.len(), "segment", "segments"),
-                size(bytes)
+                format_size(bytes)
             ),
             None => "segments unknown".to_owned(),
         };
@@ -205,11 +205,11 @@ impl LogView {
     }
 }
 
-fn text(found: &DataDirectory, report: &Report) -> String {
-    let mut parts = vec![format!("{}\n{}", found.title(), report.manifest.table())];
+fn text(data_dir: &DataDirectory, report: &Report) -> String {
+    let mut parts = vec![format!("{}\n{}", data_dir.title(), report.manifest.table())];
     parts.extend(report.node.as_ref().map(|node| node.lines().join("\n")));
     parts.extend(report.nodes.as_ref().map(TableView::text));
     parts.extend(report.logs.iter().map(LogView::text));
-    parts.extend(found.notes());
+    parts.extend(data_dir.notes());
     parts.join("\n\n")
 }

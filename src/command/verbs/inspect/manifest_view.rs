@@ -57,7 +57,7 @@ pub(super) struct SegmentView {
 impl CopiesView {
     pub(super) fn of<T>(manifest: &FoundManifest<T>) -> Self {
         Self {
-            agree: manifest.agree,
+            agree: manifest.copies_agree,
             copies: manifest.copies.each_ref().map(|copy| CopyView {
                 file: file_name(&copy.path),
                 state: state(manifest, copy),
@@ -95,8 +95,8 @@ impl CopiesView {
             .iter()
             .map(|copy| format!("{} {}", copy.file, copy.state));
         let states = states.collect::<Vec<_>>().join(", ");
-        let counts = self.copies.iter().any(|copy| copy.state == "counts");
-        match counts {
+        let has_usable_copy = self.copies.iter().any(|copy| copy.state == "counts");
+        match has_usable_copy {
             true => format!("{states}: normal after a power cut, the next start rewrites both"),
             false => states,
         }
@@ -108,7 +108,7 @@ fn state<T>(manifest: &FoundManifest<T>, copy: &FoundCopy) -> &'static str {
     let others = manifest.copies.iter().filter(|other| *other != copy);
     let mut others = others.filter_map(|other| other.copy.as_ref().ok());
     match &copy.copy {
-        Ok(_) if manifest.agree => "good",
+        Ok(_) if manifest.copies_agree => "good",
         // A starting node uses the intact copy with the greater counter, or the first copy if the counters are equal.
         Ok(own) if others.all(|other| other.counter < own.counter) => "counts",
         Ok(own) if own.counter == manifest.counter && *copy == manifest.copies[0] => "counts",
@@ -170,7 +170,7 @@ pub(super) fn segment_table(segments: &[SegmentView]) -> String {
             (None, false) => "in use or spare",
         };
         let batches = match (segment.first_batch, segment.last_batch) {
-            (Some(first), Some(last)) => span(first, last),
+            (Some(first), Some(last)) => format_range(first, last),
             (Some(_) | None, None) | (None, Some(_)) => "-".to_owned(),
         };
         vec![
@@ -190,7 +190,11 @@ pub(super) fn no_usable_copy_text(error: ManifestError) -> String {
 
 /// Returns the error for a manifest without a usable copy. `log` is the id of the log that the manifest belongs to. It
 /// is `None` for the node's own manifest, which holds the node's identity.
-pub(super) fn unusable(directory: &Path, log: Option<u32>, error: ManifestError) -> Failure {
+pub(super) fn manifest_failure(
+    directory: &Path,
+    log: Option<u32>,
+    error: ManifestError,
+) -> Failure {
     let failure = match log {
         None => Failure::new(Code::IdentityDamaged).with("directory", directory.display()),
         Some(log) => Failure::new(Code::DirectoryFailed)
@@ -208,7 +212,7 @@ pub(super) fn segment_name(number: u32) -> String {
 }
 
 /// Formats a size in the largest unit that divides it exactly.
-pub(super) fn size(bytes: u64) -> String {
+pub(super) fn format_size(bytes: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
     let unit = UNITS
         .into_iter()
@@ -220,7 +224,7 @@ pub(super) fn size(bytes: u64) -> String {
 }
 
 /// Formats an inclusive range, such as `5` or `5 to 7`.
-pub(super) fn span(first: u64, last: u64) -> String {
+pub(super) fn format_range(first: u64, last: u64) -> String {
     if first == last {
         first.to_string()
     } else {
@@ -229,10 +233,10 @@ pub(super) fn span(first: u64, last: u64) -> String {
 }
 
 /// Formats a count with the singular or plural noun, such as `1 batch` or `2 batches`.
-pub(super) fn counted(count: usize, one: &str, more: &str) -> String {
+pub(super) fn counted(count: usize, singular: &str, plural: &str) -> String {
     match count {
-        1 => format!("1 {one}"),
-        _ => format!("{count} {more}"),
+        1 => format!("1 {singular}"),
+        _ => format!("{count} {plural}"),
     }
 }
 
@@ -270,7 +274,7 @@ mod tests {
         };
         let greatest = first.unwrap_or(0).max(second.unwrap_or(0));
         FoundManifest {
-            agree: first.is_ok() && first == second,
+            copies_agree: first.is_ok() && first == second,
             counter: greatest,
             copies: [copy("Cargo.toml", first), copy("no such file", second)],
             content: Ok(()),
@@ -286,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_copies_the_newer_good_one_counts() {
+    fn the_newer_intact_copy_is_chosen() {
         let damaged = Err(ManifestError::InvalidBody);
         assert_eq!(states(Ok(4), Ok(4)), ["good", "good"]);
         assert_eq!(states(Ok(5), Ok(4)), ["counts", "stale"]);
@@ -299,19 +303,19 @@ mod tests {
     }
 
     #[test]
-    fn two_copies_with_one_counter_that_differ_are_told_apart() {
+    fn the_first_copy_is_chosen_if_counters_are_equal() {
         let mut manifest = found(Ok(4), Ok(4));
-        manifest.agree = false;
+        manifest.copies_agree = false;
         let view = CopiesView::of(&manifest);
         assert_eq!(view.copies.map(|copy| copy.state), ["counts", "stale"]);
     }
 
     #[test]
-    fn sizes_have_the_unit_that_people_set_them_in() {
-        assert_eq!(size(8 << 20), "8 MiB");
-        assert_eq!(size(65_536), "64 KiB");
-        assert_eq!(size(1 << 31), "2 GiB");
-        assert_eq!(size(1000), "1000 bytes");
-        assert_eq!(size(0), "0 bytes");
+    fn sizes_use_the_largest_exact_unit() {
+        assert_eq!(format_size(8 << 20), "8 MiB");
+        assert_eq!(format_size(65_536), "64 KiB");
+        assert_eq!(format_size(1 << 31), "2 GiB");
+        assert_eq!(format_size(1000), "1000 bytes");
+        assert_eq!(format_size(0), "0 bytes");
     }
 }

@@ -64,9 +64,9 @@ impl ReadOnlyDisk {
             Err(error) => {
                 let error = io::Error::from(error);
                 if error.kind() != ErrorKind::NotFound {
-                    let again = io::Error::from(error.kind());
+                    let error_copy = io::Error::from(error.kind());
                     let mut open_error = self.open_error.borrow_mut();
-                    open_error.get_or_insert((path.to_owned(), again));
+                    open_error.get_or_insert((path.to_owned(), error_copy));
                 }
                 Err(error)
             }
@@ -89,19 +89,19 @@ impl ReadOnlyFile {
 
 /// Reads until `into` is full or the file ends.
 fn read_full(file: &File, offset: u64, into: &mut [u8]) -> io::Result<usize> {
-    let mut done = 0;
-    while let Some(rest) = into.get_mut(done..).filter(|rest| !rest.is_empty()) {
-        match file.read_at(rest, offset + done as u64) {
+    let mut bytes_read = 0;
+    while let Some(rest) = into.get_mut(bytes_read..).filter(|rest| !rest.is_empty()) {
+        match file.read_at(rest, offset + bytes_read as u64) {
             Ok(0) => break,
-            Ok(count) => done += count,
+            Ok(count) => bytes_read += count,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             // A short read means that the file has ended. It also leaves the next offset unaligned, which direct I/O
             // rejects with this error. So treat the error as the end of the file.
-            Err(error) if error.kind() == ErrorKind::InvalidInput && done > 0 => break,
+            Err(error) if error.kind() == ErrorKind::InvalidInput && bytes_read > 0 => break,
             Err(error) => return Err(error),
         }
     }
-    Ok(done)
+    Ok(bytes_read)
 }
 
 fn refuse<T>() -> io::Result<T> {
@@ -174,8 +174,8 @@ impl Disk for ReadOnlyDisk {
     }
 
     async fn free_bytes(&self, path: &Path) -> io::Result<u64> {
-        let found = statvfs(path)?;
-        Ok(found.f_bavail.saturating_mul(found.f_frsize))
+        let stats = statvfs(path)?;
+        Ok(stats.f_bavail.saturating_mul(stats.f_frsize))
     }
 
     async fn pause(&self, _: Duration) -> io::Result<()> {
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_would_write_is_refused() {
+    fn writing_operations_are_refused() {
         let directory = directory();
         let path = directory.path().join("file");
         fs::write(&path, [7; 4096]).unwrap();
@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "while looking")]
-    fn a_durable_write_is_a_mistake_of_ours() {
+    fn a_durable_write_panics() {
         let directory = directory();
         let path = directory.path().join("file");
         fs::write(&path, [7; 4096]).unwrap();
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_file_is_a_finding_and_what_cannot_be_opened_is_remembered() {
+    fn open_errors_other_than_not_found_are_remembered() {
         let directory = directory();
         let disk = ReadOnlyDisk::default();
         let missing = directory.path().join("missing");

@@ -21,7 +21,7 @@ pub(super) fn in_use(directory: &Path, process: &str) -> Failure {
 }
 
 /// Returns the error for a directory that changed while it was read, although no process was seen to hold its lock.
-pub(super) fn changing(directory: &Path, changed: &Path) -> Failure {
+pub(super) fn changed_while_read(directory: &Path, changed: &Path) -> Failure {
     Failure::new(Code::DirectoryLocked)
         .with("directory", directory.display())
         .with("changed", changed.display())
@@ -33,7 +33,7 @@ pub(super) fn changing(directory: &Path, changed: &Path) -> Failure {
 }
 
 /// Returns the error for a path that is not the data directory of a node.
-pub(super) fn no_node(directory: &Path, reason: &str) -> Failure {
+pub(super) fn not_a_data_directory(directory: &Path, reason: &str) -> Failure {
     Failure::new(Code::NotFormatted)
         .with("directory", directory.display())
         .with("reason", reason)
@@ -42,23 +42,23 @@ pub(super) fn no_node(directory: &Path, reason: &str) -> Failure {
 
 /// Returns the error for a user who has named the folder of a single log instead of its parent, the node's data
 /// directory.
-pub(super) fn one_log(directory: &Path) -> Failure {
-    let above = directory
+pub(super) fn log_folder_given(directory: &Path) -> Failure {
+    let parent = directory
         .parent()
-        .filter(|above| !above.as_os_str().is_empty());
-    let above = above.unwrap_or(Path::new("."));
+        .filter(|parent| !parent.as_os_str().is_empty());
+    let parent = parent.unwrap_or(Path::new("."));
     Failure::new(Code::NotFormatted)
         .with("directory", directory.display())
         .with("reason", "it is one log of a node")
         .remedy(format!(
             "name the directory one level higher: --data {}",
-            above.display()
+            parent.display()
         ))
 }
 
 /// Returns the error for a file that a later version of Margay has written. `found` is the file's format version, and
 /// `known` is the newest version that this binary can read.
-pub(super) fn newer(path: &Path, found: u16, known: u16) -> Failure {
+pub(super) fn newer_format(path: &Path, found: u16, known: u16) -> Failure {
     Failure::new(Code::NewerFormat)
         .with("path", path.display())
         .with("format", found)
@@ -85,12 +85,12 @@ pub(super) fn require_readable(disk: &ReadOnlyDisk) -> Result<(), Failure> {
 }
 
 /// Converts an error of the storage layer into the error for the user.
-pub(super) fn unreadable(directory: &Path, error: &StorageError) -> Failure {
+pub(super) fn storage_failure(directory: &Path, error: &StorageError) -> Failure {
     match error {
         StorageError::Segment {
             cause: SegmentError::Newer { found },
             ..
-        } => newer(
+        } => newer_format(
             directory,
             *found,
             margay_engine::storage::segment::SEGMENT_FORMAT,
@@ -98,7 +98,7 @@ pub(super) fn unreadable(directory: &Path, error: &StorageError) -> Failure {
         StorageError::Manifest {
             directory,
             cause: ManifestError::Newer { found, known },
-        } => newer(directory, *found, *known),
+        } => newer_format(directory, *found, *known),
         StorageError::Write { .. }
         | StorageError::Io { .. }
         | StorageError::Unreadable { .. }

@@ -11,7 +11,7 @@
 
 use super::data_directory::DataDirectory;
 use super::read_only_disk::{ReadOnlyDisk, poll_once};
-use super::refusal::{require_readable, unreadable};
+use super::refusal::{require_readable, storage_failure};
 use crate::terminal::Console;
 use margay_engine::codes::Failure;
 use margay_engine::limits::WRITE_UNIT_BYTES;
@@ -63,10 +63,10 @@ impl StoppedNode {
         &self,
         visit: &mut dyn FnMut(&mut FoundReplica<'_, '_>) -> Result<(), Failure>,
     ) -> Result<Vec<String>, Failure> {
-        let (disk, mut unread) = (&self.0.disk, Vec::new());
+        let (disk, mut skipped_logs) = (&self.0.disk, Vec::new());
         for log in &self.0.logs {
             let Ok(manifest) = &log.manifest.content else {
-                unread.push(format!(
+                skipped_logs.push(format!(
                     "all replicas in log {}: its manifest is damaged",
                     log.id
                 ));
@@ -74,14 +74,14 @@ impl StoppedNode {
             };
             let findings = poll_once(analyze(disk, &log.path, manifest));
             require_readable(disk)?;
-            let findings = findings.map_err(|error| unreadable(&log.path, &error))?;
+            let findings = findings.map_err(|error| storage_failure(&log.path, &error))?;
             let window = &mut ReadWindow::new(disk, &log.path, manifest);
             for group in &findings.groups {
                 visit(&mut FoundReplica { group, window })?;
             }
         }
         require_readable(disk)?;
-        self.0.require_unused().map(|()| unread)
+        self.0.require_unused().map(|()| skipped_logs)
     }
 }
 
@@ -100,31 +100,33 @@ impl FoundReplica<'_, '_> {
         (record.group() == group && EntryId::of(&record) == id).then_some(record)
     }
 
-    /// Calls `take` for the entries in the range `after + 1 ..= last`, in order. Stops early at the first missing or
-    /// damaged entry, or when `take` returns `false`.
+    /// Calls `visit_entry` for the entries in the range `after + 1 ..= last`, in order. Stops early at the first
+    /// missing or damaged entry, or when `visit_entry` returns `false`.
     pub(crate) fn visit_entries(
         &mut self,
         after: Index,
         last: Index,
-        mut take: impl FnMut(&RecordView<'_>) -> bool,
+        mut visit_entry: impl FnMut(&RecordView<'_>) -> bool,
     ) {
         let (group, mut next) = (self.group, after.next());
-        for item in group.readable_items_from(next) {
-            let records = record::records(self.bytes(item.segment, item.offset, item.length));
+        for entry_run in group.readable_items_from(next) {
+            let records =
+                record::records(self.bytes(entry_run.segment, entry_run.offset, entry_run.length));
             for record in records
                 .map_while(Result::ok)
                 .filter(|it| it.entry().is_some())
             {
-                if (record.group(), record.index(), record.term()) == (group.group, next, item.term)
-                    && next <= item.last
+                if (record.group(), record.index(), record.term())
+                    == (group.group, next, entry_run.term)
+                    && next <= entry_run.last
                 {
-                    if next > last || !take(&record) {
+                    if next > last || !visit_entry(&record) {
                         return;
                     }
                     next = next.next();
                 }
             }
-            if next <= item.last {
+            if next <= entry_run.last {
                 return;
             }
         }
@@ -134,7 +136,7 @@ impl FoundReplica<'_, '_> {
     /// they cannot be read. The read itself is widened to multiples of `WRITE_UNIT_BYTES`.
     fn bytes(&mut self, number: u32, offset: u32, length: u32) -> &[u8] {
         let unit = u32::try_from(WRITE_UNIT_BYTES).expect("a few kibibytes");
-        let skipped = offset % unit;
+        let lead_bytes = offset % unit;
         let extent = Extent {
             // The generation counts reuses of the file. It does not matter here, because the number alone selects the
             // file.
@@ -142,12 +144,12 @@ impl FoundReplica<'_, '_> {
                 number,
                 generation: 0,
             },
-            offset: offset - skipped,
-            length: (skipped + length).next_multiple_of(unit),
+            offset: offset - lead_bytes,
+            length: (lead_bytes + length).next_multiple_of(unit),
         };
         let bytes = poll_once(self.window.bytes(&extent));
         bytes
-            .get(skipped as usize..(skipped + length) as usize)
+            .get(lead_bytes as usize..(lead_bytes + length) as usize)
             .unwrap_or_default()
     }
 }

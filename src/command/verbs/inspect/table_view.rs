@@ -32,10 +32,10 @@ struct RowView {
 impl TableView {
     /// Builds the view. Addresses that an operator has given to the inspected node override those in the table. If the
     /// stored table is unusable, the view has no rows.
-    pub(super) fn of(found: &FoundManifest<KeptNodes>) -> Self {
-        let mut kept = found.content.clone().unwrap_or_default();
-        for address in &kept.addresses {
-            address.apply_to(&mut kept.table.rows);
+    pub(super) fn of(manifest: &FoundManifest<KeptNodes>) -> Self {
+        let mut stored = manifest.content.clone().unwrap_or_default();
+        for address in &stored.addresses {
+            address.apply_to(&mut stored.table.rows);
         }
         let view = |row: NodeRow| RowView {
             node: row.node.number(),
@@ -46,8 +46,8 @@ impl TableView {
             zone: row.zone,
         };
         Self {
-            files: CopiesView::of(found),
-            rows: kept.table.rows.into_iter().map(view).collect(),
+            files: CopiesView::of(manifest),
+            rows: stored.table.rows.into_iter().map(view).collect(),
         }
     }
 

@@ -7,7 +7,9 @@
 //! *Kept entries* are log entries that a state machine retains as part of its state, so its checkpoint depends on them.
 
 use super::data_directory::LogDirectory;
-use super::manifest_view::{CopiesView, SegmentView, counted, or_dash, segment_name, size, span};
+use super::manifest_view::{
+    CopiesView, SegmentView, counted, format_range, format_size, or_dash, segment_name,
+};
 use crate::terminal::table;
 use margay_engine::admin::recovery::format_entries;
 use margay_engine::storage::EntryId;
@@ -39,7 +41,7 @@ pub(super) struct LogView {
     /// The reason why the log cannot be read, or null if it can.
     error: Option<String>,
     pub(super) damage: Vec<FlawView>,
-    pub(super) groups: Vec<GroupView>,
+    pub(super) groups: Vec<ReplicaView>,
 }
 
 /// One piece of damage, with its location.
@@ -61,7 +63,7 @@ pub(super) struct FlawView {
 
 /// The state of this node's replica of one group.
 #[derive(Serialize)]
-pub(super) struct GroupView {
+pub(super) struct ReplicaView {
     pub(super) group: u32,
     replica: Option<u16>,
     /// The random id of the data directory in which the replica was created.
@@ -93,7 +95,7 @@ pub(super) struct GroupView {
 /// The result of trying to create a group's state machine, as a starting node would.
 pub(super) enum TrialOutcome {
     /// No failure occurred: either the machine was created, or no attempt was made because the replica is damaged.
-    Runs,
+    NoFailure,
     /// This binary cannot create the machine, for this reason.
     Refused(String),
     /// The bytes of the checkpoint differ from those that were written.
@@ -113,12 +115,12 @@ struct CheckpointView {
 /// Returns the segments of a log, each with the range of batches that it contains.
 pub(super) fn segments(outline: &Outline) -> Vec<SegmentView> {
     let mut spans = BTreeMap::new();
-    for slot in &outline.batches {
-        if let (Some(extent), true) = (slot.extent, slot.outcome != BatchOutcome::CutOff) {
+    for outlined in &outline.batches {
+        if let (Some(extent), true) = (outlined.extent, outlined.outcome != BatchOutcome::CutOff) {
             let span = spans
                 .entry(extent.segment)
-                .or_insert((slot.sequence, slot.sequence));
-            span.1 = slot.sequence;
+                .or_insert((outlined.sequence, outlined.sequence));
+            span.1 = outlined.sequence;
         }
     }
     let live = outline.segments.iter();
@@ -152,7 +154,7 @@ impl LogView {
         outline: &Outline,
         damage: &[Flaw],
         unnamed: &[u64],
-        groups: Vec<GroupView>,
+        groups: Vec<ReplicaView>,
     ) -> Self {
         let cut = outline.with_outcome(BatchOutcome::CutOff).count();
         let manifest = log.manifest.content.as_ref().ok();
@@ -163,7 +165,7 @@ impl LogView {
             segment_bytes: manifest.map(|manifest| manifest.segment_bytes),
             segments: segments(outline),
             batches: outline.batches.len() - cut,
-            first_batch: outline.batches.first().map(|slot| slot.sequence),
+            first_batch: outline.batches.first().map(|outlined| outlined.sequence),
             cut_batches: cut,
             next_batch: Some(outline.next_sequence),
             unnamed_batches: unnamed.len(),
@@ -175,11 +177,11 @@ impl LogView {
 
     /// Returns whether no damage was found: neither in the log, nor in a replica, its checkpoint or its kept entries.
     pub(super) fn is_clean(&self) -> bool {
-        let is_intact = |group: &GroupView| {
+        let is_intact = |group: &ReplicaView| {
             group.serves && group.has_intact_checkpoint() && group.lacking_entries.is_empty()
         };
-        let is_named = self.unnamed_batches == 0 && self.damage.is_empty();
-        self.error.is_none() && is_named && self.groups.iter().all(is_intact)
+        let has_no_log_damage = self.unnamed_batches == 0 && self.damage.is_empty();
+        self.error.is_none() && has_no_log_damage && self.groups.iter().all(is_intact)
     }
 
     /// Formats the findings as text, including the table of groups.
@@ -209,21 +211,23 @@ impl LogView {
     }
 
     fn segment_line(&self) -> String {
-        let holding = self
+        let with_batches = self
             .segments
             .iter()
             .filter(|segment| segment.holds_batches());
         format!(
             "segments   {} of {}, {} with batches",
             self.segments.len(),
-            size(self.segment_bytes.unwrap_or_default()),
-            holding.count()
+            format_size(self.segment_bytes.unwrap_or_default()),
+            with_batches.count()
         )
     }
 
     fn batch_line(&self) -> String {
         let mut line = match (self.batches, self.first_batch, self.next_batch) {
-            (1.., Some(first), Some(next)) => format!("batches    {}", span(first, next - 1)),
+            (1.., Some(first), Some(next)) => {
+                format!("batches    {}", format_range(first, next - 1))
+            }
             (_, _, _) => "batches    none yet".to_owned(),
         };
         if self.cut_batches > 0 {
@@ -323,7 +327,7 @@ fn describe_records(bad: &BadRecords) -> String {
     }
 }
 
-impl GroupView {
+impl ReplicaView {
     /// Describes a replica. `trial` is the result of creating its machine, and `live` lists the kept entries that its
     /// checkpoint depends on.
     pub(super) fn new(group: &RecoveredGroup, trial: TrialOutcome, live: &[EntryId]) -> Self {
@@ -356,7 +360,7 @@ impl GroupView {
             reason,
             refused: match trial {
                 TrialOutcome::Refused(reason) => Some(reason),
-                TrialOutcome::Runs | TrialOutcome::CheckpointMismatch => None,
+                TrialOutcome::NoFailure | TrialOutcome::CheckpointMismatch => None,
             },
             damaged_from: range.map(|range| range.start().number()),
             damaged_to: range.map(|range| range.end().number()),
@@ -413,7 +417,7 @@ impl CheckpointView {
     }
 }
 
-fn group_table(groups: &[GroupView]) -> String {
+fn group_table(groups: &[ReplicaView]) -> String {
     let header = [
         "GROUP",
         "REPLICA",
@@ -425,7 +429,7 @@ fn group_table(groups: &[GroupView]) -> String {
     ];
     let rows = groups.iter().map(|group| {
         let entries = if group.last_index > group.floor {
-            span(group.floor + 1, group.last_index)
+            format_range(group.floor + 1, group.last_index)
         } else {
             "-".to_owned()
         };

@@ -11,8 +11,8 @@ use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
 use super::manifest_view::{CopiesView, counted, no_usable_copy_text};
 use super::read_only_disk::poll_once;
-use super::refusal::{require_readable, unreadable};
-use super::verdict::{GroupView, LogView, TrialOutcome};
+use super::refusal::{require_readable, storage_failure};
+use super::verdict::{LogView, ReplicaView, TrialOutcome};
 use crate::terminal::{Console, Globals, Outcome};
 use clap::Args;
 use margay_engine::codes::{Code, Exit, Failure};
@@ -96,24 +96,24 @@ impl Verify {
         globals: &Globals,
         validate_group: &GroupValidator<'_>,
     ) -> Outcome {
-        let found = self.data_option.open(console, globals)?;
-        let logs = found
+        let data_dir = self.data_option.open(console, globals)?;
+        let logs = data_dir
             .logs
             .iter()
-            .map(|log| verify(&found, log, validate_group));
+            .map(|log| verify(&data_dir, log, validate_group));
         let logs = logs.collect::<Result<Vec<LogView>, Failure>>()?;
-        found.require_unused()?;
+        data_dir.require_unused()?;
         let report = Report {
-            directory: found.path.display().to_string(),
-            is_clean: found.node.content.is_ok()
+            directory: data_dir.path.display().to_string(),
+            is_clean: data_dir.node.content.is_ok()
                 && logs.iter().all(LogView::is_clean)
-                && !lacks_group_0(&found, &logs),
-            start: StartView::of(&found, &logs),
-            manifest: CopiesView::of(&found.node),
+                && !lacks_group_0(&data_dir, &logs),
+            start: StartView::of(&data_dir, &logs),
+            manifest: CopiesView::of(&data_dir.node),
             logs,
-            unlisted_logs: found.unlisted.clone(),
+            unlisted_logs: data_dir.unlisted.clone(),
         };
-        console.result(&report, |report| text(&found, report));
+        console.result(&report, |report| text(&data_dir, report));
         Ok(if report.is_clean && report.start.refused.is_empty() {
             Exit::Done
         } else {
@@ -123,12 +123,12 @@ impl Verify {
 }
 
 fn verify(
-    found: &DataDirectory,
+    data_dir: &DataDirectory,
     log: &LogDirectory,
     validate_group: &GroupValidator<'_>,
 ) -> Result<LogView, Failure> {
     match &log.manifest.content {
-        Ok(manifest) => read(found, log, manifest, validate_group),
+        Ok(manifest) => read(data_dir, log, manifest, validate_group),
         Err(error) => Ok(LogView::unreadable(log, no_usable_copy_text(*error))),
     }
 }
@@ -136,33 +136,33 @@ fn verify(
 /// Reads a log whose manifest is usable, finds its damage, and tries to create the state machine of each undamaged
 /// replica.
 fn read(
-    found: &DataDirectory,
+    data_dir: &DataDirectory,
     log: &LogDirectory,
     manifest: &LogManifest,
     validate_group: &GroupValidator<'_>,
 ) -> Result<LogView, Failure> {
-    let disk = &found.disk;
+    let disk = &data_dir.disk;
     let findings = poll_once(analyze(disk, &log.path, manifest));
     require_readable(disk)?;
-    let findings = findings.map_err(|error| unreadable(&log.path, &error))?;
+    let findings = findings.map_err(|error| storage_failure(&log.path, &error))?;
     let outline = Outline::from_chain(&findings.chain, findings.segments);
     let mut window = ReadWindow::new(disk, &log.path, manifest);
     let damage = poll_once(flaws(&outline, &mut window));
     let groups = findings.groups.iter().map(|group| {
         let checkpoint = group.checkpoint.as_ref();
         let stream = checkpoint.map(|checkpoint| poll_once(streams::read(checkpoint, &mut window)));
-        let mut live = Vec::new();
+        let mut kept_entries = Vec::new();
         let trial = match (&group.status, stream) {
             (_, Some(None)) => TrialOutcome::CheckpointMismatch,
-            (GroupStatus::Damaged { .. }, _) => TrialOutcome::Runs,
+            (GroupStatus::Damaged { .. }, _) => TrialOutcome::NoFailure,
             (GroupStatus::Serves, stream) => {
                 let created = group.created.as_ref().map(|(created, _)| created.clone());
                 let refusal;
-                (refusal, live) = validate_group(group.group, created, stream.flatten());
-                refusal.map_or(TrialOutcome::Runs, TrialOutcome::Refused)
+                (refusal, kept_entries) = validate_group(group.group, created, stream.flatten());
+                refusal.map_or(TrialOutcome::NoFailure, TrialOutcome::Refused)
             }
         };
-        GroupView::new(group, trial, &live)
+        ReplicaView::new(group, trial, &kept_entries)
     });
     let groups = groups.collect();
     Ok(LogView::new(
@@ -175,7 +175,7 @@ fn read(
 }
 
 impl StartView {
-    fn of(found: &DataDirectory, logs: &[LogView]) -> Self {
+    fn of(data_dir: &DataDirectory, logs: &[LogView]) -> Self {
         let groups = logs.iter().flat_map(|log| log.groups.iter());
         let without = groups.filter(|group| !group.serves);
         let without: Vec<u32> = without.map(|group| group.group).collect();
@@ -184,13 +184,13 @@ impl StartView {
         let refused = refused.map(|group| group.group).collect();
         let lacking = logs.iter().flat_map(|log| log.groups.iter());
         let lacking = lacking.filter(|group| !group.lacking_entries.is_empty());
-        let is_unnamed =
-            logs.iter().any(|log| log.unnamed_batches > 0) || lacks_group_0(found, logs);
-        let reasons = reasons(found, logs, &without);
-        let outcome = match (reasons.is_empty(), without.is_empty() && !is_unnamed) {
+        let may_lack_replicas =
+            logs.iter().any(|log| log.unnamed_batches > 0) || lacks_group_0(data_dir, logs);
+        let reasons = reasons(data_dir, logs, &without);
+        let outcome = match (reasons.is_empty(), without.is_empty() && !may_lack_replicas) {
             (false, _) => StartOutcome::Refuses,
             (true, false) => StartOutcome::GoesOnWithoutSome,
-            (true, true) if found.is_blank() => StartOutcome::WaitsForBootstrap,
+            (true, true) if data_dir.is_blank() => StartOutcome::WaitsForBootstrap,
             (true, true) => StartOutcome::GoesOn,
         };
         Self {
@@ -203,15 +203,15 @@ impl StartView {
     }
 
     /// Returns the last lines of the text output: the conclusion, and the recommended action.
-    fn lines(&self, found: &DataDirectory, is_clean: bool) -> Vec<String> {
+    fn lines(&self, data_dir: &DataDirectory, is_clean: bool) -> Vec<String> {
         let verdict = if is_clean { "clean" } else { "damaged" };
-        let (follows, remedy) = match self.outcome {
+        let (conclusions, remedy) = match self.outcome {
             StartOutcome::Refuses => (
                 self.reasons
                     .iter()
                     .map(|it| format!("the node cannot start: {it}"))
                     .collect(),
-                refused_remedy(found),
+                cannot_start_remedy(data_dir),
             ),
             StartOutcome::GoesOnWithoutSome => (
                 vec![self.without_text()],
@@ -240,7 +240,7 @@ impl StartView {
                 "check the device: it returned other data than was written",
             ),
         };
-        let mut lines: Vec<String> = follows
+        let mut lines: Vec<String> = conclusions
             .iter()
             .map(|it| format!("{verdict}: {it}"))
             .collect();
@@ -285,14 +285,14 @@ impl StartView {
 /// Returns whether the replica of group 0 (the metadata group) is missing. Every node of a cluster should have that
 /// replica. Without it, there is no record of which other replicas are missing. Returns `false` for a node that is
 /// known to belong to no cluster yet.
-fn lacks_group_0(found: &DataDirectory, logs: &[LogView]) -> bool {
+fn lacks_group_0(data_dir: &DataDirectory, logs: &[LogView]) -> bool {
     let mut groups = logs.iter().flat_map(|log| &log.groups);
-    !found.is_blank() && groups.all(|group| group.group != GroupId::SYSTEM.number())
+    !data_dir.is_blank() && groups.all(|group| group.group != GroupId::SYSTEM.number())
 }
 
 /// Returns the advice for a node that cannot start.
-fn refused_remedy(found: &DataDirectory) -> &'static str {
-    if found.is_alone() {
+fn cannot_start_remedy(data_dir: &DataDirectory) -> &'static str {
+    if data_dir.is_alone() {
         "copy the directory before you do anything else: there is no other copy"
     } else {
         "keep a copy of the directory, leave this node down and check the others: they have its data"
@@ -300,24 +300,28 @@ fn refused_remedy(found: &DataDirectory) -> &'static str {
 }
 
 /// Returns the reasons why the node cannot start. `without` lists the groups whose replicas are damaged.
-fn reasons(found: &DataDirectory, logs: &[LogView], without: &[u32]) -> Vec<String> {
+fn reasons(data_dir: &DataDirectory, logs: &[LogView], without: &[u32]) -> Vec<String> {
     let mut reasons = Vec::new();
-    match &found.node.content {
+    match &data_dir.node.content {
         Err(error) => reasons.push(format!("the node: {}", no_usable_copy_text(*error))),
-        Ok(_) if found.is_alone() && !without.is_empty() => {
+        Ok(_) if data_dir.is_alone() && !without.is_empty() => {
             reasons.push("the cluster has only this node, so there is no other copy".to_owned())
         }
         Ok(_) => {}
     }
-    reasons.extend(found.end().map(|end| format!("{end} ({})", Code::NodeGone)));
-    for log in &found.logs {
+    reasons.extend(
+        data_dir
+            .departure_reason()
+            .map(|end| format!("{end} ({})", Code::NodeGone)),
+    );
+    for log in &data_dir.logs {
         if let Err(error) = &log.manifest.content {
             reasons.push(format!("log {}: {}", log.id, no_usable_copy_text(*error)));
         }
     }
     let groups = logs.iter().flat_map(|log| log.groups.iter());
-    let unfit = groups.filter(|group| group.serves && !group.has_intact_checkpoint());
-    reasons.extend(unfit.map(|group| {
+    let bad_checkpoints = groups.filter(|group| group.serves && !group.has_intact_checkpoint());
+    reasons.extend(bad_checkpoints.map(|group| {
         format!(
             "the checkpoint of group {} differs from what was written",
             group.group
@@ -326,14 +330,14 @@ fn reasons(found: &DataDirectory, logs: &[LogView], without: &[u32]) -> Vec<Stri
     reasons
 }
 
-fn text(found: &DataDirectory, report: &Report) -> String {
+fn text(data_dir: &DataDirectory, report: &Report) -> String {
     let mut parts = vec![format!(
         "{}\nmanifest   {}",
-        found.title(),
+        data_dir.title(),
         report.manifest.summary()
     )];
     parts.extend(report.logs.iter().map(LogView::text));
-    parts.extend(found.notes());
-    parts.push(report.start.lines(found, report.is_clean).join("\n"));
+    parts.extend(data_dir.notes());
+    parts.push(report.start.lines(data_dir, report.is_clean).join("\n"));
     parts.join("\n\n")
 }

@@ -89,8 +89,8 @@ impl Alter {
             globals,
             catalog,
             map,
-            keyspace: keyspaces::named(&map.keyspaces, &self.name)?,
-            typed: &self.options,
+            keyspace: keyspaces::find_keyspace(&map.keyspaces, &self.name)?,
+            arguments: &self.options,
         };
         let dry_run = self.change_options.dry_run;
         let report = Report {

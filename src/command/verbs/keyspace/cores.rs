@@ -15,21 +15,23 @@ const GROUPS_PER_SHARD: usize = 8;
 /// Returns a note if some shards have no replica of `groups`. Nodes with a single shard are not considered.
 pub(super) fn idle_note(map: &Map, groups: &[GroupId]) -> Option<String> {
     let nodes = map.nodes.iter().filter(|node| node.shards > 1);
-    let all: usize = nodes.clone().map(|node| usize::from(node.shards)).sum();
+    let shard_count: usize = nodes.clone().map(|node| usize::from(node.shards)).sum();
     let mut used = BTreeSet::new();
     for group in groups {
         let members = &map.group(*group)?.members;
         let hosts = nodes.clone().filter(|node| members.contains(&node.node));
         used.extend(hosts.map(|node| (node.node, node.shard_of(*group))));
     }
-    let wanted = GROUPS_PER_SHARD * usize::from(nodes.map(|node| node.shards).max()?);
-    let used = Some(used.len()).filter(|used| *used < all)?;
-    let advice = match groups.len() < wanted {
-        true => format!("if it needs them all, create it with --groups {wanted} --spread"),
+    let recommended_groups = GROUPS_PER_SHARD * usize::from(nodes.map(|node| node.shards).max()?);
+    let used = Some(used.len()).filter(|used| *used < shard_count)?;
+    let advice = match groups.len() < recommended_groups {
+        true => {
+            format!("if it needs them all, create it with --groups {recommended_groups} --spread")
+        }
         false => "`margay group move` puts a replica on another node".to_owned(),
     };
     Some(format!(
-        "note: this keyspace can use {used} of {all} shards; {advice}"
+        "note: this keyspace can use {used} of {shard_count} shards; {advice}"
     ))
 }
 
@@ -68,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn only_shards_without_a_replica_are_worth_a_note() {
+    fn a_note_is_given_only_if_a_shard_has_no_replica() {
         assert_eq!([note(1, 1), note(4, 4)], [None, None]);
         let told = note(32, 2).unwrap();
         assert!(

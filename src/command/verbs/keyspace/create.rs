@@ -98,8 +98,8 @@ impl Create {
             machine: self.machine.clone(),
             machine_version: match self.machine_version {
                 // 1 is the default of `--machine-version`. The nodes' reports then decide which version to begin with.
-                1 => offers.first_version(&self.machine),
-                named => named,
+                1 => offers.default_version(&self.machine),
+                requested => requested,
             },
             options: options.bytes.clone(),
             groups: self.groups,
@@ -108,15 +108,15 @@ impl Create {
         };
         options.check(console, request.machine_version)?;
         self.require_capacity(&map)?;
-        let answer = self.ask(&request, globals)?;
+        let answer = self.send_request(&request, globals)?;
         let (keyspace, existed) = match answer {
             KeyspaceCreated::Created(keyspace) => (keyspace, false),
             KeyspaceCreated::Existed(keyspace) => (keyspace, true),
             KeyspaceCreated::Refused(KeyspaceRefusal::UnknownMachine)
                 if offers.needs_newer_rules(&self.machine, &globals.addresses()) =>
             {
-                let what = format!("`{}` keeps entries, and that", self.machine);
-                return Err(self.rules_needed(&what, Rules::KEEPING));
+                let feature = format!("`{}` keeps entries, and that", self.machine);
+                return Err(self.rules_needed(&feature, Rules::KEEPING));
             }
             KeyspaceCreated::Refused(refusal) => {
                 return Err(self.refused(&refusal, &offers, globals));
@@ -187,7 +187,11 @@ impl Create {
     }
 
     /// Sends the request to the cluster, and returns its answer.
-    fn ask(&self, request: &KeyspaceCreate, globals: &Globals) -> Result<KeyspaceCreated, Failure> {
+    fn send_request(
+        &self,
+        request: &KeyspaceCreate,
+        globals: &Globals,
+    ) -> Result<KeyspaceCreated, Failure> {
         let (endpoints, timeout) = (globals.addresses(), globals.timeout());
         if !self.spread {
             return keyspace_create(&endpoints, request, timeout).map_err(endpoint_failure);
@@ -202,18 +206,18 @@ impl Create {
     /// Returns `None` if no node reports that keyspace.
     fn fetch_difference(&self, globals: &Globals) -> Option<String> {
         let layout = slot_map(&globals.addresses(), globals.timeout()).ok()?;
-        let known = layout
+        let existing = layout
             .map
             .keyspaces
             .iter()
             .find(|it| it.name == self.name)?;
         let is_spread = layout.slots.iter().any(|it| it.keyspace == self.name);
-        Some(if known.machine != self.machine {
-            format!("machine {}, not {}", known.machine, self.machine)
-        } else if known.groups.len() != self.groups as usize {
+        Some(if existing.machine != self.machine {
+            format!("machine {}, not {}", existing.machine, self.machine)
+        } else if existing.groups.len() != self.groups as usize {
             format!(
                 "{}, not {}",
-                counted(known.groups.len(), "group"),
+                counted(existing.groups.len(), "group"),
                 self.groups
             )
         } else if is_spread && !self.spread {
@@ -225,11 +229,11 @@ impl Create {
         })
     }
 
-    /// Returns the failure for a feature that needs newer rules than those in force. `what` names the feature.
-    fn rules_needed(&self, what: &str, rules: Rules) -> Failure {
+    /// Returns the failure for a feature that needs newer rules than those in force. `feature` names the feature.
+    fn rules_needed(&self, feature: &str, rules: Rules) -> Failure {
         refused::keyspace(&self.name)
             .because(format!(
-                "{what} needs rules {rules}, but older ones are in force"
+                "{feature} needs rules {rules}, but older ones are in force"
             ))
             .remedy(
                 "margay upgrade finalize   puts them in force once all nodes run the new version",

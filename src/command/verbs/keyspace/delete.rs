@@ -2,7 +2,7 @@
 //! repeat.
 
 use super::report::ReportKeyspace;
-use crate::cluster::{ClusterSnapshot, attempts, endpoint_failure, in_parallel, node_at};
+use crate::cluster::{ClusterSnapshot, attempts, endpoint_failure, in_parallel, node_label};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, refused};
 use clap::Args;
 use margay_client::operator::{self, Deadline, PAUSE, ask};
@@ -58,11 +58,11 @@ impl Delete {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let deadline = globals.deadline();
         let endpoints = globals.addresses();
-        let left = || deadline.left().unwrap_or_default();
-        let list = operator::keyspace_list(&endpoints, left()).map_err(endpoint_failure)?;
+        let time_left = || deadline.left().unwrap_or_default();
+        let list = operator::keyspace_list(&endpoints, time_left()).map_err(endpoint_failure)?;
         let mut keyspaces = list.keyspaces.into_iter();
         let Some(keyspace) = keyspaces.find(|known| known.name == self.name) else {
-            console.result(&Report::of_none(), |_| self.absent_text());
+            console.result(&Report::absent(), |_| self.absent_text());
             return Ok(Exit::Done);
         };
         let request = KeyspaceDelete {
@@ -74,10 +74,16 @@ impl Delete {
         let mut report = Report::of(keyspace, &snapshot);
         if !self.yes {
             console.result(&report, text);
-            let then = "only a backup can bring its data back";
-            return Err(refused::without_yes("would delete", &self.name, then));
+            let consequence = "only a backup can bring its data back";
+            return Err(refused::without_yes(
+                "would delete",
+                &self.name,
+                consequence,
+            ));
         }
-        match operator::keyspace_delete(&endpoints, &request, left()).map_err(endpoint_failure)? {
+        match operator::keyspace_delete(&endpoints, &request, time_left())
+            .map_err(endpoint_failure)?
+        {
             KeyspaceDeleted::Deleted(_) => {
                 report.deleted = true;
                 report.pending_nodes =
@@ -86,7 +92,7 @@ impl Delete {
             }
             // Another operator has deleted the keyspace in the meantime, or an earlier attempt succeeded but its answer
             // was lost.
-            KeyspaceDeleted::Gone => console.result(&Report::of_none(), |_| self.absent_text()),
+            KeyspaceDeleted::Gone => console.result(&Report::absent(), |_| self.absent_text()),
             KeyspaceDeleted::RulesNeeded(rules) => {
                 let reason =
                     format!("to delete it needs rules {rules}, but older ones are in force");
@@ -142,7 +148,7 @@ fn wait_for_removal(
 
 impl Report {
     /// Returns the report for a keyspace that does not exist.
-    const fn of_none() -> Self {
+    const fn absent() -> Self {
         Self {
             existed: false,
             deleted: false,
@@ -157,21 +163,23 @@ impl Report {
     /// the highest commit index.
     fn of(keyspace: Keyspace, snapshot: &ClusterSnapshot) -> Self {
         let statuses = snapshot.up().flat_map(|(_, status)| &status.groups);
-        let mut furthest: BTreeMap<GroupId, &GroupStatus> = BTreeMap::new();
+        let mut newest_status: BTreeMap<GroupId, &GroupStatus> = BTreeMap::new();
         for status in statuses.filter(|status| keyspace.groups.contains(&status.group)) {
-            let known = furthest.entry(status.group).or_insert(status);
+            let known = newest_status.entry(status.group).or_insert(status);
             if status.commit > known.commit {
                 *known = status;
             }
         }
-        let is_seen = furthest.len() == keyspace.groups.len();
-        let entries = furthest.values().map(|status| status.commit.number());
-        let sessions = furthest.values().map(|status| u64::from(status.sessions));
+        let has_all_groups = newest_status.len() == keyspace.groups.len();
+        let entries = newest_status.values().map(|status| status.commit.number());
+        let sessions = newest_status
+            .values()
+            .map(|status| u64::from(status.sessions));
         Self {
             existed: true,
             deleted: false,
-            entries: is_seen.then(|| entries.sum()),
-            sessions: is_seen.then(|| sessions.sum()),
+            entries: has_all_groups.then(|| entries.sum()),
+            sessions: has_all_groups.then(|| sessions.sum()),
             keyspace: Some(keyspace.into()),
             pending_nodes: Vec::new(),
         }
@@ -200,7 +208,7 @@ fn text(report: &Report) -> String {
         text += &format!(", about {entries} log entries, {sessions}");
     }
     for pending in &report.pending_nodes {
-        let node = node_at(NodeId::new(pending.node), &pending.address);
+        let node = node_label(NodeId::new(pending.node), &pending.address);
         text += &format!(
             "\n{node} has not removed its replicas yet: it will when it hears from the cluster"
         );

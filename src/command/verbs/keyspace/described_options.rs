@@ -9,12 +9,12 @@ use margay_json::{Description, Mistake};
 use serde_json::{Map, Value};
 use std::path::Path;
 
-/// Encodes the `NAME=VALUE` pairs in `typed`. An option that is not named keeps its value from `base`, which holds the
+/// Encodes the `NAME=VALUE` pairs in `pairs`. An option that is not named keeps its value from `base`, which holds the
 /// previous encoded options. If `base` is empty or cannot be decoded, the option gets its default.
-pub(super) fn of_pairs(
+pub(super) fn encode_pairs(
     description: &Description,
     base: &[u8],
-    typed: &[(&str, &str)],
+    pairs: &[(&str, &str)],
 ) -> Result<Vec<u8>, Failure> {
     let value = |(name, text): &(&str, &str)| {
         let value = match serde_json::from_str(text) {
@@ -35,7 +35,7 @@ pub(super) fn of_pairs(
     } else {
         Map::new()
     };
-    given.extend(typed.iter().map(value));
+    given.extend(pairs.iter().map(value));
     encode(description, given.into())
         .map_err(|it| refusal(description, Failure::new(Code::ValueRefused), &it))
 }
@@ -43,7 +43,7 @@ pub(super) fn of_pairs(
 /// Encodes the options in a TOML or JSON file, whose content is `bytes`. Returns `None` if the content is to be used
 /// unchanged, as options that are encoded already. The file's extension determines the format. If the extension is not
 /// `toml`, `json` or `bin`, the format is guessed from the content.
-pub(super) fn of_file(
+pub(super) fn encode_file(
     description: &Description,
     file: &Path,
     bytes: &[u8],
@@ -58,11 +58,11 @@ pub(super) fn of_file(
     let given = match (extension.to_str(), text.as_deref()) {
         (Some("toml" | "json"), None) => Err(Mistake::new("it is not text in UTF-8 or UTF-16")),
         (Some("bin"), _) | (_, None) => return Ok(None),
-        (Some("toml"), Some(text)) => toml_of(text),
+        (Some("toml"), Some(text)) => parse_toml(text),
         (Some("json"), Some(text)) => margay_json::parse(text.as_bytes()),
         // A bare number is ambiguous: the text `5` is also the byte 53, which may be an encoded number.
         (_, Some(text)) if text.trim().parse::<f64>().is_ok() => {
-            return Err(with_options(description, malformed())
+            return Err(with_option_list(description, malformed())
                 .with("reason", "it has a number, but not the name of an option")
                 .remedy(
                     "write NAME = VALUE in it; if it has encoded bytes, let its name end in .bin",
@@ -71,7 +71,7 @@ pub(super) fn of_file(
         (_, Some(text)) => {
             let given = match text.trim_start().starts_with('{') {
                 true => margay_json::parse(text.as_bytes()),
-                false => toml_of(text),
+                false => parse_toml(text),
             };
             let has_fields = |it: &Value| it.as_object().is_some_and(|it| !it.is_empty());
             match given {
@@ -91,16 +91,16 @@ pub(super) fn of_file(
 }
 
 /// Parses TOML text, and converts it to JSON.
-fn toml_of(text: &str) -> Result<Value, Mistake> {
+fn parse_toml(text: &str) -> Result<Value, Mistake> {
     let table: toml::Value = toml::from_str(text).map_err(|error| {
         let before = text.get(..error.span().map_or(0, |it| it.start));
         let line = before.unwrap_or_default().split('\n').count();
         Mistake::new(format!("line {line} is not TOML: {}", error.message()))
     })?;
-    Ok(json_of(table))
+    Ok(toml_to_json(table))
 }
 
-fn json_of(value: toml::Value) -> Value {
+fn toml_to_json(value: toml::Value) -> Value {
     match value {
         // Margay's JSON writes an integer beyond 53 bits as a string, so convert such an integer to one.
         toml::Value::Integer(number) if number.unsigned_abs() >> 53 > 0 => {
@@ -112,10 +112,10 @@ fn json_of(value: toml::Value) -> Value {
         toml::Value::Float(number) => number.into(),
         toml::Value::Boolean(value) => value.into(),
         toml::Value::Datetime(time) => time.to_string().into(),
-        toml::Value::Array(items) => items.into_iter().map(json_of).collect(),
+        toml::Value::Array(items) => items.into_iter().map(toml_to_json).collect(),
         toml::Value::Table(fields) => fields
             .into_iter()
-            .map(|(key, it)| (key, json_of(it)))
+            .map(|(key, it)| (key, toml_to_json(it)))
             .collect(),
     }
 }
@@ -145,11 +145,11 @@ fn refusal(description: &Description, failure: Failure, mistake: &Mistake) -> Fa
         "" => failure,
         field => failure.with("option", field),
     };
-    with_options(description, failure.with("reason", &mistake.reason))
+    with_option_list(description, failure.with("reason", &mistake.reason))
 }
 
 /// Adds advice to `failure` that lists the machine's options with their defaults.
-fn with_options(description: &Description, failure: Failure) -> Failure {
+fn with_option_list(description: &Description, failure: Failure) -> Failure {
     let defaults = description.options_json(description.version(), &[]);
     match defaults.unwrap_or_default() {
         Value::Null => failure.remedy("leave --options out: the machine has none"),
@@ -170,9 +170,9 @@ pub(super) fn lines(description: &Description, options: &Value) -> Vec<String> {
     let Some(fields) = options.as_object() else {
         return Vec::from_iter((!options.is_null()).then(|| options.to_string()));
     };
-    let known = &description.resolve(description.options())["properties"];
+    let properties = &description.resolve(description.options())["properties"];
     let line = |(name, value): (&String, &Value)| {
-        let about = known[name]["description"].as_str().unwrap_or_default();
+        let about = properties[name]["description"].as_str().unwrap_or_default();
         let about = about.lines().next().unwrap_or_default();
         format!("{name}={value}   {about}").trim_end().to_owned()
     };

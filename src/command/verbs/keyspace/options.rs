@@ -31,11 +31,11 @@ impl EncodedOptions {
     /// Another version might decode the bytes differently. Also prints the warning, if there is one.
     pub(super) fn check(&self, console: &Console, version: u32) -> Result<(), Failure> {
         self.warning.iter().for_each(|it| console.warn(it));
-        let Some(own) = self.version.filter(|it| *it != version) else {
+        let Some(encoded_for) = self.version.filter(|it| *it != version) else {
             return Ok(());
         };
         let reason = format!(
-            "this binary writes the options of version {own}, but the keyspace would begin with, or has, {version}"
+            "this binary writes the options of version {encoded_for}, but the keyspace would begin with, or has, {version}"
         );
         Err(refused::because(reason)
             .remedy("use the binary of that version, or first: margay upgrade finalize"))
@@ -54,19 +54,21 @@ pub(super) fn read(
     base: &[u8],
     typed: &[OsString],
 ) -> Result<EncodedOptions, Failure> {
-    let named: Option<Vec<(&str, &str)>> = typed.iter().map(|it| name_and_value(it)).collect();
-    match (typed, named) {
+    let pairs: Option<Vec<(&str, &str)>> = typed.iter().map(|it| name_and_value(it)).collect();
+    match (typed, pairs) {
         ([], _) => Ok(EncodedOptions::default()),
         // A file name may look like `NAME=VALUE`. An existing file takes precedence.
-        ([file], Some(_)) if Path::new(file).is_file() => of_file(catalog, machine, file),
-        (_, Some(named)) => of_pairs(catalog, machine, base, &named).map_err(|failure| match named
-            .iter()
-            .any(|(_, value)| value.contains(',') && value.contains('='))
-        {
-            true => failure.remedy("repeat --options for each option"),
-            false => failure,
+        ([file], Some(_)) if Path::new(file).is_file() => encode_file(catalog, machine, file),
+        (_, Some(pairs)) => encode_pairs(catalog, machine, base, &pairs).map_err(|failure| {
+            match pairs
+                .iter()
+                .any(|(_, value)| value.contains(',') && value.contains('='))
+            {
+                true => failure.remedy("repeat --options for each option"),
+                false => failure,
+            }
         }),
-        ([file], None) => of_file(catalog, machine, file),
+        ([file], None) => encode_file(catalog, machine, file),
         (_, None) => Err(Failure::new(Code::ValueRefused)
             .with("--options", typed.join(OsStr::new(" ")).to_string_lossy())
             .with(
@@ -78,7 +80,7 @@ pub(super) fn read(
 
 /// Reads the options from `file`. TOML or JSON is encoded if the machine is described. Other content is taken as
 /// encoded bytes.
-fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<EncodedOptions, Failure> {
+fn encode_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<EncodedOptions, Failure> {
     let bytes = fs::read(file).map_err(|error| {
         let failure = Failure::new(Code::FileUnreadable).with("file", file.to_string_lossy());
         match file.as_encoded_bytes().starts_with(b"{") {
@@ -89,7 +91,7 @@ fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<EncodedOpti
     })?;
     let description = catalog.get(machine);
     if let Some(description) = &description
-        && let Some(bytes) = described_options::of_file(description, Path::new(file), &bytes)?
+        && let Some(bytes) = described_options::encode_file(description, Path::new(file), &bytes)?
     {
         let version = catalog.is_own(machine).then_some(description.version());
         return Ok(EncodedOptions {
@@ -102,7 +104,7 @@ fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<EncodedOpti
         text.chars()
             .all(|it| it.is_ascii_graphic() || it.is_whitespace())
     };
-    let is_doubtful = !file.as_encoded_bytes().ends_with(b".bin")
+    let looks_like_text = !file.as_encoded_bytes().ends_with(b".bin")
         && !bytes.is_empty()
         && decode_text(&bytes).is_some_and(is_text);
     let why = match description {
@@ -116,12 +118,12 @@ fn of_file(catalog: &Catalog, machine: &str, file: &OsStr) -> Result<EncodedOpti
     Ok(EncodedOptions {
         bytes,
         version: None,
-        warning: is_doubtful.then_some(warning),
+        warning: looks_like_text.then_some(warning),
     })
 }
 
 /// Encodes `NAME=VALUE` pairs. A custom machine takes precedence over a built-in machine of the same name.
-fn of_pairs(
+fn encode_pairs(
     catalog: &Catalog,
     machine: &str,
     base: &[u8],
@@ -132,12 +134,12 @@ fn of_pairs(
             return Err(refused(name, "it is given twice".to_owned()));
         }
     }
-    let is_own = catalog.is_own(machine);
-    let ready = named_options(machine, base).filter(|_| !is_own);
-    let (bytes, version) = match (ready, catalog.get(machine)) {
+    let is_custom = catalog.is_own(machine);
+    let built_in = named_options(machine, base).filter(|_| !is_custom);
+    let (bytes, version) = match (built_in, catalog.get(machine)) {
         (Some(options), _) => (encode_built_in(machine, options, typed)?, None),
         (None, Some(it)) => (
-            described_options::of_pairs(&it, base, typed)?,
+            described_options::encode_pairs(&it, base, typed)?,
             Some(it.version()),
         ),
         (None, None) => {
@@ -165,7 +167,7 @@ fn refused(name: &str, reason: String) -> Failure {
 fn name_and_value(typed: &OsStr) -> Option<(&str, &str)> {
     let (name, value) = typed.to_str()?.split_once('=')?;
     let (name, value) = match name.trim_end() {
-        short if short != name => (short, value.trim_start()),
+        trimmed if trimmed != name => (trimmed, value.trim_start()),
         _ => (name, value),
     };
     let is_name = |character: char| character.is_ascii_alphanumeric() || "_-".contains(character);
@@ -179,11 +181,11 @@ fn encode_built_in(
     mut options: Vec<NamedOption>,
     typed: &[(&str, &str)],
 ) -> Result<Vec<u8>, Failure> {
-    let known = listed(machine, &options);
+    let valid_options = option_list(machine, &options);
     for (name, value) in typed {
         let Some(option) = options.iter_mut().find(|option| option.name == *name) else {
             let reason = format!("the machine `{machine}` has no such option");
-            return Err(refused(name, reason).remedy(known));
+            return Err(refused(name, reason).remedy(valid_options));
         };
         option.value = match option.unit {
             Unit::Bytes if option.is_count() => value
@@ -196,11 +198,11 @@ fn encode_built_in(
 }
 
 /// Returns advice for an error message that lists the options of a built-in machine.
-fn listed(machine: &str, options: &[NamedOption]) -> String {
+fn option_list(machine: &str, options: &[NamedOption]) -> String {
     let lines: Vec<String> = options
         .iter()
         .map(|option| {
-            let (name, value, about) = (option.name, shown(option), option.about);
+            let (name, value, about) = (option.name, format_value(option), option.about);
             format!("{name}={value}   {about}")
         })
         .collect();
@@ -214,7 +216,7 @@ fn listed(machine: &str, options: &[NamedOption]) -> String {
 }
 
 /// Formats the value of an option in a form that `--options` accepts.
-pub(super) fn shown(option: &NamedOption) -> String {
+pub(super) fn format_value(option: &NamedOption) -> String {
     match option.unit {
         Unit::Bytes if option.is_count() => option.value.to_string(),
         Unit::Bytes => exact_size(option.value),
@@ -243,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_typed_by_name_with_their_unit() {
+    fn a_size_is_accepted_with_or_without_a_unit() {
         assert_eq!(read("map", &[]), Ok(Vec::new()));
         let mebibytes = read("map", &["state_bytes_max=64MiB"]);
         assert_eq!(mebibytes, Ok(b"\x80\x80\x80\x20".to_vec()));
@@ -251,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_whatever_it_is_called() {
+    fn a_file_named_like_a_pair_is_read_as_a_file() {
         let folder = tempfile::tempdir().expect("a folder can be made");
         let file = folder.path().join("size=1");
         fs::write(&file, "bytes").expect("it is writable");
@@ -260,8 +262,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_option_is_answered_with_those_that_there_are() {
-        for (machine, typed, told) in [
+    fn invalid_options_are_refused_with_advice() {
+        for (machine, typed, expected) in [
             ("map", &["size=1"][..], "state_bytes_max=2GiB   most memory"),
             ("map", &["state_bytes_max=64M"], "64MiB"),
             ("map", &["state_bytes_max=1", "state_bytes_max=2"], "twice"),
@@ -274,7 +276,7 @@ mod tests {
             ("map", &["a", "b=1"], "one file"),
         ] {
             let refused = read(machine, typed).expect_err("it makes no sense");
-            assert!(refused.contains(told), "{typed:?}: {refused}");
+            assert!(refused.contains(expected), "{typed:?}: {refused}");
         }
     }
 }

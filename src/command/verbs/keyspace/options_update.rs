@@ -4,7 +4,7 @@
 //! repeated: it first reads each group's current options, and skips the groups that need no change.
 
 use super::options;
-use crate::cluster::keyspaces::named;
+use crate::cluster::keyspaces::find_keyspace;
 use crate::cluster::{
     CapacityNeeds, LeaderError, Usage, ask_leader, attempts, in_parallel, read_map,
 };
@@ -32,25 +32,26 @@ pub(super) struct OptionsUpdate<'a> {
     pub(super) map: &'a Map,
     pub(super) keyspace: &'a Keyspace,
     /// The `--options` arguments, as the operator has typed them.
-    pub(super) typed: &'a [OsString],
+    pub(super) arguments: &'a [OsString],
 }
 
 impl OptionsUpdate<'_> {
     /// Changes the options, and returns the number of groups that needed a change.
     ///
     /// Each of those groups first validates the change in a dry run. If any dry run fails, no group is changed. If
-    /// `is_plan` is true, the function stops after the dry runs.
+    /// `is_dry_run` is true, the function stops after the dry runs.
     ///
     /// # Errors
     /// Fails if the options are not valid for the machine, if the machine refuses the change, or if a group does not
     /// answer.
-    pub(super) fn run(&self, is_plan: bool) -> Result<usize, Failure> {
+    pub(super) fn run(&self, is_dry_run: bool) -> Result<usize, Failure> {
         let (globals, map, groups) = (self.globals, self.map, &self.keyspace.groups);
-        let in_force = try_map_parallel(groups, |group| ask(globals, map, *group, None))?;
+        let in_force =
+            try_map_parallel(groups, |group| request_options(globals, map, *group, None))?;
         let mut changes: Vec<(GroupId, OptionsChange)> = Vec::new();
         for (group, from) in groups.iter().zip(in_force) {
-            let same = changes.iter().find(|(_, it)| it.from == from);
-            let to = match same {
+            let same_options = changes.iter().find(|(_, it)| it.from == from);
+            let to = match same_options {
                 Some((_, it)) => it.to.clone(),
                 None => self.encode(&from)?,
             };
@@ -58,14 +59,14 @@ impl OptionsUpdate<'_> {
         }
         changes.retain(|(_, it)| it.to != it.from.bytes);
         try_map_parallel(&changes, |(group, change)| {
-            ask(globals, map, *group, Some(change.clone()))
+            request_options(globals, map, *group, Some(change.clone()))
         })?;
         if let Some((_, change)) = changes.first() {
             note_capacity_shortage(self.console, map, self.keyspace, &change.to);
         }
-        if !is_plan {
+        if !is_dry_run {
             try_map_parallel(&changes, |(group, change)| {
-                carry_out(globals, map, *group, change)
+                apply_change(globals, map, *group, change)
             })
             .map_err(|it| {
                 it.remedy("repeat the command: some groups may have the new options already")
@@ -80,7 +81,7 @@ impl OptionsUpdate<'_> {
             self.catalog,
             &self.keyspace.machine,
             &from.bytes,
-            self.typed,
+            self.arguments,
         )?;
         encoded.check(self.console, from.version)?;
         Ok(encoded.bytes)
@@ -88,7 +89,7 @@ impl OptionsUpdate<'_> {
 }
 
 /// Checks that a keyspace created from `request` could afterwards have its options changed by the `--options` arguments
-/// in `typed`. A restore calls this before it creates the keyspace.
+/// in `arguments`. A restore calls this before it creates the keyspace.
 ///
 /// # Errors
 /// Fails if the options are not valid for the machine, or if the machine would refuse the change.
@@ -96,11 +97,11 @@ pub(crate) fn check_options(
     catalog: &Catalog,
     machines: &Registry,
     request: &KeyspaceCreate,
-    typed: &[OsString],
+    arguments: &[OsString],
 ) -> Result<(), Failure> {
     let (machine, old) = (&request.machine, &request.options);
-    let new = options::read(catalog, machine, old, typed)?.bytes;
-    if typed.is_empty() || new == *old {
+    let new = options::read(catalog, machine, old, arguments)?.bytes;
+    if arguments.is_empty() || new == *old {
         return Ok(());
     }
     let reason = machines.against_altering(machine, request.machine_version, old, &new);
@@ -116,17 +117,17 @@ pub(crate) fn alter_options(
     globals: &Globals,
     catalog: &Catalog,
     name: &str,
-    typed: &[OsString],
+    arguments: &[OsString],
 ) -> Result<usize, Failure> {
     let map = &read_map(globals)?;
-    let keyspace = named(&map.keyspaces, name)?;
+    let keyspace = find_keyspace(&map.keyspaces, name)?;
     OptionsUpdate {
         console,
         globals,
         catalog,
         map,
         keyspace,
-        typed,
+        arguments,
     }
     .run(false)
 }
@@ -141,9 +142,9 @@ pub(crate) fn alter_restored(
     globals: &Globals,
     catalog: &Catalog,
     name: &str,
-    typed: &[OsString],
+    arguments: &[OsString],
 ) -> Result<(), Failure> {
-    let altered = alter_options(console, globals, catalog, name, typed);
+    let altered = alter_options(console, globals, catalog, name, arguments);
     let remedy = format!("for its options: margay keyspace alter {name} --options ..");
     altered.map(drop).map_err(|it| {
         it.with("done", "the keyspace is restored, and serves")
@@ -179,7 +180,7 @@ pub(super) fn note_capacity_shortage(
 
 /// Returns the options that are in force at the leader of `group`. If `change` is given, the leader is also asked to
 /// make that change, or to validate it if it is a dry run. Fails if the leader refuses the change.
-pub(super) fn ask(
+pub(super) fn request_options(
     globals: &Globals,
     map: &Map,
     group: GroupId,
@@ -201,19 +202,19 @@ pub(super) fn ask(
     }
 }
 
-/// Sends the change to a group repeatedly, until the new options are in force there. `plan` is the dry run of that
+/// Sends the change to a group repeatedly, until the new options are in force there. `dry_run` is the dry run of that
 /// change. Fails if the timeout passes, or if the group's options or machine version change in another way.
-fn carry_out(
+fn apply_change(
     globals: &Globals,
     map: &Map,
     group: GroupId,
-    plan: &OptionsChange,
+    dry_run: &OptionsChange,
 ) -> Result<(), Failure> {
-    let change = OptionsChange::new(plan.from.clone(), plan.to.clone(), false);
+    let change = OptionsChange::new(dry_run.from.clone(), dry_run.to.clone(), false);
     for () in attempts(globals.deadline(), POLL_PAUSE) {
-        match ask(globals, map, group, Some(change.clone()))? {
-            now if now.bytes == change.to => return Ok(()),
-            now if now != change.from => {
+        match request_options(globals, map, group, Some(change.clone()))? {
+            current if current.bytes == change.to => return Ok(()),
+            current if current != change.from => {
                 return Err(refused::group(group)
                     .because("its options or its version have changed meanwhile"));
             }
@@ -227,10 +228,11 @@ fn carry_out(
 
 /// Calls `work` for each item, `GROUPS_AT_ONCE` items in parallel. Returns the results in order, or the first failure.
 fn try_map_parallel<N: Sync, T: Send>(
-    all: &[N],
+    items: &[N],
     work: impl Fn(&N) -> Result<T, Failure> + Sync,
 ) -> Result<Vec<T>, Failure> {
-    all.chunks(GROUPS_AT_ONCE)
-        .flat_map(|some| in_parallel(some, &work))
+    items
+        .chunks(GROUPS_AT_ONCE)
+        .flat_map(|chunk| in_parallel(chunk, &work))
         .collect()
 }

@@ -8,7 +8,7 @@
 //! they are shown in hexadecimal, because only the machine's own codec can decode them.
 
 use super::described_options;
-use super::options::shown;
+use super::options::format_value;
 use crate::cluster::{ClusterSnapshot, GroupOverview, endpoint_failure, keyspaces, leader_cell};
 use crate::cluster::{NodeUsage, UNKNOWN_CELL, Usage, ask_leader, size_text};
 use crate::terminal::{Console, Globals, Outcome, argument_value, counted, table};
@@ -90,9 +90,9 @@ impl Show {
         catalog: &Catalog,
     ) -> Outcome {
         let (endpoints, deadline) = (globals.addresses(), globals.deadline());
-        let left = || deadline.left().unwrap_or_default();
-        let list = keyspace_list(&endpoints, left()).map_err(endpoint_failure)?;
-        let keyspace = keyspaces::named(&list.keyspaces, &self.name)?;
+        let time_left = || deadline.left().unwrap_or_default();
+        let list = keyspace_list(&endpoints, time_left()).map_err(endpoint_failure)?;
+        let keyspace = keyspaces::find_keyspace(&list.keyspaces, &self.name)?;
         let details = self.details(&endpoints, deadline);
         let details = details.map_err(endpoint_failure)?;
         let snapshot = ClusterSnapshot::of(&endpoints, deadline)?;
@@ -101,9 +101,9 @@ impl Show {
             .as_deref()
             .or(details.as_ref().map(|details| details.options.as_slice()));
         let names = || self.machine_names(&endpoints, deadline.share(4));
-        let named = options.and_then(|options| decode_options(catalog, keyspace, options, names));
-        let (named, lines) = named.unzip();
-        let slots = slot_map(&endpoints, left()).map_err(endpoint_failure)?;
+        let decoded = options.and_then(|options| decode_options(catalog, keyspace, options, names));
+        let (decoded, lines) = decoded.unzip();
+        let slots = slot_map(&endpoints, time_left()).map_err(endpoint_failure)?;
         let slots = slots.slots_of(&self.name);
         let usage = snapshot.usage();
         let groups = report_groups(&keyspace.groups, slots.as_ref(), &snapshot, &usage);
@@ -113,7 +113,7 @@ impl Show {
             name: keyspace.name.clone(),
             machine: keyspace.machine.clone(),
             machine_version: keyspace.machine_version,
-            options: named,
+            options: decoded,
             options_hex: options.map(|options| {
                 let digits = options.iter().map(|byte| format!("{byte:02x}"));
                 digits.collect()
@@ -130,9 +130,10 @@ impl Show {
     /// the name that its type declares (`own`). This needs a client connection, because a group of the keyspace
     /// supplies the names.
     fn machine_names(&self, endpoints: &[String], deadline: Deadline) -> Option<MachineNames> {
-        let left = || deadline.left().unwrap_or_default();
-        let client = Client::connect_with(&endpoints.join(","), Options::default(), left()).ok()?;
-        Some(client.within(left()).any_keyspace(&self.name).ok()?.1)
+        let time_left = || deadline.left().unwrap_or_default();
+        let client =
+            Client::connect_with(&endpoints.join(","), Options::default(), time_left()).ok()?;
+        Some(client.within(time_left()).any_keyspace(&self.name).ok()?.1)
     }
 
     /// Fetches the details of the keyspace, which include the options with which it was created. Returns `None` if the
@@ -184,13 +185,14 @@ fn decode_options(
     let machine = keyspace.machine.as_str();
     // A custom server may have registered another machine as `queue` or `kv`, with different options. For these two
     // names, check that the machine's type declares the same name.
-    let is_ready = || names().is_some_and(|it| it.own.as_deref() == Some(machine));
-    let ready = named_options(machine, bytes).filter(|_| !catalog.is_own(machine));
-    if let Some(options) = ready.filter(|_| !matches!(machine, "queue" | "kv") || is_ready()) {
+    let is_built_in = || names().is_some_and(|it| it.own.as_deref() == Some(machine));
+    let built_in = named_options(machine, bytes).filter(|_| !catalog.is_own(machine));
+    if let Some(options) = built_in.filter(|_| !matches!(machine, "queue" | "kv") || is_built_in())
+    {
         let values = options.iter().map(|it| (it.name, it.value)).collect();
         let lines = options
             .iter()
-            .map(|it| format!("{}={}   {}", it.name, shown(it), it.about));
+            .map(|it| format!("{}={}   {}", it.name, format_value(it), it.about));
         return Some((values, lines.collect()));
     }
     let description = catalog.find(machine, names()?.own.as_deref()).ok()?;
@@ -211,8 +213,8 @@ fn report_groups(
         .first()
         .and_then(|it| usage.group(*it))
         .map(|it| it.options_hash);
-    let seen = GroupOverview::all(snapshot);
-    let of = |group: &GroupId| {
+    let overviews = GroupOverview::all(snapshot);
+    let report_group = |group: &GroupId| {
         let ranges = slots.into_iter().flat_map(Slots::ranges);
         let own = ranges.filter(|(_, owner)| owner == group);
         let own = own.map(|(range, _)| SlotRange {
@@ -223,14 +225,14 @@ fn report_groups(
         let count = own
             .iter()
             .map(|range| u32::from(range.last - range.first) + 1);
-        let overview = seen.iter().find(|known| known.group == *group);
+        let overview = overviews.iter().find(|known| known.group == *group);
         let leader = overview.and_then(|known| known.leader);
         let members = overview.into_iter().flat_map(|known| &known.members);
-        let used = usage.group(*group);
+        let group_usage = usage.group(*group);
         ReportGroup {
-            state_bytes: used.map(|it| it.state_bytes),
-            full_percent: used.and_then(|it| it.percent),
-            has_other_options: used
+            state_bytes: group_usage.map(|it| it.state_bytes),
+            full_percent: group_usage.and_then(|it| it.percent),
+            has_other_options: group_usage
                 .zip(first_hash)
                 .is_some_and(|(it, first)| it.options_hash != first),
             group: group.number(),
@@ -242,7 +244,7 @@ fn report_groups(
             replicas: members.map(|it| it.node.number()).collect(),
         }
     };
-    groups.iter().map(of).collect()
+    groups.iter().map(report_group).collect()
 }
 
 /// Formats the report as text. `options` has a line for each option, or is `None` if they could not be decoded.
@@ -278,16 +280,16 @@ fn text(report: &Report, options: Option<Vec<String>>) -> String {
         rows,
     ));
     lines.extend(report.usage.iter().map(NodeUsage::line));
-    let others: Vec<String> = report
+    let differing: Vec<String> = report
         .groups
         .iter()
         .filter(|it| it.has_other_options)
         .map(|it| it.group.to_string())
         .collect();
-    if !others.is_empty() {
+    if !differing.is_empty() {
         lines.push(format!(
             "other options are in force in group {}: repeat `margay keyspace alter`",
-            others.join(" ")
+            differing.join(" ")
         ));
     }
     lines.join("\n")

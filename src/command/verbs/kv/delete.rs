@@ -122,17 +122,17 @@ impl Delete {
             Handle::Map(map) => map.of(key),
             Handle::Kv(kv) => {
                 let changed = kv.change(key, Txn::delete(Keys::One(key)), self.if_version)?;
-                let deleted = (changed.revision.is_some().into(), changed.found);
+                let deleted = (changed.revision.is_some().into(), changed.old_version);
                 store.renew_deadline();
                 return Ok((deleted, store.token(self.token)?));
             }
         };
         let Some(expected) = self.if_version else {
-            let (version, token) = store.run(&group, &map::Delete { key }, self.token)?;
+            let (version, token) = store.run_command(&group, &map::Delete { key }, self.token)?;
             return Ok(((version.is_some().into(), version), token));
         };
         let (deleted, token) =
-            store.run(&group, &CompareAndDelete { key, expected }, self.token)?;
+            store.run_command(&group, &CompareAndDelete { key, expected }, self.token)?;
         Ok(match deleted {
             ComparedDelete::Deleted => ((1, Some(expected)), token),
             ComparedDelete::Differs { version } => ((0, version), token),
@@ -142,18 +142,18 @@ impl Delete {
     /// Deletes all keys with the prefix, and returns their number.
     fn delete_prefix(&self, store: &mut Store, prefix: &[u8]) -> Result<u64, Failure> {
         let mut progress = Progress::default();
-        let done = match store.handle() {
-            Handle::Map(map) => map
-                .sessions()
-                .try_for_each(|group| self.delete_in(store, &group, prefix, &mut progress)),
+        let result = match store.handle() {
+            Handle::Map(map) => map.sessions().try_for_each(|group| {
+                self.delete_prefix_in_group(store, &group, prefix, &mut progress)
+            }),
             Handle::Kv(kv) => {
-                let done = kv.delete_prefix(prefix, &mut progress.deleted_count);
+                let result = kv.delete_prefix(prefix, &mut progress.deleted_count);
                 progress.has_sent = progress.deleted_count > 0;
                 store.renew_deadline();
-                done
+                result
             }
         };
-        match done {
+        match result {
             Ok(()) => Ok(progress.deleted_count),
             Err(failure) if progress.has_sent && failure.code() == Code::LittleSpace => {
                 Err(Failure::new(Code::LittleSpace)
@@ -172,23 +172,23 @@ impl Delete {
     }
 
     /// Deletes the keys with the prefix from one Raft group of a `map` keyspace, page by page.
-    fn delete_in(
+    fn delete_prefix_in_group(
         &self,
         store: &mut Store,
         group: &Session<Map>,
         prefix: &[u8],
         progress: &mut Progress,
     ) -> Result<(), Failure> {
-        let (mut session, mut last) = (None, None::<Vec<u8>>);
+        let (mut session, mut last_key) = (None, None::<Vec<u8>>);
         loop {
             let list = List {
                 prefix,
-                after: last.as_deref(),
+                after: last_key.as_deref(),
                 keys_max: PAGE_KEYS,
                 value_bytes_max: 0,
             };
             let (mut keys, has_more) =
-                store.ask(group, QueryLevel::Linearizable, &list, |page| {
+                store.run_query(group, QueryLevel::Linearizable, &list, |page| {
                     let keys: Vec<Vec<u8>> =
                         page.entries.iter().map(|it| it.key.to_vec()).collect();
                     (keys, page.has_more)
@@ -208,7 +208,7 @@ impl Delete {
             if !has_more {
                 return Ok(());
             }
-            last = keys.pop();
+            last_key = keys.pop();
         }
     }
 

@@ -47,13 +47,13 @@ impl Get {
         let level = self.read_options.apply_to(&mut store, &[group], &tokens)?;
         let found = match store.handle() {
             Handle::Map(map) => {
-                store.ask(&map.of(&key), level, &map::Get { key: &key }, |found| {
+                store.run_query(&map.of(&key), level, &map::Get { key: &key }, |found| {
                     found.map(|found| (found.version, found.value.to_vec()))
                 })?
             }
             Handle::Kv(kv) => {
                 let mut range = Range::new(Keys::One(&key));
-                range.at = self.read_options.at();
+                range.at = self.read_options.revision_to_read();
                 let found = kv.list(range, level, u32::MAX)?.entries.pop();
                 found.map(|found| (found.version, found.value))
             }

@@ -56,7 +56,7 @@ pub(super) struct ChangeResult {
     /// The revision that the operation created; `None` if it changed nothing.
     pub(super) revision: Option<u64>,
     /// The version that the key had before the operation; `None` if the key did not exist.
-    pub(super) found: Option<u64>,
+    pub(super) old_version: Option<u64>,
 }
 
 impl KvGroup {
@@ -101,7 +101,7 @@ impl KvGroup {
         if let Some(known) = self.supports_callers.get() {
             return Ok(*known);
         }
-        let takes = match self
+        let is_supported = match self
             .session
             .ask(&Overview, QueryLevel::Sequential)
             .and_then(|it| it.value())
@@ -109,7 +109,7 @@ impl KvGroup {
             Err(ClientError::Refused(Refusal::BadOperation)) => false,
             answer => answer.map_err(|error| self.failure(error))?.takes_callers,
         };
-        Ok(*self.supports_callers.get_or_init(|| takes))
+        Ok(*self.supports_callers.get_or_init(|| is_supported))
     }
 
     /// Reads the keys of a range page by page, up to `range.pairs_max` keys. All pages are read from the same state of
@@ -152,16 +152,16 @@ impl KvGroup {
         level: QueryLevel,
         value_bytes_max: u32,
     ) -> Result<KeyEntry, Failure> {
-        let wanted = u32::try_from(pair.value_bytes).unwrap_or(u32::MAX);
-        let wanted = wanted.min(value_bytes_max) as usize;
-        let mut value = pair.value[..wanted.min(pair.value.len())].to_vec();
-        while value.len() < wanted {
+        let wanted_bytes = u32::try_from(pair.value_bytes).unwrap_or(u32::MAX);
+        let wanted_bytes = wanted_bytes.min(value_bytes_max) as usize;
+        let mut value = pair.value[..wanted_bytes.min(pair.value.len())].to_vec();
+        while value.len() < wanted_bytes {
             self.ask(&Value::of(pair, value.len() as u64), level, |piece| {
                 value.extend(piece.map_err(|why| self.refused(why))?);
                 Ok(())
             })?;
         }
-        value.truncate(wanted);
+        value.truncate(wanted_bytes);
         Ok(KeyEntry {
             key: pair.key.to_vec(),
             version: pair.position.revision,
@@ -209,15 +209,15 @@ impl KvGroup {
         }
         let committed = self.commit(&txn)?.map_err(|why| self.refused(why))?;
         let revision = (committed.changes > 0).then_some(committed.revision);
-        let found = match (revision, expected) {
+        let old_version = match (revision, expected) {
             (Some(_), Some(version)) => Some(version).filter(|it| *it > 0),
             (None, None) => None,
             (None, Some(_)) => self.version(key, Position::after(committed.revision))?,
             // The change was applied, but a failure of this read may say that nothing was changed. So replace that
             // failure.
             (Some(revision), None) => {
-                let found = self.version(key, Position::new(revision, 0));
-                found.map_err(|failure| {
+                let old_version = self.version(key, Position::new(revision, 0));
+                old_version.map_err(|failure| {
                     Failure::new(Code::OutcomeUnknown)
                         .with("reason", failure.summary())
                         .with("changed", format!("the key, in revision {revision}"))
@@ -225,7 +225,10 @@ impl KvGroup {
                 })?
             }
         };
-        Ok(ChangeResult { revision, found })
+        Ok(ChangeResult {
+            revision,
+            old_version,
+        })
     }
 
     /// Returns the version that `key` had just before the position `before`, or `None` if the key did not exist then.

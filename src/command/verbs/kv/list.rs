@@ -103,7 +103,7 @@ impl List {
         let level = self.read_options.apply_to(&mut store, &groups, &tokens)?;
         let (entries, has_more) = match store.handle() {
             Handle::Map(map) => request.list_map(&mut store, &map, level)?,
-            Handle::Kv(kv) => request.list_kv(&kv, self.read_options.at(), level)?,
+            Handle::Kv(kv) => request.list_kv(&kv, self.read_options.revision_to_read(), level)?,
         };
         let last = entries.last().filter(|_| has_more);
         let report = Report {
@@ -233,14 +233,14 @@ impl ListRequest {
         let mut entries: Vec<KeyEntry> = Vec::new();
         loop {
             let last = entries.last().map(|last| last.key.as_slice());
-            let left = u32::try_from(self.limit - entries.len()).unwrap_or(u32::MAX);
-            let ask = Ask {
+            let keys_left = u32::try_from(self.limit - entries.len()).unwrap_or(u32::MAX);
+            let query = Ask {
                 prefix: &self.prefix,
                 after: last.or(self.after.as_deref()),
-                keys_max: left.min(PAGE_KEYS),
+                keys_max: keys_left.min(PAGE_KEYS),
                 value_bytes_max: self.value_bytes_max,
             };
-            let (page, has_more) = store.ask(group, level, &ask, |page| {
+            let (page, has_more) = store.run_query(group, level, &query, |page| {
                 let keys: Vec<KeyEntry> = page.entries.iter().map(KeyEntry::new).collect();
                 (keys, page.has_more)
             })?;

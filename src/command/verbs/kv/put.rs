@@ -94,20 +94,20 @@ impl Put {
                 "--ttl is raised to {ttl_min:?}, the shortest lease"
             ));
         }
-        let (effect, token) = match store.handle() {
-            Handle::Map(map) => self.set(&store, &map.of(&key), &key, &value)?,
+        let (outcome, token) = match store.handle() {
+            Handle::Map(map) => self.put_in_map(&store, &map.of(&key), &key, &value)?,
             Handle::Kv(kv) => {
                 let changed = kv.put(kv::Put::new(&key, &value), self.if_version, self.ttl)?;
-                let replaced = changed.found;
+                let replaced = changed.old_version;
                 let written = |version| Effect::Written(Written { version, replaced });
-                let effect = changed
+                let outcome = changed
                     .revision
-                    .map_or(Effect::Differs(changed.found), written);
+                    .map_or(Effect::Differs(changed.old_version), written);
                 store.renew_deadline();
-                (effect, store.token(self.token)?)
+                (outcome, store.token(self.token)?)
             }
         };
-        let (written, version, replaced) = match &effect {
+        let (written, version, replaced) = match &outcome {
             Effect::Written(written) => (true, Some(written.version), written.replaced),
             Effect::Differs(version) => (false, *version, None),
         };
@@ -122,7 +122,7 @@ impl Put {
             token,
         };
         console.result(&report, |it| {
-            text_or_token(console, text(&effect), it.token.as_deref())
+            text_or_token(console, text(&outcome), it.token.as_deref())
         });
         Ok(if written {
             Exit::Done
@@ -133,7 +133,7 @@ impl Put {
 
     /// Writes the value to a group that runs the state machine `map`. Returns the outcome, and the token if one was
     /// requested.
-    fn set(
+    fn put_in_map(
         &self,
         store: &Store,
         group: &Session<Map>,
@@ -142,7 +142,7 @@ impl Put {
     ) -> Result<(Effect, Option<String>), Failure> {
         let full = |full| full_failure(&self.keyspace, full);
         let Some(expected) = self.if_version else {
-            let (written, token) = store.run(group, &Set { key, value }, self.token)?;
+            let (written, token) = store.run_command(group, &Set { key, value }, self.token)?;
             return Ok((Effect::Written(written.map_err(full)?), token));
         };
         // Versions begin at 1, so `--if-version 0` means that the key must not exist.
@@ -152,8 +152,8 @@ impl Put {
             expected,
             value,
         };
-        let (compared, token) = store.run(group, &command, self.token)?;
-        let effect = match compared {
+        let (compared, token) = store.run_command(group, &command, self.token)?;
+        let outcome = match compared {
             Compared::Set { version } => Effect::Written(Written {
                 version,
                 replaced: expected,
@@ -161,15 +161,15 @@ impl Put {
             Compared::Differs { version } => Effect::Differs(version),
             Compared::Full(state) => return Err(full(state)),
         };
-        Ok((effect, token))
+        Ok((outcome, token))
     }
 
     /// Returns the maximum combined size of key and value that fits into one command of the state machine `map`. The
     /// same limit is used for the machine `kv`.
     fn bytes_max(&self, key: &[u8]) -> usize {
-        let (mut empty, value) = (Vec::new(), &[][..]);
+        let (mut encoded, value) = (Vec::new(), &[][..]);
         match self.if_version {
-            None => Set { key, value }.encode(&mut empty),
+            None => Set { key, value }.encode(&mut encoded),
             Some(version) => {
                 let expected = Some(version).filter(|version| *version > 0);
                 CompareAndSet {
@@ -177,12 +177,12 @@ impl Put {
                     expected,
                     value,
                 }
-                .encode(&mut empty);
+                .encode(&mut encoded);
             }
         }
         // The overhead is the encoded size without the key. Add 2, because the length prefix of a large value is two
         // bytes longer than that of the empty value.
-        COMMAND_BYTES_MAX - COMMAND_HEADER_BYTES - (empty.len() - key.len() + 2)
+        COMMAND_BYTES_MAX - COMMAND_HEADER_BYTES - (encoded.len() - key.len() + 2)
     }
 
     /// Returns the value from the argument or from `--file`. Returns `None` if the file is too large for a command.
@@ -204,8 +204,8 @@ fn too_large(bytes_max: usize) -> Failure {
         .remedy("split the value over several keys, or store it elsewhere and put its address here")
 }
 
-fn text(effect: &Effect) -> String {
-    match effect {
+fn text(outcome: &Effect) -> String {
+    match outcome {
         Effect::Written(written) => match written.replaced {
             Some(replaced) => format!("version {} (before: {replaced})", written.version),
             None => format!("version {} (new key)", written.version),

@@ -20,7 +20,7 @@ pub(super) struct ReadSource {
     level: Option<Level>,
 
     /// leader, follower, nearest, or a node's number or address
-    #[arg(long, value_name = "REPLICA", value_parser = replica)]
+    #[arg(long, value_name = "REPLICA", value_parser = parse_replica)]
     from: Option<Replica>,
 }
 
@@ -54,23 +54,23 @@ enum Level {
 /// The value of `--from`: a role such as the leader, or a specific node.
 #[derive(Clone, Debug)]
 enum Replica {
-    Chosen(ReadAt),
-    Named(NamedNode),
+    Role(ReadAt),
+    Node(NamedNode),
 }
 
-fn replica(text: &str) -> Result<Replica, String> {
+fn parse_replica(text: &str) -> Result<Replica, String> {
     match text {
-        "leader" => Ok(Replica::Chosen(ReadAt::Leader)),
-        "follower" => Ok(Replica::Chosen(ReadAt::Follower)),
-        "nearest" => Ok(Replica::Chosen(ReadAt::Nearest)),
-        node => node.parse().map(Replica::Named),
+        "leader" => Ok(Replica::Role(ReadAt::Leader)),
+        "follower" => Ok(Replica::Role(ReadAt::Follower)),
+        "nearest" => Ok(Replica::Role(ReadAt::Nearest)),
+        node => node.parse().map(Replica::Node),
     }
 }
 
 impl ReadSource {
     /// Returns an error message if `--level` and `--from` conflict.
     pub(super) fn conflict(&self) -> Option<&'static str> {
-        let is_at_leader = matches!(self.from, None | Some(Replica::Chosen(ReadAt::Leader)));
+        let is_at_leader = matches!(self.from, None | Some(Replica::Role(ReadAt::Leader)));
         (self.level == Some(Level::Bounded) && !is_at_leader)
             .then_some("only the leader has a lease: with `--level bounded`, leave out `--from`")
     }
@@ -91,18 +91,21 @@ impl ReadSource {
     /// # Errors
     /// Fails if `--from` names a node that the cluster does not have, or that lacks a replica of one of `groups`.
     pub(super) fn apply_to(&self, store: &mut Store, groups: &[GroupId]) -> Result<(), Failure> {
-        let map = store.map();
+        let cluster_map = store.map();
         let read_at = match &self.from {
             None => return Ok(()),
-            Some(Replica::Chosen(read_at)) => *read_at,
-            Some(Replica::Named(named)) => {
-                let node = named.resolve(map)?.node;
-                let mut groups = groups.iter().filter_map(|group| map.group(*group));
-                if let Some(lacking) = groups.find(|it| !it.members.contains(&node)) {
+            Some(Replica::Role(read_at)) => *read_at,
+            Some(Replica::Node(named)) => {
+                let node = named.resolve(cluster_map)?.node;
+                let mut groups = groups.iter().filter_map(|group| cluster_map.group(*group));
+                if let Some(group_elsewhere) = groups.find(|it| !it.members.contains(&node)) {
                     return Err(Failure::new(Code::NoReplica)
-                        .with("node", node_name(map, node))
-                        .with("group", lacking.group)
-                        .with("replicas", node_names(map, lacking.members.iter().copied()))
+                        .with("node", node_name(cluster_map, node))
+                        .with("group", group_elsewhere.group)
+                        .with(
+                            "replicas",
+                            node_names(cluster_map, group_elsewhere.members.iter().copied()),
+                        )
                         .remedy("name one of these with --from, or `follower` or `nearest`"));
                 }
                 ReadAt::Node(node)
@@ -114,7 +117,7 @@ impl ReadSource {
 
 impl ReadOptions {
     /// Returns the revision to read in a `kv` keyspace: that of `--revision`, or else the current one.
-    pub(super) fn at(&self) -> At {
+    pub(super) fn revision_to_read(&self) -> At {
         self.revision.map_or(At::Now, At::Revision)
     }
 
@@ -156,10 +159,10 @@ impl ReadOptions {
                 }
             }
         }
-        let Some(age) = self.max_staleness else {
+        let Some(max_age) = self.max_staleness else {
             return Ok(self.source.level().unwrap_or(QueryLevel::Linearizable));
         };
-        store.change_client(|client| client.no_staler_than(age))?;
+        store.change_client(|client| client.no_staler_than(max_age))?;
         Ok(self.source.level().unwrap_or(QueryLevel::Sequential))
     }
 }

@@ -138,10 +138,10 @@ impl Store {
 
     /// Returns a clone of the client whose timeout is the time left until `deadline`.
     pub(super) fn client(&self) -> Client {
-        self.client.within(self.left())
+        self.client.within(self.time_left())
     }
 
-    fn left(&self) -> Duration {
+    fn time_left(&self) -> Duration {
         self.deadline.left().unwrap_or_default()
     }
 
@@ -150,17 +150,17 @@ impl Store {
         self.deadline = Deadline::after(self.timeout);
     }
 
-    /// Opens a new session for writing, in the Raft group of the client's shared session `group`. If the user wants a
-    /// token, also checks that a token can be issued, so that the subcommand fails before it writes anything.
+    /// Opens a new session for writing, in the Raft group of the client's shared session `shared_session`. If the user
+    /// wants a token, also checks that a token can be issued, so that the subcommand fails before it writes anything.
     ///
     /// # Errors
     /// Fails if the session cannot be opened, or if the wanted token is not available.
     pub(super) fn open_session(
         &self,
-        group: &Session<Map>,
+        shared_session: &Session<Map>,
         token: PrintToken,
     ) -> Result<OwnSession<Map>, Failure> {
-        let session = group.within(self.left()).open();
+        let session = shared_session.within(self.time_left()).open();
         let session = session.map_err(|error| self.failure(error))?;
         self.token(token)?;
         Ok(session.within(self.timeout))
@@ -172,14 +172,14 @@ impl Store {
     /// # Errors
     /// Fails if the session, the command or the token request fails. If the command fails, the failure says whether it
     /// may have been applied.
-    pub(super) fn run<C: Command<Map>>(
+    pub(super) fn run_command<C: Command<Map>>(
         &self,
-        group: &Session<Map>,
+        shared_session: &Session<Map>,
         command: &C,
         token: PrintToken,
     ) -> Result<(C::Output, Option<String>), Failure> {
-        let session = self.open_session(group, token)?;
-        let output = session.within(self.left()).call(command);
+        let session = self.open_session(shared_session, token)?;
+        let output = session.within(self.time_left()).call(command);
         Ok((
             output.map_err(|error| self.failure(error))?,
             self.token(token)?,
@@ -200,19 +200,19 @@ impl Store {
             .map(|it| it.to_string()))
     }
 
-    /// Runs a query in the Raft group that `group` addresses, and passes the decoded answer to `read`. Does not open
-    /// the session.
+    /// Runs a query in the Raft group that `shared_session` addresses, and passes the decoded answer to `read`. Does
+    /// not open the session.
     ///
     /// # Errors
     /// Fails if the query gets no answer, or if the answer cannot be decoded.
-    pub(super) fn ask<Q: Query<Map>, T>(
+    pub(super) fn run_query<Q: Query<Map>, T>(
         &self,
-        group: &Session<Map>,
+        shared_session: &Session<Map>,
         level: QueryLevel,
         query: &Q,
         read: impl FnOnce(Q::Output<'_>) -> T,
     ) -> Result<T, Failure> {
-        let answer = group.within(self.left()).read(query, level);
+        let answer = shared_session.within(self.time_left()).read(query, level);
         let value = answer.and_then(|answer| answer.value().map(read));
         value.map_err(|error| self.failure(error))
     }

@@ -97,7 +97,7 @@ impl Watch {
             Err(why @ WatchError::SeveralGroups) => {
                 return Ok(console.usage_error(&format!("{why}: use --after 0")));
             }
-            begun => begun.map_err(|error| failure(&store, error))?,
+            started => started.map_err(|error| failure(&store, error))?,
         };
         console.note(&match groups[..] {
             [group] => format!(
@@ -106,19 +106,19 @@ impl Watch {
             ),
             _ => format!("watching {} groups", groups.len()),
         });
-        self.print_all(console, &store, &mut watcher)?;
+        self.print_map_changes(console, &store, &mut watcher)?;
         Ok(Exit::Done)
     }
 
     /// Prints the changes of a `map` keyspace, until `--count` is reached or the standard output has no reader.
-    fn print_all(
+    fn print_map_changes(
         &self,
         console: &Console,
         store: &Store,
         watcher: &mut Watcher,
     ) -> Result<(), Failure> {
-        let (mut left, mut is_interrupted) = (self.count.unwrap_or(u64::MAX), false);
-        while left > 0 && has_reader() {
+        let (mut lines_left, mut is_interrupted) = (self.count.unwrap_or(u64::MAX), false);
+        while lines_left > 0 && has_reader() {
             let next = watcher.next_within(POLL_PAUSE);
             let (version, key, value) = match next.map_err(|error| failure(store, error))? {
                 Some(Update::Put {
@@ -134,9 +134,9 @@ impl Watch {
                 }
                 None => continue,
             };
-            self.print(console, version, &key, value.as_deref());
+            self.print_change(console, version, &key, value.as_deref());
             console.require_printed()?;
-            left -= 1;
+            lines_left -= 1;
         }
         Ok(())
     }
@@ -164,7 +164,7 @@ impl Watch {
     }
 
     /// Prints one change. `value` is `None` for a deletion.
-    fn print(&self, console: &Console, version: u64, key: &[u8], value: Option<&[u8]>) {
+    fn print_change(&self, console: &Console, version: u64, key: &[u8], value: Option<&[u8]>) {
         let byte_format = self.key.byte_format;
         let change = if value.is_some() { "put" } else { "delete" };
         let (json_key, json) = (byte_format.json(key), value.map(|it| byte_format.json(it)));
@@ -197,12 +197,15 @@ impl Watch {
         } else {
             Keys::One(key)
         };
-        let mut left = self.count.unwrap_or(u64::MAX);
-        let mut changes = Changes::new(keys, self.begin(console, kv, keys, &mut left)?);
+        let mut lines_left = self.count.unwrap_or(u64::MAX);
+        let mut changes = Changes::new(
+            keys,
+            self.start_position(console, kv, keys, &mut lines_left)?,
+        );
         let (mut wakeups, mut is_interrupted) = (None, false);
-        while left > 0 && has_reader() {
+        while lines_left > 0 && has_reader() {
             wakeups = wakeups.or_else(|| kv.listen());
-            match self.print_page(console, kv, &mut changes, &mut left) {
+            match self.print_page(console, kv, &mut changes, &mut lines_left) {
                 Ok(false) => continue,
                 Ok(true) => self.print_notice(console, &Update::CaughtUp, &mut is_interrupted),
                 Err(failure) if !is_outage(&failure) => return Err(failure),
@@ -213,8 +216,8 @@ impl Watch {
                     console.note(&format!("interrupted, and will catch up: {why}"));
                 }
             }
-            if left > 0 {
-                wait(&mut wakeups);
+            if lines_left > 0 {
+                wait_for_event(&mut wakeups);
             }
         }
         Ok(())
@@ -225,53 +228,54 @@ impl Watch {
     }
 
     /// Returns the position in the history at which the watch starts. With `--after 0`, first prints the current
-    /// values. `left` is the number of lines that `--count` still allows, and is decremented for each printed line.
-    fn begin(
+    /// values. `lines_left` is the number of lines that `--count` still allows, and is decremented for each printed
+    /// line.
+    fn start_position(
         &self,
         console: &Console,
         kv: &KvGroup,
         keys: Keys<'_>,
-        left: &mut u64,
+        lines_left: &mut u64,
     ) -> Result<Position, Failure> {
         if self.after == Some(0) {
-            let mut present = kv.list(Range::new(keys), self.level(), u32::MAX)?;
-            present.entries.sort_by_key(|it| it.version);
+            let mut listing = kv.list(Range::new(keys), self.level(), u32::MAX)?;
+            listing.entries.sort_by_key(|it| it.version);
             console.note("watching after version 0");
-            for entry in present
+            for entry in listing
                 .entries
                 .iter()
-                .take(usize::try_from(*left).unwrap_or(usize::MAX))
+                .take(usize::try_from(*lines_left).unwrap_or(usize::MAX))
             {
-                self.print(console, entry.version, &entry.key, Some(&entry.value));
+                self.print_change(console, entry.version, &entry.key, Some(&entry.value));
                 console.require_printed()?;
-                *left -= 1;
+                *lines_left -= 1;
             }
-            return Ok(present.before);
+            return Ok(listing.before);
         }
-        let standing = kv.status(self.level())?;
+        let status = kv.status(self.level())?;
         let after = self.revision.map(|it| it - 1).or(self.after);
-        let after = after.unwrap_or(standing.revision);
-        if after > standing.revision {
+        let after = after.unwrap_or(status.revision);
+        if after > status.revision {
             return Err(kv.refused(Refused::FutureRevision));
         }
-        if after + 1 < standing.compacted {
-            return Err(kv.refused(Refused::Compacted(standing.compacted)));
+        if after + 1 < status.compacted {
+            return Err(kv.refused(Refused::Compacted(status.compacted)));
         }
         console.note(&format!("watching after version {after}"));
         Ok(Position::after(after))
     }
 
     /// Fetches and prints one page of changes. Advances the query `changes` past the printed changes, and decrements
-    /// `left` for each. Returns whether the watch has caught up.
+    /// `lines_left` for each. Returns whether the watch has caught up.
     fn print_page(
         &self,
         console: &Console,
         kv: &KvGroup,
         changes: &mut Changes<'_>,
-        left: &mut u64,
+        lines_left: &mut u64,
     ) -> Result<bool, Failure> {
-        let asked = *changes;
-        kv.ask(&asked, self.level(), |page| {
+        let query = *changes;
+        kv.ask(&query, self.level(), |page| {
             let page = match page {
                 // After a reconnect, the replica may not have reached the watch's position yet. Treat that as no new
                 // changes, and ask again later.
@@ -281,16 +285,16 @@ impl Watch {
             for change in page
                 .changes
                 .iter()
-                .take(usize::try_from(*left).unwrap_or(usize::MAX))
+                .take(usize::try_from(*lines_left).unwrap_or(usize::MAX))
             {
                 let (pair, position) = (&change.pair, change.pair.position);
                 let entry = kv.fetch_entry(pair, self.level(), u32::MAX)?;
                 // A deleted key has `pair.version` 0.
                 let value = (pair.version > 0).then_some(entry.value.as_slice());
-                self.print(console, entry.version, &entry.key, value);
+                self.print_change(console, entry.version, &entry.key, value);
                 console.require_printed()?;
                 changes.from = Position::new(position.revision, position.change + 1);
-                *left -= 1;
+                *lines_left -= 1;
             }
             changes.from = page.next;
             Ok(page.next.revision > page.revision)
@@ -304,7 +308,7 @@ fn is_outage(failure: &Failure) -> bool {
 
 /// Waits up to one second for an event that signals a change of the store. Sets `wakeups` to `None` if the session that
 /// delivers the events has ended.
-fn wait(wakeups: &mut Option<Events<Moved>>) {
+fn wait_for_event(wakeups: &mut Option<Events<Moved>>) {
     for _ in (0..POLLS_MAX).take_while(|_| has_reader()) {
         let Some(events) = wakeups else {
             std::thread::sleep(POLL_PAUSE);

@@ -52,15 +52,15 @@ const POLL_PAUSE: Duration = Duration::from_millis(20);
 /// The pause between two attempts to kill processes that the guard lacks the permission to signal.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs the guard process. `words` are the command and its arguments.
-pub(super) fn run(words: &[OsString]) -> io::Result<()> {
+/// Runs the guard process. `argv` are the command and its arguments.
+pub(super) fn run(argv: &[OsString]) -> io::Result<()> {
     // Signals to the process group are meant for the command, so the guard catches them instead of dying. The handler
     // for `SIGCHLD` also interrupts a wait on the channel when a child ends.
     let signals = Signals::catch();
     set_child_subreaper(Some(getpid()))?;
-    let (channel, id) = (Channel::inherited()?, Process::this()?.id);
+    let (channel, id) = (Channel::inherited()?, Process::current()?.id);
     channel.send(READY, id, None);
-    let (until_ns, input) = loop {
+    let (deadline_ns, input) = loop {
         match channel.receive(Duration::MAX) {
             ReceiveResult::Message { number, file, .. } => break (number, file),
             ReceiveResult::Nothing => {}
@@ -68,14 +68,14 @@ pub(super) fn run(words: &[OsString]) -> io::Result<()> {
         }
     };
     let input = input.ok_or(Errno::BADF)?;
-    if now_ns() >= until_ns {
+    if now_ns() >= deadline_ns {
         channel.send(EXPIRED, 0, None);
         return Ok(());
     }
     // Signals that reached the process group before the command existed would be lost, because `margay lock` does not
     // forward signals that went to the whole group. So the guard forwards them, once the command has started.
     let missed = signals.take_all();
-    let command = match spawn(words, input) {
+    let command = match spawn(argv, input) {
         Ok(command) => command,
         Err(error) => {
             let number = Errno::from_io_error(&error).unwrap_or(Errno::INVAL);
@@ -92,20 +92,20 @@ pub(super) fn run(words: &[OsString]) -> io::Result<()> {
     let number = command.as_raw_nonzero().get().unsigned_abs();
     channel.send(STARTED, number.into(), None);
     let guard = Guard { channel, command };
-    if guard.wait_until_expired(until_ns) {
+    if guard.supervise(deadline_ns) {
         guard.channel.send(EXPIRED, 0, None);
-        guard.kill(&ProcessTree::below(id));
+        guard.kill(&ProcessTree::descendants_of(id));
     }
     Ok(())
 }
 
-fn spawn(words: &[OsString], input: OwnedFd) -> io::Result<Pid> {
-    let mut command = Command::new(&words[0]);
-    let child = match command.args(&words[1..]).stdin(input.try_clone()?).spawn() {
+fn spawn(argv: &[OsString], input: OwnedFd) -> io::Result<Pid> {
+    let mut command = Command::new(&argv[0]);
+    let child = match command.args(&argv[1..]).stdin(input.try_clone()?).spawn() {
         // Let a shell run a script that has no `#!` line.
         Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => {
             let mut shell = Command::new("/bin/sh");
-            shell.args(["-c", r#"exec "$0" "$@""#]).args(words);
+            shell.args(["-c", r#"exec "$0" "$@""#]).args(argv);
             shell.stdin(input).spawn()?
         }
         child => child?,
@@ -121,12 +121,12 @@ struct Guard {
 impl Guard {
     /// Supervises the command and its descendants. Returns whether they must be killed: `true` as soon as the deadline
     /// passes or the channel closes, and `false` if they have all ended before that.
-    fn wait_until_expired(&self, mut until_ns: u64) -> bool {
+    fn supervise(&self, mut deadline_ns: u64) -> bool {
         loop {
-            let left = Duration::from_nanos(until_ns.saturating_sub(now_ns()));
+            let left = Duration::from_nanos(deadline_ns.saturating_sub(now_ns()));
             match self.channel.receive(left.min(POLL_PAUSE)) {
-                ReceiveResult::Message { number, .. } => until_ns = number,
-                ReceiveResult::Nothing if now_ns() < until_ns => {
+                ReceiveResult::Message { number, .. } => deadline_ns = number,
+                ReceiveResult::Nothing if now_ns() < deadline_ns => {
                     if !self.reap() {
                         return false;
                     }
@@ -141,10 +141,10 @@ impl Guard {
         let mut has_warned = false;
         while self.reap() {
             let members = tree.members();
-            let refusing = process_tree::send(Signal::KILL, &members);
-            let is_stuck = refusing.len() == members.len() && !refusing.is_empty();
+            let denied_pids = process_tree::send(Signal::KILL, &members);
+            let is_stuck = denied_pids.len() == members.len() && !denied_pids.is_empty();
             if is_stuck && !std::mem::replace(&mut has_warned, true) {
-                let why = process_tree::unsignalled_text(&refusing);
+                let why = process_tree::unsignalled_text(&denied_pids);
                 let text = format!("the command runs on without its lock or lease: {why}");
                 let _ = writeln!(io::stderr(), "{text}");
             }

@@ -50,12 +50,12 @@ pub(crate) struct Job {
     guard_state: GuardState,
     witness: Witness,
     /// The current process.
-    this: Process,
+    own_process: Process,
     /// The descendants of the guard; `None` until the guard is ready.
-    guarded: Option<ProcessTree>,
+    guard_tree: Option<ProcessTree>,
     /// The descendants of this process, except those that existed before the job. This process is a subreaper, so it
     /// adopts the job's processes if the guard is killed. They are then found in this tree.
-    adopted: ProcessTree,
+    adopted_tree: ProcessTree,
     /// The command's standard input; `None` to pass on the standard input of this process.
     input: Option<OwnedFd>,
     /// The latest deadline that was sent to the guard, or 0 if none was.
@@ -73,7 +73,7 @@ pub(crate) enum Stage {
     Ended {
         status: ExitStatus,
         /// Whether the command ended before the guard reported that the deadline had passed.
-        is_in_time: bool,
+        ended_in_time: bool,
     },
 }
 
@@ -83,25 +83,25 @@ pub(crate) struct GuardState {
     /// Whether the guard has reported that the deadline has passed. It then kills the job.
     pub(crate) has_expired: bool,
     /// The guard's exit status, once it has exited. Success means that no process of the job is left.
-    pub(crate) end: Option<ExitStatus>,
+    pub(crate) exit_status: Option<ExitStatus>,
     /// The process id of the command, once it has started.
     command: Option<u64>,
 }
 
 impl Job {
-    /// Starts the guard and the witness. The guard starts the command only after the first [`Self::allow`]. `words` are
+    /// Starts the guard and the witness. The guard starts the command only after the first [`Self::allow`]. `argv` are
     /// the command and its arguments, and `variables` are added to its environment.
-    pub(crate) fn prepare(words: &[OsString], variables: &[(&str, &str)]) -> io::Result<Self> {
+    pub(crate) fn prepare(argv: &[OsString], variables: &[(&str, &str)]) -> io::Result<Self> {
         set_child_subreaper(Some(getpid()))?;
-        let (this, witness) = (Process::this()?, Witness::start()?);
-        let adopted = ProcessTree::below(this.id).without_current();
+        let (own_process, witness) = (Process::current()?, Witness::start()?);
+        let adopted_tree = ProcessTree::descendants_of(own_process.id).excluding_existing();
         Ok(Self {
-            guard: Subprocess::start(Role::Guard, words, variables)?,
+            guard: Subprocess::start(Role::Guard, argv, variables)?,
             guard_state: GuardState::default(),
             witness,
-            this,
-            guarded: None,
-            adopted,
+            own_process,
+            guard_tree: None,
+            adopted_tree,
             input: None,
             until_ns: 0,
             stage: Stage::NotStarted,
@@ -130,9 +130,9 @@ impl Job {
     /// Sends the guard a new deadline, which allows the command to run until `until_ns` on the clock of `now_ns`. Does
     /// nothing if the guard is not ready, if `until_ns` has passed, or if it would not extend the current deadline.
     pub(crate) fn allow(&mut self, until_ns: u64) {
-        if self.guarded.is_some() && until_ns > self.until_ns.max(now_ns()) {
-            let own = io::stdin();
-            let input = self.input.as_ref().map_or(own.as_fd(), AsFd::as_fd);
+        if self.guard_tree.is_some() && until_ns > self.until_ns.max(now_ns()) {
+            let own_stdin = io::stdin();
+            let input = self.input.as_ref().map_or(own_stdin.as_fd(), AsFd::as_fd);
             let input = (!self.was_allowed()).then_some(input);
             self.guard.channel.send(ALLOW, until_ns, input);
             self.until_ns = until_ns;
@@ -141,7 +141,7 @@ impl Job {
 
     /// Waits up to `POLL_PAUSE` for a message from the guard, and handles all messages that have arrived.
     pub(crate) fn poll_guard(&mut self) {
-        if self.guard_state.end.is_some() {
+        if self.guard_state.exit_status.is_some() {
             return std::thread::sleep(POLL_PAUSE);
         }
         let mut timeout = POLL_PAUSE;
@@ -150,7 +150,7 @@ impl Job {
                 ReceiveResult::Message { kind, number, .. } => self.on_report(kind, number),
                 ReceiveResult::Nothing => return self.wake_guard(),
                 ReceiveResult::Closed => {
-                    self.guard_state.end = self.guard.process.wait().ok();
+                    self.guard_state.exit_status = self.guard.process.wait().ok();
                     return;
                 }
             }
@@ -163,23 +163,23 @@ impl Job {
     ///
     /// Returns the ids of the processes for which sending failed for lack of permission. With several signals, only the
     /// failures of the last signal are returned.
-    pub(crate) fn pass_on(&mut self, signals: &[Signal], caught: &Signals) -> Vec<u64> {
+    pub(crate) fn forward_signals(&mut self, signals: &[Signal], caught: &Signals) -> Vec<u64> {
         let (seen, mut attached) = (self.witness.take_seen(caught), self.attached());
         // The job may contain a nested `margay lock`, which queries its own witness as soon as it receives a signal. So
         // signal such witnesses first.
         attached.sort_by_cached_key(|it| !is_witness(it));
-        let mut refusing = Vec::new();
+        let mut denied_pids = Vec::new();
         for &signal in signals {
-            let mut lacking = attached.clone();
-            lacking.retain(|it| !seen.has(signal) || it.group != self.this.group);
-            refusing = signal_and_wake(signal, &lacking);
+            let mut recipients = attached.clone();
+            recipients.retain(|it| !seen.has(signal) || it.group != self.own_process.group);
+            denied_pids = signal_and_wake(signal, &recipients);
         }
-        refusing
+        denied_pids
     }
 
     /// Forwards `signals` to the command, but not to its descendants. Skips a signal that was sent to the whole process
     /// group. `caught` holds the signals that are still pending in this process.
-    pub(crate) fn pass_on_to_command(&mut self, signals: &[Signal], caught: &Signals) {
+    pub(crate) fn forward_to_command(&mut self, signals: &[Signal], caught: &Signals) {
         let (seen, mut command) = (self.witness.take_seen(caught), self.members());
         command.retain(|it| Some(it.id) == self.guard_state.command);
         for &signal in signals.iter().filter(|it| !seen.has(**it)) {
@@ -195,7 +195,7 @@ impl Job {
     /// Returns the processes of the job, except for daemons. A process counts as a *daemon* if it is in neither of
     /// these Unix sessions: the session of this process, and a session that the command leads.
     pub(crate) fn attached(&self) -> Vec<Process> {
-        let sessions = [Some(self.this.session), self.guard_state.command];
+        let sessions = [Some(self.own_process.session), self.guard_state.command];
         let mut members = self.members();
         members.retain(|it| sessions.contains(&Some(it.session)));
         members
@@ -208,14 +208,14 @@ impl Job {
     pub(crate) fn kill(&mut self) -> Result<(), String> {
         let deadline = Deadline::after(KILL_TIMEOUT);
         loop {
-            let (end, members) = (self.guard_state.end, self.members());
+            let (exit_status, members) = (self.guard_state.exit_status, self.members());
             // A successful exit of the guard proves that no process is left, including any that `/proc` hides.
-            if end.is_some_and(|it| it.success() || members.is_empty()) {
+            if exit_status.is_some_and(|it| it.success() || members.is_empty()) {
                 return Ok(());
             }
-            let refusing = process_tree::send(Signal::KILL, &members);
-            if refusing.len() == members.len() && !refusing.is_empty() {
-                return Err(process_tree::unsignalled_text(&refusing));
+            let denied_pids = process_tree::send(Signal::KILL, &members);
+            if denied_pids.len() == members.len() && !denied_pids.is_empty() {
+                return Err(process_tree::unsignalled_text(&denied_pids));
             }
             if deadline.left().is_none() {
                 return Err("SIGKILL has not ended it".to_owned());
@@ -226,25 +226,25 @@ impl Job {
 
     /// Returns all live processes of the job.
     pub(crate) fn members(&self) -> Vec<Process> {
-        match (self.guard_state.end, &self.guarded) {
-            (None, Some(guarded)) => guarded.members(),
-            (Some(end), _) if !end.success() => self.adopted.members(),
+        match (self.guard_state.exit_status, &self.guard_tree) {
+            (None, Some(guard_tree)) => guard_tree.members(),
+            (Some(exit_status), _) if !exit_status.success() => self.adopted_tree.members(),
             (None | Some(_), _) => Vec::new(),
         }
     }
 
     /// Handles a message from the guard. The meaning of `number` depends on `kind`.
     fn on_report(&mut self, kind: u8, number: u64) {
-        let small = i32::try_from(number).unwrap_or_default();
+        let number_i32 = i32::try_from(number).unwrap_or_default();
         match kind {
-            READY => self.guarded = Some(ProcessTree::below(number)),
+            READY => self.guard_tree = Some(ProcessTree::descendants_of(number)),
             STARTED => (self.stage, self.guard_state.command) = (Stage::Running, Some(number)),
-            FAILED => self.stage = Stage::Failed(small),
+            FAILED => self.stage = Stage::Failed(number_i32),
             EXPIRED => self.guard_state.has_expired = true,
             ENDED => {
                 self.stage = Stage::Ended {
-                    status: ExitStatus::from_raw(small),
-                    is_in_time: !self.guard_state.has_expired,
+                    status: ExitStatus::from_raw(number_i32),
+                    ended_in_time: !self.guard_state.has_expired,
                 };
             }
             _ => {}
@@ -265,8 +265,8 @@ impl Job {
 }
 
 /// Prints why a command cannot be started, and returns the exit code for that.
-pub(crate) fn report_not_started(console: &Console, words: &[OsString], error: &io::Error) -> i32 {
-    let failure = Failure::new(Code::NotStarted).with("command", words[0].display());
+pub(crate) fn report_not_started(console: &Console, argv: &[OsString], error: &io::Error) -> i32 {
+    let failure = Failure::new(Code::NotStarted).with("command", argv[0].display());
     console.print_failure(&failure.with("reason", error));
     match error.kind() == io::ErrorKind::NotFound {
         true => NOT_FOUND,
@@ -277,7 +277,7 @@ pub(crate) fn report_not_started(console: &Console, words: &[OsString], error: &
 /// Sends a signal, followed by SIGCONT to wake stopped processes. Returns the ids of the processes that this user may
 /// not signal.
 fn signal_and_wake(signal: Signal, processes: &[Process]) -> Vec<u64> {
-    let refusing = process_tree::send(signal, processes);
+    let denied_pids = process_tree::send(signal, processes);
     process_tree::send(Signal::CONT, processes);
-    refusing
+    denied_pids
 }

@@ -52,11 +52,11 @@ pub(super) fn print(
         }
     }
     locks.sort_by(|one, other| one.name.cmp(&other.name));
-    console.result(&Report { locks }, |it| text(&it.locks));
+    console.result(&Report { locks }, |it| format_table(&it.locks));
     Ok(())
 }
 
-fn text(locks: &[Row]) -> String {
+fn format_table(locks: &[Row]) -> String {
     if locks.is_empty() {
         return "no lock is held".to_owned();
     }

@@ -8,7 +8,7 @@
 
 use super::job::{Job, POLL_PAUSE, Stage};
 use super::process_tree::{self, unsignalled_text};
-use super::signals::{ENDING, Signals};
+use super::signals::{Signals, TERMINATION_SIGNALS};
 use crate::terminal::Console;
 use margay_client::operator::Deadline;
 use margay_client::sync::LockGuard;
@@ -33,7 +33,7 @@ pub(super) const NOT_STARTED: &str = "was not started";
 #[derive(Debug)]
 pub(super) enum JobOutcome {
     /// The command ended while the lock was held.
-    Ran(ExitStatus),
+    Completed(ExitStatus),
     /// This signal arrived before the command was started.
     Interrupted(Signal),
     NotRunnable(io::Error),
@@ -45,7 +45,7 @@ pub(super) enum JobOutcome {
         command: String,
     },
     /// Like `Lost`, but the job could not be killed, and is still running.
-    Escaped {
+    Unkillable {
         why: String,
         command: String,
     },
@@ -59,9 +59,9 @@ pub(super) struct LockedJob<'a> {
     /// The most recent signal that asked for the command to end.
     interruption: Option<Signal>,
     /// Whether the job was sent SIGTERM because the lock was in doubt.
-    is_terminated: bool,
+    sent_sigterm: bool,
     /// The end of the `GRACE` period, which begins when the command ends.
-    grace: Option<Deadline>,
+    grace_deadline: Option<Deadline>,
     /// Whether the warning about descendants that cannot be killed was printed.
     has_warned: bool,
 }
@@ -73,8 +73,8 @@ impl<'a> LockedJob<'a> {
             lock,
             job,
             interruption: None,
-            is_terminated: false,
-            grace: None,
+            sent_sigterm: false,
+            grace_deadline: None,
             has_warned: false,
         }
     }
@@ -83,12 +83,12 @@ impl<'a> LockedJob<'a> {
     pub(super) fn run(mut self, signals: &Signals) -> (JobOutcome, Option<Signal>) {
         loop {
             self.job.poll_guard();
-            let end = self.on_signals(signals);
-            if let Some(end) = end
+            let outcome = self.on_signals(signals);
+            if let Some(outcome) = outcome
                 .or_else(|| self.check_job())
                 .or_else(|| self.check_lock())
             {
-                return (end, self.interruption);
+                return (outcome, self.interruption);
             }
         }
     }
@@ -106,11 +106,14 @@ impl<'a> LockedJob<'a> {
         let mut received = signals.take_all();
         received.retain(|it| *it != first);
         received.insert(0, first);
-        let ending = received.iter().copied().find(|it| ENDING.contains(it));
-        self.interruption = ending.or(self.interruption);
-        let refusing = self.job.pass_on(&received, signals);
-        self.warn("a signal was not passed on", &refusing);
-        ending
+        let ending_signal = received
+            .iter()
+            .copied()
+            .find(|it| TERMINATION_SIGNALS.contains(it));
+        self.interruption = ending_signal.or(self.interruption);
+        let denied_pids = self.job.forward_signals(&received, signals);
+        self.warn("a signal was not passed on", &denied_pids);
+        ending_signal
             .filter(|_| !self.job.was_allowed())
             .map(JobOutcome::Interrupted)
     }
@@ -119,7 +122,8 @@ impl<'a> LockedJob<'a> {
     fn check_job(&mut self) -> Option<JobOutcome> {
         let guard_state = self.job.guard_state();
         if matches!(self.job.stage(), Stage::Ended { .. }) {
-            self.grace.get_or_insert_with(|| Deadline::after(GRACE));
+            self.grace_deadline
+                .get_or_insert_with(|| Deadline::after(GRACE));
         }
         match self.job.stage() {
             Stage::Failed(number) => {
@@ -127,14 +131,17 @@ impl<'a> LockedJob<'a> {
                     number,
                 )));
             }
-            Stage::Ended { .. } if self.is_terminated => {
+            Stage::Ended { .. } if self.sent_sigterm => {
                 if self.is_grace_over() || self.job.members().is_empty() {
                     return Some(self.kill_after_loss(UNCONFIRMED.to_owned()));
                 }
             }
-            Stage::Ended { status, is_in_time } => {
-                if is_in_time && (self.interruption.is_none() || self.clear_leftovers()) {
-                    return Some(JobOutcome::Ran(status));
+            Stage::Ended {
+                status,
+                ended_in_time,
+            } => {
+                if ended_in_time && (self.interruption.is_none() || self.poll_leftovers()) {
+                    return Some(JobOutcome::Completed(status));
                 }
             }
             Stage::NotStarted | Stage::Running => {}
@@ -142,7 +149,7 @@ impl<'a> LockedJob<'a> {
         if guard_state.has_expired {
             return Some(self.kill_after_loss(UNCONFIRMED.to_owned()));
         }
-        let why = format!("its guard has ended ({})", guard_state.end?);
+        let why = format!("its guard has ended ({})", guard_state.exit_status?);
         Some(match self.job.was_allowed() {
             true => self.kill_after_loss(why),
             false => JobOutcome::NotRunnable(io::Error::other(why)),
@@ -159,13 +166,13 @@ impl<'a> LockedJob<'a> {
         if state == LockState::Held || self.job.was_allowed() {
             self.job.allow(self.lock.expiry_ns());
         }
-        let may_run = self.job.stage() != Stage::NotStarted;
-        if state != LockState::Held && may_run && !self.is_terminated {
-            self.is_terminated = true;
-            let refusing = self.job.terminate();
+        let is_started = self.job.stage() != Stage::NotStarted;
+        if state != LockState::Held && is_started && !self.sent_sigterm {
+            self.sent_sigterm = true;
+            let denied_pids = self.job.terminate();
             let text = "the lock is in doubt: ending the command";
             self.console.note_with_timeout(text.to_owned());
-            self.warn("SIGTERM was not sent", &refusing);
+            self.warn("SIGTERM was not sent", &denied_pids);
         }
         None
     }
@@ -175,20 +182,20 @@ impl<'a> LockedJob<'a> {
     ///
     /// For example, a shell dies of a signal at once, while its children are still cleaning up. The lock is not
     /// released until they are gone, even if they cannot be killed.
-    fn clear_leftovers(&mut self) -> bool {
-        let left = self.job.attached();
+    fn poll_leftovers(&mut self) -> bool {
+        let leftovers = self.job.attached();
         if self.is_grace_over() {
-            let refusing = process_tree::send(Signal::KILL, &left);
+            let denied_pids = process_tree::send(Signal::KILL, &leftovers);
             if !self.has_warned {
-                self.warn("waiting for what the command has left", &refusing);
-                self.has_warned = !refusing.is_empty();
+                self.warn("waiting for what the command has left", &denied_pids);
+                self.has_warned = !denied_pids.is_empty();
             }
         }
-        left.is_empty()
+        leftovers.is_empty()
     }
 
     fn is_grace_over(&self) -> bool {
-        self.grace.is_some_and(|it| it.left().is_none())
+        self.grace_deadline.is_some_and(|it| it.left().is_none())
     }
 
     /// Kills the job after the loss of its lock or guard, and describes how far the command got.
@@ -199,13 +206,13 @@ impl<'a> LockedJob<'a> {
         }
         if let Err(obstacle) = self.job.kill() {
             let command = format!("could not be ended, and runs on without the lock: {obstacle}");
-            return JobOutcome::Escaped { why, command };
+            return JobOutcome::Unkillable { why, command };
         }
         let command = match self.job.stage() {
             Stage::Failed(_) => NOT_STARTED.to_owned(),
             Stage::NotStarted if self.job.guard_state().has_expired => NOT_STARTED.to_owned(),
             Stage::Ended { status, .. }
-                if !self.is_terminated && status.signal() != Some(Signal::KILL.as_raw()) =>
+                if !self.sent_sigterm && status.signal() != Some(Signal::KILL.as_raw()) =>
             {
                 format!(
                     "has ended ({status}), but may have done a part of its work without the lock"
@@ -218,11 +225,11 @@ impl<'a> LockedJob<'a> {
         JobOutcome::Lost { why, command }
     }
 
-    /// Prints a warning if `refusing`, the ids of the processes that could not be signalled, is not empty. The write
+    /// Prints a warning if `denied_pids`, the ids of the processes that could not be signalled, is not empty. The write
     /// has a timeout, so that a blocked terminal does not delay the forwarding of the next signal.
-    fn warn(&self, what: &str, refusing: &[u64]) {
-        if !refusing.is_empty() {
-            let text = format!("{what}: {}", unsignalled_text(refusing));
+    fn warn(&self, what: &str, denied_pids: &[u64]) {
+        if !denied_pids.is_empty() {
+            let text = format!("{what}: {}", unsignalled_text(denied_pids));
             self.console.note_with_timeout(text);
         }
     }

@@ -44,7 +44,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long to wait for the session to close if the lock is not held. That is the case after `--list`, after a failed
 /// wait, and after a loss of the lock. The timeout is short, so that the subcommand does not overrun `--wait` by much.
-const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(500);
+const QUICK_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Shells report a death by a signal as an exit code of this number plus the signal's number.
 const SIGNAL_EXIT_BASE: i32 = 128;
@@ -123,13 +123,13 @@ impl Lock {
 
     pub(crate) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         if let Some(role) = self.helper {
-            return self.run_subprocess(role);
+            return self.run_helper(role);
         }
         let deadline = globals.deadline();
         let (client, locks) = self.connect(console, globals, deadline)?;
         if self.list {
             let listed = list::print(console, &locks, self.name());
-            let _ = client.within(WITHDRAWAL_TIMEOUT).close();
+            let _ = client.within(QUICK_CLOSE_TIMEOUT).close();
             return listed.map(|()| Exit::Done).map_err(|error| {
                 match error == ClientError::Refused(Refusal::BadOperation) {
                     true => {
@@ -148,9 +148,9 @@ impl Lock {
         };
         let acquired = run.acquire(locks, deadline);
         if !matches!(acquired, Ok(Continue(_))) {
-            run.close(WITHDRAWAL_TIMEOUT);
+            run.close(QUICK_CLOSE_TIMEOUT);
         }
-        let (end, interruption) = match acquired? {
+        let (outcome, interruption) = match acquired? {
             Continue(lock) => run.hold(lock),
             Break(Some(signal)) => (JobOutcome::Interrupted(signal), Some(signal)),
             Break(None) => {
@@ -161,7 +161,7 @@ impl Lock {
                 return Ok(Exit::ConditionFalse);
             }
         };
-        self.exit(console, end, interruption)
+        self.exit(console, outcome, interruption)
     }
 
     fn name(&self) -> &str {
@@ -169,7 +169,7 @@ impl Lock {
     }
 
     /// Runs this process as a helper of another `margay` process.
-    fn run_subprocess(&self, role: Role) -> Outcome {
+    fn run_helper(&self, role: Role) -> Outcome {
         let done = match role {
             Role::Guard => guard::run(&self.command),
             Role::Witness => witness::run(),
@@ -201,17 +201,22 @@ impl Lock {
         Ok((client, locks))
     }
 
-    /// Exits this process with the exit code for the job's outcome. For `Lost` and `Escaped`, returns a failure
+    /// Exits this process with the exit code for the job's outcome. For `Lost` and `Unkillable`, returns a failure
     /// instead. `interruption` is the signal that asked for the job to end, if any.
-    fn exit(&self, console: &Console, end: JobOutcome, interruption: Option<Signal>) -> Outcome {
-        let (code, signal) = match end {
-            JobOutcome::Ran(status) => (status.code(), status.signal()),
+    fn exit(
+        &self,
+        console: &Console,
+        outcome: JobOutcome,
+        interruption: Option<Signal>,
+    ) -> Outcome {
+        let (code, signal) = match outcome {
+            JobOutcome::Completed(status) => (status.code(), status.signal()),
             JobOutcome::Interrupted(signal) => (None, Some(signal.as_raw())),
             JobOutcome::NotRunnable(error) => (
                 Some(report_not_started(console, &self.command, &error)),
                 None,
             ),
-            JobOutcome::Lost { why, command } | JobOutcome::Escaped { why, command } => {
+            JobOutcome::Lost { why, command } | JobOutcome::Unkillable { why, command } => {
                 return Err(self.lost_failure(&why, &command));
             }
         };
@@ -303,39 +308,39 @@ impl LockRun<'_> {
     /// Runs the command, and then releases the lock, unless the job could not be killed. Returns the job's outcome, and
     /// the signal that asked for the job to end, if any.
     fn hold(&self, lock: LockGuard) -> (JobOutcome, Option<Signal>) {
-        let held = Deadline::after(self.lock.hold.unwrap_or_default());
+        let hold_until = Deadline::after(self.lock.hold.unwrap_or_default());
         let variables = [
             ("MARGAY_LOCK", self.lock.name()),
             ("MARGAY_FENCE", &lock.fence().to_string()),
         ];
-        let (end, interruption) = match Job::prepare(&self.lock.command, &variables) {
+        let (outcome, interruption) = match Job::prepare(&self.lock.command, &variables) {
             Ok(job) => LockedJob::new(self.console, &lock, job).run(&self.signals),
             Err(error) => {
                 let why = format!("its guard cannot be started: {error}");
                 (JobOutcome::NotRunnable(std::io::Error::other(why)), None)
             }
         };
-        match end {
+        match outcome {
             // `--hold` is skipped after a signal, because a user who interrupts the command does not want to wait.
-            JobOutcome::Ran(_) if interruption.is_none() => {
-                self.linger(&lock, held);
+            JobOutcome::Completed(_) if interruption.is_none() => {
+                self.linger(&lock, hold_until);
                 self.close(RELEASE_TIMEOUT);
             }
-            JobOutcome::Ran(_) | JobOutcome::Interrupted(_) | JobOutcome::NotRunnable(_) => {
+            JobOutcome::Completed(_) | JobOutcome::Interrupted(_) | JobOutcome::NotRunnable(_) => {
                 self.close(RELEASE_TIMEOUT)
             }
-            JobOutcome::Lost { .. } => self.close(WITHDRAWAL_TIMEOUT),
+            JobOutcome::Lost { .. } => self.close(QUICK_CLOSE_TIMEOUT),
             // The job is still running, so do not release the lock. No other client can then take the lock until it
             // expires.
-            JobOutcome::Escaped { .. } => std::mem::forget(lock),
+            JobOutcome::Unkillable { .. } => std::mem::forget(lock),
         }
-        (end, interruption)
+        (outcome, interruption)
     }
 
-    /// Implements `--hold`: keeps the lock until the deadline `held`. Returns early if a signal arrives or the lock is
-    /// lost.
-    fn linger(&self, lock: &LockGuard, held: Deadline) {
-        while let Some(left) = held.left().filter(|_| self.signals.take().is_none()) {
+    /// Implements `--hold`: keeps the lock until the deadline `hold_until`. Returns early if a signal arrives or the
+    /// lock is lost.
+    fn linger(&self, lock: &LockGuard, hold_until: Deadline) {
+        while let Some(left) = hold_until.left().filter(|_| self.signals.take().is_none()) {
             if let Some(loss) = lock.lost(left.min(POLL_PAUSE)) {
                 let why = locked_job::reason(loss);
                 let text =
@@ -345,8 +350,8 @@ impl LockRun<'_> {
         }
     }
 
-    fn close(&self, time: Duration) {
+    fn close(&self, timeout: Duration) {
         // If closing fails, the session expires by its timeout.
-        let _ = self.client.within(time).close();
+        let _ = self.client.within(timeout).close();
     }
 }

@@ -33,14 +33,14 @@ pub(crate) struct Process {
 }
 
 impl ProcessTree {
-    pub(super) const fn below(root: u64) -> Self {
+    pub(super) const fn descendants_of(root: u64) -> Self {
         let excluded = Vec::new();
         Self { root, excluded }
     }
 
     /// Excludes the processes that are descendants at this moment. They are unrelated to the user's command. For
     /// example, if a shell has started this program with `exec`, the program has inherited the shell's children.
-    pub(super) fn without_current(self) -> Self {
+    pub(super) fn excluding_existing(self) -> Self {
         let excluded = self.members();
         Self { excluded, ..self }
     }
@@ -50,8 +50,8 @@ impl ProcessTree {
     pub(super) fn members(&self) -> Vec<Process> {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u64>().ok());
-        let mut others: Vec<Process> = ids.filter_map(Process::with_id).collect();
-        others.retain(|it| !self.excluded.iter().any(|other| other.is(it)));
+        let mut others: Vec<Process> = ids.filter_map(Process::read_stat).collect();
+        others.retain(|it| !self.excluded.iter().any(|other| other.is_same_process(it)));
         let mut members = Vec::new();
         let mut parents = vec![self.root];
         while let Some(parent) = parents.pop() {
@@ -66,27 +66,28 @@ impl ProcessTree {
 }
 
 impl Process {
-    pub(super) fn this() -> io::Result<Self> {
+    pub(super) fn current() -> io::Result<Self> {
         let line = fs::read("/proc/self/stat")?;
         Self::parse(&line).ok_or_else(|| io::Error::other("/proc/self/stat is malformed"))
     }
 
     /// Sends a signal to the process. Fails if the process still exists and may not be signalled.
     fn send(&self, signal: Signal) -> Result<(), Errno> {
-        let folder = File::open(format!("/proc/{}", self.id)).ok();
-        let folder = folder.filter(|_| Self::with_id(self.id).is_some_and(|it| it.is(self)));
-        match folder.map(|folder| pidfd_send_signal(folder, signal)) {
+        let directory = File::open(format!("/proc/{}", self.id)).ok();
+        let directory = directory
+            .filter(|_| Self::read_stat(self.id).is_some_and(|it| it.is_same_process(self)));
+        match directory.map(|directory| pidfd_send_signal(directory, signal)) {
             None | Some(Err(Errno::SRCH)) => Ok(()),
             Some(sent) => sent,
         }
     }
 
     /// Returns whether both values describe the same process.
-    fn is(&self, other: &Self) -> bool {
+    fn is_same_process(&self, other: &Self) -> bool {
         (self.id, self.start_ticks) == (other.id, other.start_ticks)
     }
 
-    fn with_id(id: u64) -> Option<Self> {
+    fn read_stat(id: u64) -> Option<Self> {
         Self::parse(&fs::read(format!("/proc/{id}/stat")).ok()?)
     }
 
@@ -112,8 +113,8 @@ impl Process {
 
 /// Sends a signal to these processes. Returns the ids of those that this user may not signal.
 pub(super) fn send(signal: Signal, processes: &[Process]) -> Vec<u64> {
-    let refusing = processes.iter().filter(|it| it.send(signal).is_err());
-    refusing.map(|it| it.id).collect()
+    let denied = processes.iter().filter(|it| it.send(signal).is_err());
+    denied.map(|it| it.id).collect()
 }
 
 /// Formats a message that lists the processes that this user may not signal.
@@ -127,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_cannot_pass_for_other_fields() {
+    fn a_command_name_that_looks_like_fields_is_skipped() {
         let line = b"7 (a) Z 1 1 \xff) S 3 4 5 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 99 0 0\n";
         let it = Process::parse(line).expect("it is whole");
         let fields = (it.id, it.parent, it.group, it.session, it.start_ticks);

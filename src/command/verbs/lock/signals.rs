@@ -6,19 +6,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The signals that ask a process to end.
-pub(crate) const ENDING: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
+pub(crate) const TERMINATION_SIGNALS: [Signal; 4] =
+    [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
 
 /// The signals that are caught, each with a flag that is set while it is pending.
 pub(crate) struct Signals(Vec<(Signal, Arc<AtomicBool>)>);
 
 impl Signals {
-    /// Installs handlers for the signals in `ENDING`, and for SIGUSR1 and SIGUSR2. If one of these is already ignored,
-    /// it stays ignored, in this process and in the command. `nohup` relies on that.
+    /// Installs handlers for the signals in `TERMINATION_SIGNALS`, and for SIGUSR1 and SIGUSR2. If one of these is
+    /// already ignored, it stays ignored, in this process and in the command. `nohup` relies on that.
     pub(crate) fn catch() -> Self {
         // Catch SIGCHLD even if it was ignored. Otherwise the kernel would discard the exit status of the command.
         signal_hook::flag::register(Signal::CHILD.as_raw(), Arc::default())
             .expect("it can be caught");
-        let all = ENDING.into_iter().chain([Signal::USR1, Signal::USR2]);
+        let all = TERMINATION_SIGNALS
+            .into_iter()
+            .chain([Signal::USR1, Signal::USR2]);
         let wanted = all.filter(|signal| !interruption::is_ignored(signal.as_raw()));
         let caught = wanted.map(|signal| {
             let is_pending = Arc::default();

@@ -51,14 +51,14 @@ pub(super) enum ReceiveResult {
 }
 
 impl Subprocess {
-    /// Starts a helper. `words` are the user's command and its arguments, and `variables` are added to the environment.
+    /// Starts a helper. `argv` are the user's command and its arguments, and `variables` are added to the environment.
     pub(super) fn start(
         role: Role,
-        words: &[OsString],
+        argv: &[OsString],
         variables: &[(&str, &str)],
     ) -> io::Result<Self> {
         let (family, kind) = (AddressFamily::UNIX, SocketType::SEQPACKET);
-        let (near, far) = socketpair(family, kind, SocketFlags::CLOEXEC, None)?;
+        let (own_end, helper_end) = socketpair(family, kind, SocketFlags::CLOEXEC, None)?;
         let name = match role {
             Role::Guard => "guard",
             Role::Witness => "witness",
@@ -68,11 +68,11 @@ impl Subprocess {
         let process = Command::new("/proc/self/exe")
             .arg0(name)
             .args(["lock", "-", "--helper", name, "--"])
-            .args(words)
+            .args(argv)
             .envs(variables.iter().copied())
-            .stdin(far)
+            .stdin(helper_end)
             .spawn()?;
-        let channel = Channel(near);
+        let channel = Channel(own_end);
         Ok(Self { process, channel })
     }
 }

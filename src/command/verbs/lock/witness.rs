@@ -59,14 +59,15 @@ impl Witness {
     /// `caught` holds the signals that this process has received but not handled yet. The caller will handle those in a
     /// later round. So if the witness reports such a signal, the next call returns it again.
     pub(super) fn take_seen(&mut self, caught: &Signals) -> SignalSet {
-        let reported = self.ask();
-        let waiting = caught.pending().fold(0, |all, it| all | 1 << it.as_raw());
-        let before = std::mem::replace(&mut self.carried_over, SignalSet(reported.0 & waiting));
+        let reported = self.query();
+        let pending_bits = caught.pending().fold(0, |all, it| all | 1 << it.as_raw());
+        let before =
+            std::mem::replace(&mut self.carried_over, SignalSet(reported.0 & pending_bits));
         SignalSet(reported.0 | before.0)
     }
 
     /// Queries the witness for the signals that it has received. Returns an empty set if it does not answer in time.
-    fn ask(&mut self) -> SignalSet {
+    fn query(&mut self) -> SignalSet {
         self.query_number = self.query_number.wrapping_add(1);
         self.subprocess.channel.send(self.query_number, 0, None);
         let deadline = Deadline::after(ANSWER_TIMEOUT);
@@ -85,8 +86,8 @@ impl Witness {
 
 /// Returns whether `process` is the witness of any `margay lock`.
 pub(super) fn is_witness(process: &Process) -> bool {
-    let words = std::fs::read(format!("/proc/{}/cmdline", process.id));
-    words.is_ok_and(|it| it.starts_with(b"witness\0lock\0"))
+    let cmdline = std::fs::read(format!("/proc/{}/cmdline", process.id));
+    cmdline.is_ok_and(|it| it.starts_with(b"witness\0lock\0"))
 }
 
 /// Runs the witness process, which answers each query with the set of signals that it has received since the previous

@@ -47,12 +47,12 @@ struct SavedTypes {
 /// The JSON output of `margay machine check`.
 #[derive(Serialize)]
 struct Report {
-    machines: Vec<Verdict>,
+    machines: Vec<MachineResult>,
 }
 
 /// The result for one state machine.
 #[derive(Serialize)]
-struct Verdict {
+struct MachineResult {
     name: &'static str,
     /// Whether older types of this machine were available for the comparison.
     is_compared: bool,
@@ -77,10 +77,10 @@ impl Check {
             None if self.asks_cluster() => fetch_cluster_types(globals, registry, &mut breaks)?,
             None => BTreeSet::new(),
         };
-        let gone = older
+        let missing = older
             .iter()
             .filter(|it| registry.version(&it.machine).is_err());
-        breaks.extend(gone.map(|it| format!("{}: this binary does not have it", it.machine)));
+        breaks.extend(missing.map(|it| format!("{}: this binary does not have it", it.machine)));
         let own = || registry.names().filter(|it| registry.types(it).is_some());
         let machines = own()
             .map(|name| compare_types(registry, name, &older, &mut breaks))
@@ -135,7 +135,7 @@ impl SavedTypes {
 
 /// Decodes hexadecimal digits. Returns an empty vector if the digits are invalid. A damaged shape is still detected,
 /// because an empty shape fails the comparison.
-fn bytes_of(digits: &str) -> Vec<u8> {
+fn decode_hex(digits: &str) -> Vec<u8> {
     let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
     (0..digits.len())
         .step_by(2)
@@ -150,10 +150,10 @@ fn compare_types(
     name: &'static str,
     older: &BTreeSet<SavedTypes>,
     breaks: &mut BTreeSet<String>,
-) -> Verdict {
+) -> MachineResult {
     let types = registry.types(name).expect("it was inspected");
     let (oldest, newest) = registry.versions(name).expect("it is registered");
-    let mut verdict = Verdict {
+    let mut result = MachineResult {
         name,
         is_compared: false,
         additions: BTreeSet::new(),
@@ -167,18 +167,18 @@ fn compare_types(
         ));
     }
     for saved in older.iter().filter(|it| it.machine == name) {
-        let compared = types.compare(saved.version, &bytes_of(&saved.shape));
-        if registry.refuses_options(name, saved.version, &bytes_of(&saved.options)) {
+        let compared = types.compare(saved.version, &decode_hex(&saved.shape));
+        if registry.refuses_options(name, saved.version, &decode_hex(&saved.options)) {
             breaks.insert(format!(
                 "{name}: the options of version {} cannot be read: implement `options_of`",
                 saved.version
             ));
         }
         breaks.extend(compared.breaks.iter().map(|it| format!("{name}: {it}")));
-        verdict.is_compared = true;
-        verdict.additions.extend(compared.additions);
+        result.is_compared = true;
+        result.additions.extend(compared.additions);
     }
-    verdict
+    result
 }
 
 fn read(path: &Path) -> Result<BTreeSet<SavedTypes>, Failure> {
@@ -210,7 +210,7 @@ fn fetch_cluster_types(
     for (node, machine, text) in incompatible_replicas(&endpoints, &map, deadline.share(2)) {
         let own = registry.types(&machine).map(|it| it.shape());
         if node_types
-            .of(&machine)
+            .of_machine(&machine)
             .any(|it| it.0 == node && Some(&*it.1.shape) == own)
         {
             breaks.insert(format!("{machine}: {text}"));
@@ -219,7 +219,7 @@ fn fetch_cluster_types(
     let used = map
         .keyspaces
         .iter()
-        .flat_map(|it| node_types.of(&it.machine))
+        .flat_map(|it| node_types.of_machine(&it.machine))
         .filter(|it| !it.1.shape.is_empty());
     Ok(used
         .map(|(_, it)| SavedTypes::new(&it.name, it.version, &it.shape, &it.options))
@@ -227,15 +227,15 @@ fn fetch_cluster_types(
 }
 
 fn text(report: &Report) -> String {
-    let line = |verdict: &Verdict| {
-        let additions = Vec::from_iter(verdict.additions.iter().cloned()).join("; ");
-        match (verdict.is_compared, additions.is_empty()) {
+    let line = |result: &MachineResult| {
+        let additions = Vec::from_iter(result.additions.iter().cloned()).join("; ");
+        match (result.is_compared, additions.is_empty()) {
             (false, _) => format!(
                 "{}: no flaws; NOT COMPARED, there are no older types",
-                verdict.name
+                result.name
             ),
-            (true, true) => format!("{}: compatible", verdict.name),
-            (true, false) => format!("{}: compatible, with additions: {additions}", verdict.name),
+            (true, true) => format!("{}: compatible", result.name),
+            (true, false) => format!("{}: compatible, with additions: {additions}", result.name),
         }
     };
     match &report.machines[..] {

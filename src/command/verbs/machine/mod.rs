@@ -65,9 +65,12 @@ impl Machine {
             }
             Verb::List => list(console, catalog, machines),
             Verb::Show { name } => {
-                let description = catalog.get(name).ok_or_else(|| missing(catalog, name))?;
-                console
-                    .print_bare_result(&report(name, &description), |_| text(name, &description));
+                let description = catalog
+                    .get(name)
+                    .ok_or_else(|| no_description_failure(catalog, name))?;
+                console.print_bare_result(&show_json(name, &description), |_| {
+                    show_text(name, &description)
+                });
             }
         }
         Ok(Exit::Done)
@@ -95,7 +98,7 @@ fn list(console: &Console, catalog: &Catalog, machines: &Registry) {
 }
 
 /// Returns the failure for a machine that is unknown, or that has no description of its types.
-fn missing(catalog: &Catalog, name: &str) -> Failure {
+fn no_description_failure(catalog: &Catalog, name: &str) -> Failure {
     let failure = Failure::new(Code::ValueRefused).with("machine", name);
     match catalog.names().any(|known| known == name) {
         true => failure
@@ -106,8 +109,8 @@ fn missing(catalog: &Catalog, name: &str) -> Failure {
 }
 
 /// Builds the JSON output of `margay machine show`.
-fn report(name: &str, description: &Description) -> Value {
-    let of = |kind| {
+fn show_json(name: &str, description: &Description) -> Value {
+    let operations_of = |kind| {
         let operations = description.operations().iter();
         let operations = operations.filter(|it| it.kind() == kind).map(|it| {
             let (name, id) = (it.name(), it.id().number());
@@ -124,8 +127,8 @@ fn report(name: &str, description: &Description) -> Value {
         "schema": 1,
         "name": name,
         "version": description.version(),
-        "commands": of(Kind::Command),
-        "queries": of(Kind::Query),
+        "commands": operations_of(Kind::Command),
+        "queries": operations_of(Kind::Query),
         "event": description.event(),
         "options": description.options(),
         "default_options": description.options_json(description.version(), &[]).ok(),
@@ -134,7 +137,7 @@ fn report(name: &str, description: &Description) -> Value {
 }
 
 /// Formats the text output of `margay machine show`.
-fn text(name: &str, description: &Description) -> String {
+fn show_text(name: &str, description: &Description) -> String {
     let mut lines = vec![format!("machine {name} version {}", description.version())];
     let mut add = |kind: &str, head: String, schema: &Value| {
         lines.push(format!("{kind:<8} {head}"));
@@ -143,25 +146,26 @@ fn text(name: &str, description: &Description) -> String {
         let parts = description.about_parts(schema).into_iter();
         lines.extend(parts.map(|(name, about)| format!("{:<15}{name}: {about}", "")));
     };
-    let inside = |schema| outline(description.resolve(schema));
+    let expanded = |schema| outline(description.resolve(schema));
     for operation in description.operations() {
-        let (input, output) = (inside(operation.input()), outline(operation.output()));
+        let (input, output) = (expanded(operation.input()), outline(operation.output()));
         let input = if input == "null" { "{}" } else { &input };
         let head = format!("{} {input} -> {output}", operation.name());
         add(operation.kind().word(), head, operation.input());
     }
     if *description.event() != false {
-        add("event", inside(description.event()), description.event());
+        add("event", expanded(description.event()), description.event());
     }
     let defaults = description.options_json(description.version(), &[]);
     if let Some(defaults) = defaults.ok().filter(|it| !it.is_null()) {
-        let head = format!("{}, by default {defaults}", inside(description.options()));
+        let head = format!("{}, by default {defaults}", expanded(description.options()));
         add("options", head, description.options());
     }
-    let all = report(name, description);
-    let mentions = |it: &Value, name: &str| it.to_string().matches(&format!("/{name}\"")).count();
+    let whole_report = show_json(name, description);
+    let reference_count =
+        |it: &Value, name: &str| it.to_string().matches(&format!("/{name}\"")).count();
     let inputs = description.operations().iter().map(|it| it.input());
-    let shown = Value::from_iter(
+    let expanded_above = Value::from_iter(
         inputs
             .chain([description.event(), description.options()])
             .cloned(),
@@ -169,7 +173,7 @@ fn text(name: &str, description: &Description) -> String {
     for (name, schema) in description.definitions() {
         // The lines above already expand the input types, the event type and the options type. So list a type only if
         // it is also referenced elsewhere.
-        if mentions(&all, name) > mentions(&shown, name) {
+        if reference_count(&whole_report, name) > reference_count(&expanded_above, name) {
             add("type", format!("{name} = {}", outline(schema)), schema);
         }
     }

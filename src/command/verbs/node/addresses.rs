@@ -11,9 +11,9 @@
 //! A node may have been moved by copying its data directory, and the old directory must not be used again. So as the
 //! last step, `move_counts::confirm` makes the cluster reject the old directories.
 
-use super::change::{self, find, info_of, require_original};
+use super::change::{self, fetch_node_info, find_row, reject_stray_copy};
 use super::move_counts::{confirm, require_intact_copies};
-use crate::cluster::node_tables::{fetch_table, node_refused, row_name};
+use crate::cluster::node_tables::{fetch_table, refusal_failure, row_name};
 use crate::cluster::{
     AddressSource, LossPolicy, NamedNode, in_parallel, operator_failure, reject_wildcard_address,
     require_expected_cluster,
@@ -80,7 +80,7 @@ impl Move {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let mut named = self.address.iter().chain(&self.all);
         named.try_for_each(reject_wildcard_address)?;
-        let found = match (&self.node, &self.address) {
+        let located = match (&self.node, &self.address) {
             (Some(node), Some(address)) => {
                 vec![self.move_one(console, globals, node, address.to_string())?]
             }
@@ -93,14 +93,14 @@ impl Move {
         };
         let report = Report {
             dry_run: self.dry_run,
-            nodes: found.into_iter().map(moved).collect(),
+            nodes: located.into_iter().map(moved).collect(),
         };
         console.result(&report, text);
         Ok(Exit::Done)
     }
 
     /// Returns the policy that says whether a loss of acknowledged writes is accepted (`--lose-writes`).
-    const fn policy<'a>(&self, console: &'a Console) -> LossPolicy<'a> {
+    const fn loss_policy<'a>(&self, console: &'a Console) -> LossPolicy<'a> {
         LossPolicy {
             console,
             is_accepted: self.lose_writes,
@@ -115,7 +115,7 @@ impl Move {
         console: &Console,
         globals: &Globals,
         endpoints: &[String],
-        found: &[LocatedNode],
+        located: &[LocatedNode],
     ) -> Result<(), Failure> {
         let needs_check = |(row, address): &&LocatedNode| match self.dry_run {
             true => row.address != *address || row.move_count > 0,
@@ -126,8 +126,8 @@ impl Move {
             row.address.clone_from(address);
             row
         };
-        let copies: Vec<NodeRow> = found.iter().filter(needs_check).map(moved).collect();
-        require_intact_copies(self.policy(console), globals, endpoints, &copies)
+        let copies: Vec<NodeRow> = located.iter().filter(needs_check).map(moved).collect();
+        require_intact_copies(self.loss_policy(console), globals, endpoints, &copies)
     }
 
     fn move_one(
@@ -137,63 +137,64 @@ impl Move {
         named: &NamedNode,
         address: String,
     ) -> Result<LocatedNode, Failure> {
-        let info = info_of(globals, &address)?;
-        let known = identify(globals, &address)?;
+        let info = fetch_node_info(globals, &address)?;
+        let known = fetch_known_nodes(globals, &address)?;
         // Use the new address as an endpoint too. The moved node may be the leader of group 0, and the other nodes know
         // only its old address.
         let mut endpoints = globals.addresses();
-        let is_member = is_same_cluster(globals, &known);
-        if known.table.row_of(known.incarnation).is_some() && is_member {
+        let is_in_cluster = is_same_cluster(globals, &known);
+        if known.table.row_of(known.incarnation).is_some() && is_in_cluster {
             endpoints.push(address.clone());
         }
         let table = change::table(&endpoints, globals)?;
-        let there = table.row_of(known.incarnation);
-        let row = match (find(&table, named), there, named) {
+        let answering_row = table.row_of(known.incarnation);
+        let row = match (find_row(&table, named), answering_row, named) {
             // The command is being repeated: the old address is no longer in the table, and the row has the new one.
             (Err(_), Some(row), NamedNode::Address(_)) if row.address == address => row.clone(),
-            (found, ..) => found?,
+            (located, ..) => located?,
         };
         if row.incarnation == known.incarnation {
-            require_original(&row, &address, &info)?;
+            reject_stray_copy(&row, &address, &info)?;
         }
-        if row.incarnation != known.incarnation || !is_member {
-            let there = there.filter(|_| is_member);
-            let who =
-                there.map_or_else(|| "a node that is not of this cluster".to_owned(), row_name);
+        if row.incarnation != known.incarnation || !is_in_cluster {
+            let answering_row = answering_row.filter(|_| is_in_cluster);
+            let who = answering_row
+                .map_or_else(|| "a node that is not of this cluster".to_owned(), row_name);
             return Err(refused::node(row_name(&row))
                 .because(format!("at {address} runs {who}"))
                 .remedy("start the node there with its own data directory, and repeat this command")
                 .remedy("if its data is lost: margay node replace"));
         }
-        let found = (row, address);
-        self.check_losses(console, globals, &endpoints, std::slice::from_ref(&found))?;
-        let moved = NodeChange::Move(address_updates(std::slice::from_ref(&found)));
-        let changed = change::ask(&endpoints, globals, moved, self.dry_run)?;
+        let located = (row, address);
+        self.check_losses(console, globals, &endpoints, std::slice::from_ref(&located))?;
+        let moved = NodeChange::Move(address_updates(std::slice::from_ref(&located)));
+        let changed = change::request_change(&endpoints, globals, moved, self.dry_run)?;
         if !self.dry_run {
             confirm(
-                self.policy(console),
+                self.loss_policy(console),
                 globals,
                 &changed.table,
-                std::slice::from_ref(&found),
+                std::slice::from_ref(&located),
             )?;
         }
-        Ok(found)
+        Ok(located)
     }
 
     fn move_all(&self, console: &Console, globals: &Globals) -> Result<Vec<LocatedNode>, Failure> {
         let all: Vec<String> = self.all.iter().map(Endpoint::to_string).collect();
         let known = in_parallel(&all, |address| {
-            require_expected_cluster(globals, address, &info_of(globals, address)?)?;
-            identify(globals, address)
+            require_expected_cluster(globals, address, &fetch_node_info(globals, address)?)?;
+            fetch_known_nodes(globals, address)
         });
         let known: Vec<KnownNodes> = known.into_iter().collect::<Result<_, _>>()?;
         let table = newest_table(&known);
-        let found = match_rows(&table, &all, &known)?;
-        let check = |(row, at): &LocatedNode| require_original(row, at, &info_of(globals, at)?);
-        in_parallel(&found, check)
+        let located = match_rows(&table, &all, &known)?;
+        let check =
+            |(row, at): &LocatedNode| reject_stray_copy(row, at, &fetch_node_info(globals, at)?);
+        in_parallel(&located, check)
             .into_iter()
             .try_for_each(|it| it)?;
-        let mut unlisted = unlisted(&table, &found);
+        let mut unlisted = unlisted_nodes(&table, &located);
         for (row, address) in &unlisted {
             let outcome = match row.address == *address {
                 true => "keeps its address".to_owned(),
@@ -204,22 +205,23 @@ impl Move {
         // Send addresses for an unlisted node only if its address changes now, or has changed before. An interrupted
         // earlier run may have given the node a new address, and notified only some of the other nodes.
         unlisted.retain(|(row, address)| row.address != *address || row.move_count > 0);
-        self.check_losses(console, globals, &all, &found)?;
+        self.check_losses(console, globals, &all, &located)?;
         if self.dry_run {
-            return Ok(found);
+            return Ok(located);
         }
-        let set = AddressesSet([address_updates(&found), address_updates(&unlisted)].concat());
+        let request =
+            AddressesSet([address_updates(&located), address_updates(&unlisted)].concat());
         let deadline = globals.deadline();
-        let send = |address: &String| ask_cluster(std::slice::from_ref(address), &set, deadline);
+        let send =
+            |address: &String| ask_cluster(std::slice::from_ref(address), &request, deadline);
         for answer in in_parallel(&all, send) {
             let answer =
                 answer.map_err(|error| operator_failure(error, AddressSource::Positional))?;
-            answer.map_err(|refusal| node_refused(&refusal))?;
+            answer.map_err(|refusal| refusal_failure(&refusal))?;
         }
-        match change::ask(&all, globals, NodeChange::Move(set.0), false) {
-            Ok(changed) => {
-                confirm(self.policy(console), globals, &changed.table, &found).map(|()| found)
-            }
+        match change::request_change(&all, globals, NodeChange::Move(request.0), false) {
+            Ok(changed) => confirm(self.loss_policy(console), globals, &changed.table, &located)
+                .map(|()| located),
             Err(failure) => Err(failure
                 .with("done", "the listed nodes have the addresses, and keep them")
                 .remedy("start the other nodes, and repeat this command with all addresses")),
@@ -228,16 +230,18 @@ impl Move {
 }
 
 /// Fetches the incarnation and cluster id of the node at `address`, together with that node's copy of the node table.
-fn identify(globals: &Globals, address: &str) -> Result<KnownNodes, Failure> {
+fn fetch_known_nodes(globals: &Globals, address: &str) -> Result<KnownNodes, Failure> {
     let known = fetch_table(address, globals.deadline())?;
-    known.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
+    known.ok_or_else(|| refusal_failure(&NodeRefusal::RulesNeeded))
 }
 
 /// Returns whether the node that sent `known` is in the cluster of `--endpoints`. That cluster's id is taken from the
 /// first endpoint that answers with one.
 fn is_same_cluster(globals: &Globals, known: &KnownNodes) -> bool {
     let endpoints = globals.addresses();
-    let mut answers = endpoints.iter().filter_map(|it| identify(globals, it).ok());
+    let mut answers = endpoints
+        .iter()
+        .filter_map(|it| fetch_known_nodes(globals, it).ok());
     let first = answers.find(|it| !it.cluster.is_zero());
     first.is_some_and(|it| it.cluster == known.cluster)
 }
@@ -249,7 +253,7 @@ fn match_rows(
     all: &[String],
     known: &[KnownNodes],
 ) -> Result<Vec<LocatedNode>, Failure> {
-    let mut found: Vec<LocatedNode> = Vec::new();
+    let mut located: Vec<LocatedNode> = Vec::new();
     for (address, node) in all.iter().zip(known) {
         let refused = |reason: String| {
             let failure = refused::node(address).because(reason);
@@ -268,16 +272,16 @@ fn match_rows(
         if let Some(end) = row.end {
             return Err(refused(format!("it is gone: {end}")));
         }
-        if let Some((_, other)) = found.iter().find(|(it, _)| it.node == row.node) {
+        if let Some((_, other)) = located.iter().find(|(it, _)| it.node == row.node) {
             return Err(refused(format!(
                 "it is node {}, and so is {other}",
                 row.node
             )));
         }
-        found.push((row, address.clone()));
+        located.push((row, address.clone()));
     }
-    found.sort_by_key(|(row, _)| row.node);
-    Ok(found)
+    located.sort_by_key(|(row, _)| row.node);
+    Ok(located)
 }
 
 /// Returns the members that `--all` does not list, each with the address that it has after the move.
@@ -285,27 +289,27 @@ fn match_rows(
 /// An unlisted member normally keeps its address. But a listed node may have taken that address, and no two members may
 /// share one. The unlisted member then gets an address that a listed node has vacated. There are enough of those,
 /// because the listed nodes vacate as many addresses as they take.
-fn unlisted(table: &NodeTable, found: &[LocatedNode]) -> Vec<LocatedNode> {
-    let is_taken = |address: &String| found.iter().any(|(_, new)| new == address);
-    let left = found.iter().map(|(row, _)| &row.address);
-    let mut free = left.filter(|address| !is_taken(address));
+fn unlisted_nodes(table: &NodeTable, located: &[LocatedNode]) -> Vec<LocatedNode> {
+    let is_taken = |address: &String| located.iter().any(|(_, new)| new == address);
+    let old_addresses = located.iter().map(|(row, _)| &row.address);
+    let mut free = old_addresses.filter(|address| !is_taken(address));
     let with_address = |row: &NodeRow| {
         let other = is_taken(&row.address).then(|| free.next()).flatten();
         (row.clone(), other.unwrap_or(&row.address).clone())
     };
-    let is_unlisted = |row: &&NodeRow| found.iter().all(|(it, _)| it.node != row.node);
+    let is_unlisted = |row: &&NodeRow| located.iter().all(|(it, _)| it.node != row.node);
     let rows = table.members().filter(is_unlisted);
     rows.map(with_address).collect()
 }
 
-/// Builds an address update for each node in `found`, even if the node's row already has the address. Other copies of
+/// Builds an address update for each node in `located`, even if the node's row already has the address. Other copies of
 /// the node table may still lack it.
-fn address_updates(found: &[LocatedNode]) -> Vec<NodeAddress> {
+fn address_updates(located: &[LocatedNode]) -> Vec<NodeAddress> {
     let address = |(row, address): &LocatedNode| match row.address == *address {
         true => NodeAddress::of(row),
         false => NodeAddress::next(row, address.clone()),
     };
-    found.iter().map(address).collect()
+    located.iter().map(address).collect()
 }
 
 fn text(report: &Report) -> String {

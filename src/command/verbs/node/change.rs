@@ -7,11 +7,11 @@
 
 use crate::cluster::changes::ReportMove;
 use crate::cluster::node_tables::{
-    POLL_PAUSE, change_table, fetch_table, leader_table, node_refused, row_name,
+    POLL_PAUSE, change_table, fetch_table, leader_table, refusal_failure, row_name,
 };
 use crate::cluster::{
     AddressSource, ClusterSnapshot, GroupOverview, LossPolicy, NamedNode, Outage, attempts,
-    node_name, operator_failure, outage, retry,
+    find_outages, node_name, operator_failure, retry,
 };
 use crate::terminal::{Globals, counted, refused};
 use clap::Args;
@@ -76,7 +76,7 @@ impl Report {
 impl Target {
     /// Fetches the row of the named node. The node may already be gone.
     pub(super) fn row(&self, globals: &Globals) -> Result<NodeRow, Failure> {
-        find(&table(&globals.addresses(), globals)?, &self.node)
+        find_row(&table(&globals.addresses(), globals)?, &self.node)
     }
 
     /// Applies a change to the named node, or only plans it with `--dry-run`. The closure builds the change from the
@@ -87,7 +87,7 @@ impl Target {
         change: impl FnOnce(Incarnation) -> NodeChange,
     ) -> Result<(NodeRow, NodeChanged), Failure> {
         let node = self.row(globals)?.incarnation;
-        let changed = ask(&globals.addresses(), globals, change(node), self.dry_run)?;
+        let changed = request_change(&globals.addresses(), globals, change(node), self.dry_run)?;
         Ok((row_of(&changed.table, node)?, changed))
     }
 
@@ -111,9 +111,9 @@ pub(super) fn wait_for_row(
     transient: NodeState,
 ) -> Result<NodeRow, Failure> {
     for () in attempts(globals.deadline(), POLL_PAUSE) {
-        let now = row_of(&table(&globals.addresses(), globals)?, row.incarnation)?;
-        if now.state != transient {
-            return Ok(now);
+        let current = row_of(&table(&globals.addresses(), globals)?, row.incarnation)?;
+        if current.state != transient {
+            return Ok(current);
         }
     }
     let reason = match fetch_table(&row.address, Deadline::after(PROBE_TIMEOUT)) {
@@ -135,11 +135,11 @@ pub(super) fn wait_for_row(
 /// version is below 6, the version that introduced the table.
 pub(super) fn table(endpoints: &[String], globals: &Globals) -> Result<NodeTable, Failure> {
     let table = leader_table(endpoints, globals.deadline())?;
-    table.ok_or_else(|| node_refused(&NodeRefusal::RulesNeeded))
+    table.ok_or_else(|| refusal_failure(&NodeRefusal::RulesNeeded))
 }
 
 /// Asks the cluster to make a change to the node table, or only to plan the change if `dry_run` is set.
-pub(super) fn ask(
+pub(super) fn request_change(
     endpoints: &[String],
     globals: &Globals,
     change: NodeChange,
@@ -154,21 +154,20 @@ pub(super) fn ask(
 
 pub(super) fn row_of(table: &NodeTable, node: Incarnation) -> Result<NodeRow, Failure> {
     let row = table.row_of(node).cloned();
-    row.ok_or_else(|| node_refused(&NodeRefusal::NoSuchNode))
+    row.ok_or_else(|| refusal_failure(&NodeRefusal::NoSuchNode))
 }
 
 /// Finds the row of the node that the operator has named. If no row has the named address, asks the node at that
 /// address for its incarnation. Also finds nodes that are gone, so that a subcommand such as `node leave` can be
 /// repeated.
-pub(super) fn find(table: &NodeTable, named: &NamedNode) -> Result<NodeRow, Failure> {
+pub(super) fn find_row(table: &NodeTable, named: &NamedNode) -> Result<NodeRow, Failure> {
     let found = match named {
         NamedNode::Number(node) => table.node(*node),
         NamedNode::Address(address) => {
             let address = address.to_string();
-            let spelled_so = table.rows.iter().filter(|row| row.address == address);
-            let spelled_so = spelled_so.max_by_key(|row| (!row.is_gone(), row.has_number()));
-            spelled_so
-                .or_else(|| table.row_of(node_info(&address, PROBE_TIMEOUT).ok()?.incarnation))
+            let matching = table.rows.iter().filter(|row| row.address == address);
+            let matching = matching.max_by_key(|row| (!row.is_gone(), row.has_number()));
+            matching.or_else(|| table.row_of(node_info(&address, PROBE_TIMEOUT).ok()?.incarnation))
         }
     };
     found.cloned().ok_or_else(|| {
@@ -194,7 +193,7 @@ pub(super) fn is_running(node: &MapNode) -> bool {
 ///
 /// `info` is the identity that the process at `address` has reported. The caller must have checked that it has the
 /// incarnation of `row`.
-pub(super) fn require_original(
+pub(super) fn reject_stray_copy(
     row: &NodeRow,
     address: &str,
     info: &NodeInfo,
@@ -210,10 +209,10 @@ pub(super) fn require_original(
     }
     // Two different addresses may lead to the same process. So compare the field `life`, which is new at each process
     // start.
-    let is_duplicate = |there: NodeInfo| {
-        there.incarnation == info.incarnation
-            && there.life != info.life
-            && there.formation != Formation::Blank
+    let is_duplicate = |other: NodeInfo| {
+        other.incarnation == info.incarnation
+            && other.life != info.life
+            && other.formation != Formation::Blank
     };
     if row.address != address && node_info(&row.address, PROBE_TIMEOUT).is_ok_and(is_duplicate) {
         let reason = format!("it runs there, and a copy of its data directory runs at {address}");
@@ -236,7 +235,7 @@ pub(super) fn require_no_loss(
     policy: LossPolicy<'_>,
 ) -> Result<Vec<Outage>, Failure> {
     let snapshot = ClusterSnapshot::ask(globals)?;
-    let mut outages = outage(
+    let mut outages = find_outages(
         &snapshot,
         &GroupOverview::all(&snapshot),
         &[node],
@@ -260,7 +259,7 @@ pub(super) fn require_no_loss(
 }
 
 /// Fetches the identity of the node at `address`.
-pub(super) fn info_of(globals: &Globals, address: &str) -> Result<NodeInfo, Failure> {
+pub(super) fn fetch_node_info(globals: &Globals, address: &str) -> Result<NodeInfo, Failure> {
     let (deadline, addresses) = (globals.deadline(), [address.to_owned()]);
     let attempt = || operator::ask_cluster(&addresses, &NodeInfoRequest, deadline);
     // The DNS name of a new host or pod may become resolvable only after its node has started.

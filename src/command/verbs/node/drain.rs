@@ -3,7 +3,7 @@
 
 use super::change::{Report, Target};
 use crate::cluster::node_tables::{POLL_PAUSE, row_name};
-use crate::cluster::{ClusterSnapshot, attempts, with_members};
+use crate::cluster::{ClusterSnapshot, attempts, with_fallback_nodes};
 use crate::terminal::{Console, Globals, Outcome, counted};
 use clap::Args;
 use margay_engine::codes::{Code, Exit, Failure};
@@ -32,15 +32,15 @@ pub(super) struct Undrain {
 
 impl Drain {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let globals = &with_members(globals)?;
+        let globals = &with_fallback_nodes(globals)?;
         let (row, changed) = self.target.change(globals, NodeChange::Drain)?;
         let mut text = self.target.state_text(&row, row.state);
         if !self.target.dry_run && !self.no_wait {
-            text += &match wait(globals, &changed.table, &row)? {
+            text += &match wait_for_handover(globals, &changed.table, &row)? {
                 0 => ", and leads no group".to_owned(),
-                kept => format!(
+                kept_count => format!(
                     ", and leads only {} that no other node can",
-                    counted(kept, "group")
+                    counted(kept_count, "group")
                 ),
             };
         }
@@ -53,8 +53,12 @@ impl Drain {
 /// group (`MemberType::Active`), is in the state `NodeState::Active`, and answers status requests.
 ///
 /// Returns the number of groups that the node still leads because they have no successor. Fails at the timeout.
-fn wait(globals: &Globals, table: &NodeTable, row: &NodeRow) -> Result<usize, Failure> {
-    let mut left = 0;
+fn wait_for_handover(
+    globals: &Globals,
+    table: &NodeTable,
+    row: &NodeRow,
+) -> Result<usize, Failure> {
+    let mut movable_count = 0;
     for () in attempts(globals.deadline(), POLL_PAUSE) {
         let snapshot = ClusterSnapshot::ask(globals)?;
         let may_lead = |node: NodeId| {
@@ -67,12 +71,12 @@ fn wait(globals: &Globals, table: &NodeTable, row: &NodeRow) -> Result<usize, Fa
         };
         let groups = snapshot.status(row.node).map_or(&[][..], |it| &it.groups);
         let led = groups.iter().filter(|it| it.role == ReplicaRole::Leader);
-        left = led.clone().filter(has_successor).count();
-        if left == 0 {
+        movable_count = led.clone().filter(has_successor).count();
+        if movable_count == 0 {
             return Ok(led.count());
         }
     }
-    let reason = format!("it still leads {}", counted(left, "group"));
+    let reason = format!("it still leads {}", counted(movable_count, "group"));
     Err(Failure::new(Code::NodeNotDone)
         .with("node", row_name(row))
         .with("reason", reason)

@@ -13,7 +13,7 @@ use crate::cluster::changes::{self, ChangeOptions};
 use crate::cluster::node_tables::{fetch_table, row_name};
 use crate::cluster::{
     AddressSource, Warning, endpoint_failure, operator_failure, read_map, reject_wildcard_address,
-    with_members,
+    with_fallback_nodes,
 };
 use crate::terminal::{Console, Globals, Outcome, refused};
 use clap::Args;
@@ -44,13 +44,13 @@ pub(super) struct Join {
 impl Join {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         reject_wildcard_address(&self.address)?;
-        let globals = &with_members(globals)?;
+        let globals = &with_fallback_nodes(globals)?;
         let (endpoints, address) = (globals.addresses(), self.address.to_string());
         let (map, table) = (read_map(globals)?, change::table(&endpoints, globals)?);
-        let new = change::info_of(globals, &address)?;
-        self.require_blank_or_repeat(&map, &table, &new)?;
+        let new = change::fetch_node_info(globals, &address)?;
+        self.require_blank_or_admitted(&map, &table, &new)?;
         if let Some(row) = table.row_of(new.incarnation) {
-            change::require_original(row, &address, &new)?;
+            change::reject_stray_copy(row, &address, &new)?;
         }
         require_compatible_binary(globals, &map, &address)?;
         let known_zone = table.row_of(new.incarnation).map(|row| row.zone.clone());
@@ -60,10 +60,11 @@ impl Join {
             shards: new.shards,
             zone: self.zone.clone().or(known_zone).unwrap_or_default(),
         };
-        let changed = change::ask(&endpoints, globals, join, self.change_options.dry_run)?;
+        let changed =
+            change::request_change(&endpoints, globals, join, self.change_options.dry_run)?;
         let mut row = change::row_of(&changed.table, new.incarnation)?;
         if let Some(welcome) = changed.welcome.filter(|_| !self.change_options.dry_run)
-            && self.ask(globals, &NodeReplace::Join(welcome))? != NodeReplaced::Joined
+            && self.ask_new_node(globals, &NodeReplace::Join(welcome))? != NodeReplaced::Joined
         {
             return Err(Failure::new(Code::NodeNotBlank)
                 .with("node", row_name(&row))
@@ -92,13 +93,17 @@ impl Join {
     }
 
     /// Sends a request to the joining node.
-    fn ask<Q: Question>(&self, globals: &Globals, question: &Q) -> Result<Q::Answer, Failure> {
+    fn ask_new_node<Q: Question>(
+        &self,
+        globals: &Globals,
+        question: &Q,
+    ) -> Result<Q::Answer, Failure> {
         ask_cluster(&[self.address.to_string()], question, globals.deadline())
             .map_err(|error| operator_failure(error, AddressSource::Positional))
     }
 
     /// Checks that the node is blank, or that it was admitted by an earlier run of this command.
-    fn require_blank_or_repeat(
+    fn require_blank_or_admitted(
         &self,
         map: &Map,
         table: &NodeTable,
@@ -144,28 +149,30 @@ pub(super) fn require_compatible_binary(
     let cluster =
         ask_cluster(&globals.addresses(), &request, deadline).map_err(endpoint_failure)?;
     let new = fetch_table(address, deadline)?;
-    let lack = match new.filter(|new| new.rules_newest >= cluster.rules_in_force) {
-        Some(new) => lacking_machine(map, &cluster, &new.machines),
+    let missing = match new.filter(|new| new.rules_newest >= cluster.rules_in_force) {
+        Some(new) => missing_machine(map, &cluster, &new.machines),
         None => Some(format!("the rules of version {}", cluster.rules_in_force)),
     };
-    let Some(lack) = lack else { return Ok(()) };
+    let Some(missing) = missing else {
+        return Ok(());
+    };
     Err(refused::node(address)
-        .because(format!("its binary lacks {lack}"))
+        .because(format!("its binary lacks {missing}"))
         .remedy("start it with the binary of the other nodes, and repeat this command"))
 }
 
 /// Describes the first state machine version that a keyspace needs, and that is missing from `offers` (the machines in
 /// the new node's binary). Returns `None` if nothing is missing.
-fn lacking_machine(map: &Map, cluster: &Upgrade, offers: &[MachineOffer]) -> Option<String> {
+fn missing_machine(map: &Map, cluster: &Upgrade, offers: &[MachineOffer]) -> Option<String> {
     map.keyspaces.iter().find_map(|keyspace| {
-        let is_it = |offer: &&MachineOffer| offer.name == keyspace.machine;
+        let is_same_machine = |offer: &&MachineOffer| offer.name == keyspace.machine;
         let in_force = cluster
             .machines
             .iter()
-            .find(is_it)
+            .find(is_same_machine)
             .and_then(|it| it.in_force);
         let version = keyspace.machine_version.max(in_force.unwrap_or_default());
-        let offer = offers.iter().find(is_it);
+        let offer = offers.iter().find(is_same_machine);
         let lacks = offer.is_none_or(|offer| !(offer.oldest..=offer.newest).contains(&version));
         let (machine, name) = (&keyspace.machine, &keyspace.name);
         lacks.then(|| format!("version {version} of machine {machine}, which keyspace {name} uses"))
@@ -197,12 +204,12 @@ mod tests {
             groups_behind: 0,
             lacking: Vec::new(),
         };
-        assert_eq!(lacking_machine(&map, &cluster, &[offer(4)]), None);
+        assert_eq!(missing_machine(&map, &cluster, &[offer(4)]), None);
         for offers in [vec![offer(2)], Vec::new()] {
-            let lack = lacking_machine(&map, &cluster, &offers).expect("it lacks one");
+            let missing = missing_machine(&map, &cluster, &offers).expect("it lacks one");
             assert!(
-                lack.contains("version 3") && lack.contains("users"),
-                "{lack}"
+                missing.contains("version 3") && missing.contains("users"),
+                "{missing}"
             );
         }
     }

@@ -5,7 +5,7 @@ use super::change::{self, Report, Target, is_running, require_no_loss, wait_for_
 use crate::cluster::changes::{self, moves_text};
 use crate::cluster::node_tables::row_name;
 use crate::cluster::services::{last_child_warning, last_serving_children};
-use crate::cluster::{ClusterSnapshot, LossPolicy, read_map, with_members};
+use crate::cluster::{ClusterSnapshot, LossPolicy, read_map, with_fallback_nodes};
 use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
 
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// The timeout for the cluster status that `leave` fetches first. The status is only used to warn if the node runs the
 /// cluster's last etcd proxy or JSON gateway, which are child processes of a node.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Move all replicas off a node, and take it out of the cluster; its process then ends
 #[derive(Args, Debug)]
@@ -49,18 +49,18 @@ pub(super) struct Remove {
 
 impl Leave {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let globals = &with_members(globals)?;
+        let globals = &with_fallback_nodes(globals)?;
         // Fetch the status before the change, because the node's process may exit as soon as it has left.
         let snapshot = ClusterSnapshot::of(
             &globals.addresses(),
-            globals.deadline().at_most(SNAPSHOT_TIMEOUT),
+            globals.deadline().at_most(STATUS_TIMEOUT),
         );
         let (mut row, changed) = self.target.change(globals, NodeChange::Leave)?;
-        for verb in snapshot
+        for service in snapshot
             .iter()
             .flat_map(|it| last_serving_children(it, &[row.node], &[]))
         {
-            console.warn(&last_child_warning(&verb));
+            console.warn(&last_child_warning(&service));
         }
         if !self.target.dry_run && !self.no_wait {
             changes::wait(console, globals, &[Cause::Leave(row.node)])?;
@@ -86,7 +86,7 @@ impl Leave {
 
 impl Remove {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
-        let globals = &with_members(globals)?;
+        let globals = &with_fallback_nodes(globals)?;
         let (row, dry_run) = (self.target.row(globals)?, self.target.dry_run);
         if !row.is_gone() {
             self.require_removable(console, globals, &row)?;
@@ -103,10 +103,15 @@ impl Remove {
         }
         let remove = NodeChange::Remove(row.incarnation);
         // Without `--yes`, only plan the removal, so that the cluster can still report a refusal.
-        let changed = change::ask(&globals.addresses(), globals, remove, dry_run || !self.yes)?;
+        let changed =
+            change::request_change(&globals.addresses(), globals, remove, dry_run || !self.yes)?;
         if !dry_run && !self.yes && row.has_number() {
-            let then = "it can never return with its data";
-            return Err(refused::without_yes("would remove", row_name(&row), then));
+            let consequence = "it can never return with its data";
+            return Err(refused::without_yes(
+                "would remove",
+                row_name(&row),
+                consequence,
+            ));
         }
         if !dry_run && !self.no_wait {
             changes::wait(console, globals, &[Cause::Remove(row.node)])?;
@@ -135,7 +140,7 @@ impl Remove {
                 .remedy(format!("margay node leave {}", row.node)));
         }
         let is_accepted = self.lose_writes;
-        let waiting = require_no_loss(
+        let outages = require_no_loss(
             globals,
             row.node,
             LossPolicy {
@@ -143,10 +148,10 @@ impl Remove {
                 is_accepted,
             },
         )?;
-        let Some(first) = waiting.first().filter(|_| !is_accepted) else {
+        let Some(first) = outages.first().filter(|_| !is_accepted) else {
             return Ok(());
         };
-        let groups = counted(waiting.len(), "group");
+        let groups = counted(outages.len(), "group");
         Err(failure
             .because(format!(
                 "{groups} would have no quorum without it, such as group {}",

@@ -73,7 +73,7 @@ struct ReportNode {
 impl Node {
     /// Returns whether the subcommand contacts the nodes of `--endpoints`.
     pub(super) const fn asks_endpoints(&self) -> bool {
-        !matches!(&self.verb, Verb::Move(moved) if !moved.asks_endpoints())
+        !matches!(&self.verb, Verb::Move(move_verb) if !move_verb.asks_endpoints())
     }
 
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
@@ -83,7 +83,7 @@ impl Node {
             Verb::Set(set) => set.execute(console, globals),
             Verb::Drain(drain) => drain.execute(console, globals),
             Verb::Undrain(undrain) => undrain.execute(console, globals),
-            Verb::Move(moved) => moved.execute(console, globals),
+            Verb::Move(move_verb) => move_verb.execute(console, globals),
             Verb::Join(join) => join.execute(console, globals),
             Verb::Leave(leave) => leave.execute(console, globals),
             Verb::Remove(remove) => remove.execute(console, globals),
@@ -99,15 +99,15 @@ impl List {
     )]
     fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let snapshot = ClusterSnapshot::ask(globals)?;
-        let up: Vec<&str> = snapshot
+        let up_addresses: Vec<&str> = snapshot
             .up()
             .map(|(node, _)| snapshot.contact_address(node))
             .collect();
         let deadline = globals.deadline();
-        let known = in_parallel(&up, |address| fetch_table(address, deadline));
-        let known: Vec<_> = known.into_iter().flatten().flatten().collect();
+        let node_tables = in_parallel(&up_addresses, |address| fetch_table(address, deadline));
+        let node_tables: Vec<_> = node_tables.into_iter().flatten().flatten().collect();
         console.result(
-            &Report::new(Overview::new(&snapshot), &newest_table(&known)),
+            &Report::new(Overview::new(&snapshot), &newest_table(&node_tables)),
             text,
         );
         Ok(Exit::Done)
@@ -118,10 +118,10 @@ impl Report {
     fn new(overview: Overview, table: &NodeTable) -> Self {
         let health = overview.health;
         let reasons_of = |address: &str| {
-            let of_it = health
+            let of_node = health
                 .iter()
                 .filter(|reason| reason.node.as_deref() == Some(address));
-            of_it.cloned().collect()
+            of_node.cloned().collect()
         };
         let nodes = overview.nodes.into_iter().map(|node| {
             let row = table.node(NodeId::new(node.node));
@@ -199,7 +199,7 @@ mod tests {
     use margay_wire::admin::ReplicaRole;
 
     #[test]
-    fn a_node_that_does_not_answer_has_a_reason_and_no_numbers() {
+    fn a_silent_node_is_listed_with_a_reason_and_no_statistics() {
         let leader = up(ONE, vec![group(0, ReplicaRole::Leader, 5, 5)]);
         let report = Report::new(
             Overview::new(&snapshot(&[0], leader, down())),

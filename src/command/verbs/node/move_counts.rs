@@ -7,7 +7,7 @@
 //!
 //! The moved node must adopt the count before the other nodes learn it. Otherwise they would reject the moved node too.
 
-use super::change::info_of;
+use super::change::fetch_node_info;
 use crate::cluster::{
     AddressSource, ClusterSnapshot, GroupOverview, LossPolicy, copy_data_loss, in_parallel,
     node_names, operator_failure, retry,
@@ -23,13 +23,13 @@ use std::time::Duration;
 
 /// The timeout of two waits: for the members to store the new counts, and for a moved node to find a leader. It is
 /// short, because a node may be down.
-const NOTIFY_TIMEOUT: Duration = Duration::from_secs(3);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The extra wait in `await_rollback_check`, after the moved node has found the leader of group 0 (the metadata Raft
 /// group). The node's other threads may need this much longer to contact their groups.
 const ROLLBACK_CHECK_DELAY: Duration = Duration::from_millis(500);
 
-/// Makes the cluster reject the old directories of the moved nodes in `found`, whose pairs hold a row and a new
+/// Makes the cluster reject the old directories of the moved nodes in `located`, whose pairs hold a row and a new
 /// address. Sends the move counts from `table` first to each moved node, and then to all members.
 ///
 /// If the version of a moved node or of the cluster does not support move counts, prints a warning and succeeds.
@@ -44,9 +44,9 @@ pub(super) fn confirm(
     policy: LossPolicy<'_>,
     globals: &Globals,
     table: &NodeTable,
-    found: &[(NodeRow, String)],
+    located: &[(NodeRow, String)],
 ) -> Result<(), Failure> {
-    let rows = found
+    let rows = located
         .iter()
         .filter_map(|(row, _)| table.row_of(row.incarnation));
     let moved: Vec<NodeRow> = rows.filter(|it| it.move_count > 0).cloned().collect();
@@ -58,25 +58,25 @@ pub(super) fn confirm(
         )
         .remedy("to go back: stop the copy, start the old directory, and move the node there")
     })?;
-    let own = in_parallel(&moved, |row| confirm_own(globals, row)).into_iter();
-    let Some(confirmed) = own.collect::<Result<Option<Vec<_>>, _>>()? else {
+    let adoptions = in_parallel(&moved, |row| adopt_count(globals, row)).into_iter();
+    let Some(confirmed) = adoptions.collect::<Result<Option<Vec<_>>, _>>()? else {
         policy
             .console
             .warn("the rules in force do not count moves: never start an old data directory again");
         return Ok(());
     };
-    let (all, request) = (table.members().collect::<Vec<_>>(), MovesConfirm(confirmed));
-    let deadline = globals.deadline().at_most(NOTIFY_TIMEOUT);
-    let unnotified = in_parallel(&all, |row| {
+    let (members, request) = (table.members().collect::<Vec<_>>(), MovesConfirm(confirmed));
+    let deadline = globals.deadline().at_most(SHORT_TIMEOUT);
+    let unnotified = in_parallel(&members, |row| {
         let counts = ask_cluster(from_ref(&row.address), &request, deadline)
             .ok()
             .flatten();
-        let knows = |it: &ConfirmedMove| {
+        let has_count = |it: &ConfirmedMove| {
             counts
                 .as_ref()
                 .is_some_and(|known| known.of(it.incarnation) >= it.count)
         };
-        (!request.0.iter().all(knows)).then_some(row.node)
+        (!request.0.iter().all(has_count)).then_some(row.node)
     });
     let unnotified: Vec<NodeId> = unnotified.into_iter().flatten().collect();
     match unnotified.is_empty() {
@@ -112,11 +112,11 @@ pub(super) fn require_intact_copies(
         policy.check(&what, lost.known.into_iter())?;
         // `lost.possible` lists the groups for which no other node can verify that the copy is complete. Only warn
         // about these groups. Otherwise, the only member of a group could not be moved without `--lose-writes`.
-        let warning = LossPolicy {
+        let warn_only = LossPolicy {
             is_accepted: true,
             ..policy
         };
-        warning.check(
+        warn_only.check(
             &format!("{what}, if that has run since it was copied"),
             lost.possible.into_iter(),
         )
@@ -130,23 +130,26 @@ fn await_rollback_check(address: &str) {
         from_group: GroupId::SYSTEM,
         groups_max: 1,
     };
-    let is_led = || {
-        let status = ask(address, &request, Deadline::after(NOTIFY_TIMEOUT));
+    let has_leader = || {
+        let status = ask(address, &request, Deadline::after(SHORT_TIMEOUT));
         status.is_ok_and(|it| it.groups.iter().any(|it| it.leader.is_some()))
     };
-    retry(Deadline::after(NOTIFY_TIMEOUT), PAUSE, is_led, |is_led| {
-        !is_led
-    });
+    retry(
+        Deadline::after(SHORT_TIMEOUT),
+        PAUSE,
+        has_leader,
+        |has_leader| !has_leader,
+    );
     std::thread::sleep(ROLLBACK_CHECK_DELAY);
 }
 
 /// Makes the moved node itself adopt the move count of `row`. The request names the node's current process (`life`), so
 /// that no other copy can adopt the count. Returns `None` if the node's version or the cluster's version does not
 /// support move counts.
-fn confirm_own(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>, Failure> {
+fn adopt_count(globals: &Globals, row: &NodeRow) -> Result<Option<ConfirmedMove>, Failure> {
     let confirmed = ConfirmedMove::new(
         row.incarnation,
-        info_of(globals, &row.address)?.life,
+        fetch_node_info(globals, &row.address)?.life,
         row.move_count,
     );
     let request = MovesConfirm(vec![confirmed]);

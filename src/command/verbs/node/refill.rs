@@ -43,9 +43,9 @@ pub(super) struct Refill<'a> {
     address: &'a str,
     /// The groups that need a new replica and can get one, each with the number of the lost replica.
     pending: Vec<(GroupId, ReplicaNumber)>,
-    /// The groups whose replacement could not begin at the last check, each with the reason. `find_lost` checks them
+    /// The groups whose replacement could not begin at the last check, each with the reason. `check_groups` checks them
     /// again.
-    unfit: BTreeMap<GroupId, Failure>,
+    blocked: BTreeMap<GroupId, Failure>,
     /// The groups in which the replacement has failed. They are not tried again.
     failed: BTreeMap<GroupId, Failure>,
 }
@@ -73,10 +73,10 @@ impl<'a> Refill<'a> {
             node,
             address,
             pending: Vec::new(),
-            unfit: BTreeMap::new(),
+            blocked: BTreeMap::new(),
             failed: BTreeMap::new(),
         };
-        refill.find_lost()?;
+        refill.check_groups()?;
         Ok(refill)
     }
 
@@ -104,24 +104,24 @@ impl<'a> Refill<'a> {
         // lost replicas in a power failure.
         while !self.pending.is_empty() {
             self.map = read_map(self.globals)?;
-            self.failed.extend(self.fill(console, timeouts)?);
+            self.failed.extend(self.refill_pending(console, timeouts)?);
             self.map = read_map(self.globals)?;
-            self.find_lost()?;
+            self.check_groups()?;
         }
         Ok(())
     }
 
-    /// Checks that `unfit` and `failed` are empty. `is_dry_run` only changes the wording of the failure.
+    /// Checks that `blocked` and `failed` are empty. `is_dry_run` only changes the wording of the failure.
     ///
     /// # Errors
     /// Fails with the number of groups in those maps, and with the reasons of the first few.
     pub(super) fn require_no_failures(&self, is_dry_run: bool) -> Result<(), Failure> {
-        let failures: BTreeMap<_, _> = self.unfit.iter().chain(&self.failed).collect();
+        let failures: BTreeMap<_, _> = self.blocked.iter().chain(&self.failed).collect();
         if failures.is_empty() {
             return Ok(());
         }
-        let is_open = |it: &&Failure| it.exit() == Exit::OutcomeUnknown;
-        let code = match failures.values().any(is_open) {
+        let is_unknown = |it: &&Failure| it.exit() == Exit::OutcomeUnknown;
+        let code = match failures.values().any(is_unknown) {
             true => Code::OutcomeUnknown,
             false => Code::Refused,
         };
@@ -162,24 +162,24 @@ impl<'a> Refill<'a> {
         }
     }
 
-    /// Recomputes `pending` and `unfit` by querying each of the node's groups that is not in `failed`. Fails if the
+    /// Recomputes `pending` and `blocked` by querying each of the node's groups that is not in `failed`. Fails if the
     /// replacement cannot begin in group 0.
-    fn find_lost(&mut self) -> Result<(), Failure> {
+    fn check_groups(&mut self) -> Result<(), Failure> {
         self.failed.retain(|it, _| self.map.group(*it).is_some());
         let groups = self.groups().filter(|it| !self.failed.contains_key(it));
         let groups: Vec<(GroupId, ())> = groups.map(|group| (group, ())).collect();
-        let (mut pending, mut unfit) = (Vec::new(), BTreeMap::new());
+        let (mut pending, mut blocked) = (Vec::new(), BTreeMap::new());
         let lost = |group, (): &(), _: &dyn Fn(&str)| self.lost_replica(group);
-        each_group(&groups, lost, |event| match event {
+        for_each_group(&groups, lost, |event| match event {
             GroupEvent::End(group, Ok(Some(old))) => pending.push((group, old)),
             GroupEvent::End(_, Ok(None) | Err(LeaderError::Gone(_))) | GroupEvent::Step(_) => {}
-            GroupEvent::End(group, Err(why)) => drop(unfit.insert(group, why.into())),
+            GroupEvent::End(group, Err(why)) => drop(blocked.insert(group, why.into())),
         });
-        if let Some(failure) = unfit.remove(&GroupId::SYSTEM) {
+        if let Some(failure) = blocked.remove(&GroupId::SYSTEM) {
             return Err(failure);
         }
         pending.sort_unstable();
-        (self.pending, self.unfit) = (pending, unfit);
+        (self.pending, self.blocked) = (pending, blocked);
         Ok(())
     }
 
@@ -189,15 +189,15 @@ impl<'a> Refill<'a> {
         let target = self.target(group);
         // `plan` is a dry run that takes the number of the replica to replace. No replica has the number 0, so this
         // first call only finds out which replica the group expects on the node.
-        let mut seen = target.plan(Some(ReplicaNumber::default()))?;
-        if let Replacement::Done { replica } = seen
+        let mut replacement = target.plan(Some(ReplicaNumber::default()))?;
+        if let Replacement::Done { replica } = replacement
             && !self
                 .has_replica(group, replica)
                 .map_err(LeaderError::Failed)?
         {
-            seen = target.plan(Some(replica))?;
+            replacement = target.plan(Some(replica))?;
         }
-        Ok(match seen {
+        Ok(match replacement {
             Replacement::Possible { old, .. } | Replacement::UnderWay { old, .. } => Some(old),
             Replacement::Done { .. } | Replacement::Refused(_) => None,
         })
@@ -219,7 +219,7 @@ impl<'a> Refill<'a> {
 
     /// Replaces the replicas in `pending`, beginning with that of group 0. Returns the groups that got no new replica,
     /// each with the reason. Fails at once if group 0 gets none.
-    fn fill(
+    fn refill_pending(
         &self,
         console: &Console,
         timeouts: ReplaceTimeouts,
@@ -243,16 +243,16 @@ impl<'a> Refill<'a> {
                 on_step,
             )
         };
-        let (all, mut done) = (counted(self.pending.len(), "group"), 0);
+        let (total_text, mut done) = (counted(self.pending.len(), "group"), 0);
         let mut failed = BTreeMap::new();
         let system_count = self.pending.partition_point(|it| it.0 == GroupId::SYSTEM);
         let (system, others) = self.pending.split_at(system_count);
         for groups in [system, others] {
-            each_group(groups, replace, |event| match event {
+            for_each_group(groups, replace, |event| match event {
                 GroupEvent::Step(step) => console.note(&step),
                 GroupEvent::End(_, Ok(_) | Err(LeaderError::Gone(_))) => {
                     done += 1;
-                    console.note(&format!("{done} of {all} done"));
+                    console.note(&format!("{done} of {total_text} done"));
                 }
                 GroupEvent::End(group, Err(why)) => drop(failed.insert(group, why.into())),
             });
@@ -266,7 +266,7 @@ impl<'a> Refill<'a> {
 
 /// Runs `work` for each group, on up to `GROUPS_AT_ONCE_MAX` threads. `work` gets the group, the value paired with it,
 /// and a callback for progress messages. `on_event` runs on the calling thread.
-fn each_group<W: Sync, T: Send>(
+fn for_each_group<W: Sync, T: Send>(
     groups: &[(GroupId, W)],
     work: impl Fn(GroupId, &W, &dyn Fn(&str)) -> Result<T, LeaderError> + Sync,
     on_event: impl FnMut(GroupEvent<T>),
@@ -279,8 +279,8 @@ fn each_group<W: Sync, T: Send>(
             scope.spawn(move || {
                 // Sending cannot fail, because the receiver outlives all senders.
                 let on_step = |step: &str| drop(sender.send(GroupEvent::Step(step.to_owned())));
-                while let Some((group, with)) = groups.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let _ = sender.send(GroupEvent::End(*group, work(*group, with, &on_step)));
+                while let Some((group, input)) = groups.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let _ = sender.send(GroupEvent::End(*group, work(*group, input, &on_step)));
                 }
             });
         }

@@ -10,14 +10,14 @@
 //!
 //! Each step can be repeated, so a repeated command continues where the previous run stopped.
 
-use super::change::{info_of, is_running, require_no_loss, require_original};
+use super::change::{fetch_node_info, is_running, reject_stray_copy, require_no_loss};
 use super::join::require_compatible_binary;
 use super::refill::Refill;
 use crate::cluster::changes::{self, ChangeOptions};
-use crate::cluster::node_tables::{fetch_table, node_refused};
+use crate::cluster::node_tables::{fetch_table, refusal_failure};
 use crate::cluster::{
-    AddressSource, Cluster, ClusterSnapshot, LossPolicy, NamedNode, node_at, operator_failure,
-    read_map, reject_wildcard_address, retry, with_members,
+    AddressSource, Cluster, ClusterSnapshot, LossPolicy, NamedNode, node_label, operator_failure,
+    read_map, reject_wildcard_address, retry, with_fallback_nodes,
 };
 use crate::terminal::{Console, Globals, Outcome, counted, refused};
 use clap::Args;
@@ -72,18 +72,18 @@ struct Report {
 impl Replace {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         reject_wildcard_address(&self.new)?;
-        let (address, globals) = (self.new.to_string(), &with_members(globals)?);
+        let (address, globals) = (self.new.to_string(), &with_fallback_nodes(globals)?);
         let map = read_map(globals)?;
         let table = fetch_any_table(globals, &map);
-        let numbered = with_given_up(map.clone(), table.as_ref());
-        let new = info_of(globals, &address)?;
-        let old = self.lost_node(&numbered, &new)?;
+        let full_map = with_lost_nodes(map.clone(), table.as_ref());
+        let new = fetch_node_info(globals, &address)?;
+        let old = self.find_old_node(&full_map, &new)?;
         self.require_replaceable(&map, old, &new)?;
         self.reject_moved_node(table.as_ref(), old, &new)?;
         let mut refill = Refill::plan(globals, &map, old.node, &address)?;
         // A cluster that can list its changes is new enough to drive the refill itself.
-        let is_driven = changes::list(globals).is_ok();
-        if is_driven {
+        let is_cluster_driven = changes::list(globals).is_ok();
+        if is_cluster_driven {
             require_compatible_binary(globals, &map, &address)?;
         }
         // If the old node is still a member, it may only be unreachable for a while. Check that its groups do not need
@@ -109,20 +109,20 @@ impl Replace {
             })?;
         }
         if !self.change_options.dry_run {
-            self.change(globals, old, &new)?;
+            self.hand_over_number(globals, old, &new)?;
         }
-        let is_waited_for =
-            !(self.change_options.dry_run || is_driven && self.change_options.no_wait);
+        let should_wait =
+            !(self.change_options.dry_run || is_cluster_driven && self.change_options.no_wait);
         // If the cluster drives the refill, it never finishes when one of the groups is lost. So wait for the cluster
         // only if no group has a known failure. Otherwise, `refill.run` below refills the groups that can be refilled.
-        if is_waited_for && is_driven && refill.require_no_failures(false).is_ok() {
+        if should_wait && is_cluster_driven && refill.require_no_failures(false).is_ok() {
             changes::wait(console, globals, &[Cause::Replace(old.node), Cause::Refill])?;
             refill = Refill::plan(globals, &read_map(globals)?, old.node, &address)?;
         }
-        if is_waited_for {
+        if should_wait {
             refill
                 .run(console)
-                .map_err(|it| with_obstacle(globals, old, it))?;
+                .map_err(|it| with_stuck_reason(globals, old, it))?;
         }
         refill.require_no_failures(self.change_options.dry_run)?;
         let report = Report {
@@ -138,7 +138,7 @@ impl Replace {
 
     /// Finds the old node in `map`. If the command is repeated with the old node's address, the map may no longer have
     /// that address. The new node has then taken over the node number, and its entry is returned.
-    fn lost_node<'a>(&self, map: &'a Map, new: &NodeInfo) -> Result<&'a MapNode, Failure> {
+    fn find_old_node<'a>(&self, map: &'a Map, new: &NodeInfo) -> Result<&'a MapNode, Failure> {
         let is_address = matches!(self.old, NamedNode::Address(_));
         let is_new = |node: &&MapNode| is_address && node.incarnation == new.incarnation;
         let named = self.old.resolve(map);
@@ -148,13 +148,13 @@ impl Replace {
     /// Checks that the old node is not running, and that the new node is blank. Also succeeds if the new node has
     /// already replaced the old node.
     fn require_replaceable(&self, map: &Map, old: &MapNode, new: &NodeInfo) -> Result<(), Failure> {
-        let is_placed = old.incarnation == new.incarnation;
+        let is_replaced = old.incarnation == new.incarnation;
         match &new.formation {
             Formation::Member {
                 cluster,
                 node,
                 name,
-            } if !is_placed || (*cluster, *node) != (map.cluster, old.node) => {
+            } if !is_replaced || (*cluster, *node) != (map.cluster, old.node) => {
                 return Err(Failure::new(Code::NodeNotBlank)
                     .with("node", &self.new)
                     .with(
@@ -165,8 +165,8 @@ impl Replace {
             }
             Formation::Member { .. } | Formation::Blank => {}
         }
-        if !is_placed && is_running(old) {
-            return Err(refused::node(node_at(old.node, &old.address))
+        if !is_replaced && is_running(old) {
+            return Err(refused::node(node_label(old.node, &old.address))
                 .because("it runs, and has its data")
                 .remedy("stop it for good, if it shall be replaced")
                 .remedy("to replace one damaged replica: margay group replace"));
@@ -187,16 +187,16 @@ impl Replace {
     ) -> Result<(), Failure> {
         let row = table.and_then(|table| table.row_of(new.incarnation));
         if let Some(row) = row.filter(|row| row.is_gone()) {
-            return Err(node_refused(&NodeRefusal::State(row.clone())));
+            return Err(refusal_failure(&NodeRefusal::State(row.clone())));
         }
-        let is_successor = row.is_some_and(|row| row.since > Index::ZERO);
-        if let Some(row) = row.filter(|_| is_successor) {
-            require_original(row, &self.new.to_string(), new)?;
+        let was_admitted = row.is_some_and(|row| row.since > Index::ZERO);
+        if let Some(row) = row.filter(|_| was_admitted) {
+            reject_stray_copy(row, &self.new.to_string(), new)?;
         }
-        if old.incarnation != new.incarnation || is_successor || is_running(old) {
+        if old.incarnation != new.incarnation || was_admitted || is_running(old) {
             return Ok(());
         }
-        Err(refused::node(node_at(old.node, &old.address))
+        Err(refused::node(node_label(old.node, &old.address))
             .because(format!("it runs at {}, and has its data", self.new))
             .remedy(format!("margay node move {} {}", old.node, self.new)))
     }
@@ -214,11 +214,16 @@ impl Replace {
     }
 
     /// Assigns the old node's number to the new node in group 0, and then makes the new node join the cluster.
-    fn change(&self, globals: &Globals, old: &MapNode, new: &NodeInfo) -> Result<(), Failure> {
+    fn hand_over_number(
+        &self,
+        globals: &Globals,
+        old: &MapNode,
+        new: &NodeInfo,
+    ) -> Result<(), Failure> {
         // If the stored address already leads to the new node, keep that address, even if the operator has spelled it
         // differently.
-        let is_there = old.incarnation == new.incarnation && is_running(old);
-        let address = match is_there {
+        let is_reachable = old.incarnation == new.incarnation && is_running(old);
+        let address = match is_reachable {
             true => old.address.clone(),
             false => self.new.to_string(),
         };
@@ -238,7 +243,7 @@ impl Replace {
         let replaced = retry(globals.deadline(), POLL_PAUSE, attempt, |it| {
             matches!(it, Ok(NodeReplaced::Connected))
         })?;
-        if is_there && matches!(replaced, NodeReplaced::OtherCluster { .. }) {
+        if is_reachable && matches!(replaced, NodeReplaced::OtherCluster { .. }) {
             // The "new" node is one of the cluster's initial nodes, which has lost its logs but kept its incarnation.
             // It is still a member, so it needs only the refill.
             return Ok(());
@@ -264,7 +269,7 @@ impl Replace {
     /// Converts the answer to a `NodeReplace` request that did not succeed into a failure for the user.
     fn refused(&self, old: &MapNode, answer: &NodeReplaced) -> Failure {
         let failure = refused::node(&self.new);
-        let old = node_at(old.node, &old.address);
+        let old = node_label(old.node, &old.address);
         match answer {
             NodeReplaced::RulesNeeded(rules) => failure
                 .because(format!("this needs the rules of version {rules}"))
@@ -284,7 +289,7 @@ impl Replace {
 }
 
 /// Adds to `failure` the reason why the replacement is stuck, if the cluster reports one.
-fn with_obstacle(globals: &Globals, old: &MapNode, failure: Failure) -> Failure {
+fn with_stuck_reason(globals: &Globals, old: &MapNode, failure: Failure) -> Failure {
     let changes = changes::list(globals).unwrap_or_default();
     let replacement = changes
         .iter()
@@ -307,7 +312,7 @@ fn fetch_any_table(globals: &Globals, map: &Map) -> Option<NodeTable> {
 
 /// Adds to `map` the nodes that a forced recovery (`margay recover`) has declared lost. The map omits these nodes, but
 /// they can still be replaced.
-fn with_given_up(mut map: Map, table: Option<&NodeTable>) -> Map {
+fn with_lost_nodes(mut map: Map, table: Option<&NodeTable>) -> Map {
     let rows = table.iter().flat_map(|table| &table.rows);
     for row in rows.filter(|row| row.has_number()) {
         if let Err(at) = map.nodes.binary_search_by_key(&row.node, |it| it.node) {

@@ -18,7 +18,8 @@
 
 use crate::cluster::services::{last_child_warning, last_serving_children};
 use crate::cluster::{
-    ClusterSnapshot, GroupOverview, MemberOverview, NamedNode, Outage, logs_of, node_names, outage,
+    ClusterSnapshot, GroupOverview, MemberOverview, NamedNode, Outage, find_outages, logs_of,
+    node_names,
 };
 use crate::terminal::{Console, Globals, Outcome, counted, table};
 use clap::Args;
@@ -52,7 +53,7 @@ struct Report {
     /// Other nodes that are draining, and count as stopped.
     draining: Vec<u16>,
     /// The groups that would lose their quorum.
-    groups: Vec<StoppingGroup>,
+    groups: Vec<QuorumLoss>,
     /// The groups whose state machine is running on one of the given nodes, but could not be rebuilt after a restart.
     /// Such a group has lost *kept entries*, which are log entries that are part of the machine's state.
     unrebuildable: Vec<u32>,
@@ -65,7 +66,7 @@ struct Report {
 
 /// A group that would lack a quorum.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct StoppingGroup {
+struct QuorumLoss {
     group: u32,
     keyspace: String,
     /// The size of the group's quorum.
@@ -86,17 +87,17 @@ impl StopCheck {
         let mut nodes: Vec<NodeId> = nodes.collect::<Result<_, _>>()?;
         nodes.sort_unstable();
         nodes.dedup();
-        let commits = commits_of(&first);
+        let commits = commit_indexes(&first);
         let up = first
             .up()
             .map(|(node, _)| (node.node, first.contact_address(node)));
         let logs = logs_of(up, globals.deadline());
-        let mut groups = stopping([&first, &first], &logs, &nodes, &commits);
+        let mut groups = quorum_losses([&first, &first], &logs, &nodes, &commits);
         // Take a second sample if a voter was not ready, or if a node sent no `LogsReport`. That report says whether a
         // log was full recently. Older nodes do not send it, so a second sample must make up for it.
         if logs.len() < first.up().count() || groups.iter().any(|it| !it.lacking.is_empty()) {
             std::thread::sleep(SAMPLE_PAUSE);
-            groups = stopping([&first, &sample()?], &logs, &nodes, &commits);
+            groups = quorum_losses([&first, &sample()?], &logs, &nodes, &commits);
         }
         let unrebuildable = unrebuildable(&first, &nodes);
         let rewriting = rewriting(&first, &nodes);
@@ -109,8 +110,8 @@ impl StopCheck {
             rewriting,
             last_serving: last_serving_children(&first, &nodes, &draining(&first, &nodes)),
         };
-        for verb in &report.last_serving {
-            console.warn(&last_child_warning(verb));
+        for service in &report.last_serving {
+            console.warn(&last_child_warning(service));
         }
         console.result(&report, |report| text(report, &first));
         Ok(match report.safe {
@@ -120,7 +121,7 @@ impl StopCheck {
     }
 }
 
-fn commits_of(snapshot: &ClusterSnapshot) -> BTreeMap<GroupId, Index> {
+fn commit_indexes(snapshot: &ClusterSnapshot) -> BTreeMap<GroupId, Index> {
     let groups = GroupOverview::all(snapshot).into_iter();
     groups.map(|it| (it.group, it.commit)).collect()
 }
@@ -141,31 +142,31 @@ fn draining(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<NodeId> {
 
 /// Returns the groups that would lack a quorum without `nodes`. `first` and `snapshot` are the first and the last
 /// sample, and may be the same. `commits` has the commit indexes of the first sample.
-fn stopping(
+fn quorum_losses(
     [first, snapshot]: [&ClusterSnapshot; 2],
     logs: &BTreeMap<NodeId, LogsReport>,
     nodes: &[NodeId],
     commits: &BTreeMap<GroupId, Index>,
-) -> Vec<StoppingGroup> {
+) -> Vec<QuorumLoss> {
     let draining = draining(snapshot, nodes);
     let is_ready = |group: &GroupOverview<'_>, it: &MemberOverview<'_>| {
         let commit = commits.get(&group.group).copied().unwrap_or(group.commit);
         let log = logs.get(&it.node).zip(it.status);
-        let was_full = log.is_some_and(|(log, own)| log.lately_full.contains(&own.shard));
+        let was_full = log.is_some_and(|(log, replica)| log.lately_full.contains(&replica.shard));
         let can_store = !was_full && !cannot_store(first, it) && !cannot_store(snapshot, it);
         is_up_to_date(it, commit)
             && can_store
             && !has_problem(snapshot, it, Code::MemberBehind)
             && !draining.contains(&it.node)
     };
-    let stopping = |it: Outage| StoppingGroup {
+    let stopping = |it: Outage| QuorumLoss {
         group: it.group.number(),
         keyspace: it.keyspace,
-        needed: it.needed,
+        needed: it.quorum,
         left: numbers(&it.connected_ready),
         lacking: numbers(&it.unready),
     };
-    let outages = outage(snapshot, &GroupOverview::all(snapshot), nodes, is_ready);
+    let outages = find_outages(snapshot, &GroupOverview::all(snapshot), nodes, is_ready);
     outages.into_iter().map(stopping).collect()
 }
 
@@ -174,13 +175,14 @@ fn stopping(
 /// It is enough that any member of the group reports the loss. The member on `nodes` may have a damaged copy of the
 /// entry too, without having noticed yet.
 fn unrebuildable(snapshot: &ClusterSnapshot, nodes: &[NodeId]) -> Vec<u32> {
-    let runs_there = |it: &MemberOverview<'_>| {
-        nodes.contains(&it.node) && it.status.is_some_and(|own| own.stopped.is_none())
+    let runs_on_stopping_node = |it: &MemberOverview<'_>| {
+        nodes.contains(&it.node) && it.status.is_some_and(|replica| replica.stopped.is_none())
     };
     let has_lost = |it: &MemberOverview<'_>| has_problem(snapshot, it, Code::KeptEntriesLost);
     let groups = GroupOverview::all(snapshot).into_iter();
-    let groups =
-        groups.filter(|it| it.members.iter().any(has_lost) && it.members.iter().any(runs_there));
+    let groups = groups.filter(|it| {
+        it.members.iter().any(has_lost) && it.members.iter().any(runs_on_stopping_node)
+    });
     groups.map(|it| it.group.number()).collect()
 }
 
@@ -207,15 +209,15 @@ fn has_problem(snapshot: &ClusterSnapshot, member: &MemberOverview<'_>, code: Co
         .status(member.node)
         .into_iter()
         .flat_map(|it| &it.health);
-    member.status.is_some_and(|own| {
-        reasons.any(|it| (it.code, it.group) == (code.number(), Some(own.group)))
+    member.status.is_some_and(|replica| {
+        reasons.any(|it| (it.code, it.group) == (code.number(), Some(replica.group)))
     })
 }
 
 fn is_up_to_date(voter: &MemberOverview<'_>, commit: Index) -> bool {
-    voter.status.is_some_and(|own| {
-        own.role != ReplicaRole::Inactive
-            && own.durable >= commit
+    voter.status.is_some_and(|replica| {
+        replica.role != ReplicaRole::Inactive
+            && replica.durable >= commit
             && voter.match_index.is_none_or(|it| it >= commit)
             && voter
                 .silent_ms
@@ -231,15 +233,15 @@ fn is_up_to_date(voter: &MemberOverview<'_>, commit: Index) -> bool {
 ///
 /// A log on a full disk briefly has free space whenever it reuses a segment, so the caller checks both samples.
 fn cannot_store(snapshot: &ClusterSnapshot, voter: &MemberOverview<'_>) -> bool {
-    let (Some(status), Some(own)) = (snapshot.status(voter.node), voter.status) else {
+    let (Some(status), Some(replica)) = (snapshot.status(voter.node), voter.status) else {
         return false;
     };
     let mut shards = status.shards.iter();
-    let is_full = shards.any(|it| it.shard == own.shard && it.space != SpaceMark::Free);
-    let of_disk = [Code::DiskHangs, Code::DamageFound].map(Code::number);
+    let is_full = shards.any(|it| it.shard == replica.shard && it.space != SpaceMark::Free);
+    let disk_codes = [Code::DiskHangs, Code::DamageFound].map(Code::number);
     let is_hindered = status.health.iter().any(|it| {
         it.code == Code::NodeStopping.number()
-            || (of_disk.contains(&it.code) && it.shard == Some(own.shard))
+            || (disk_codes.contains(&it.code) && it.shard == Some(replica.shard))
     });
     is_full || is_hindered
 }
@@ -253,13 +255,13 @@ fn text(report: &Report, snapshot: &ClusterSnapshot) -> String {
     if report.safe {
         return format!("safe to stop: yes   every group keeps its quorum without {nodes}");
     }
-    let forgetting = report.unrebuildable.iter().map(|group| {
+    let unrebuildable_lines = report.unrebuildable.iter().map(|group| {
         format!(
             "safe to stop: no   group {group} has lost kept entries ({}): its machine could not be rebuilt",
             Code::KeptEntriesLost
         )
     });
-    let mut lines: Vec<String> = forgetting.collect();
+    let mut lines: Vec<String> = unrebuildable_lines.collect();
     if !report.rewriting.is_empty() {
         let (nodes, code) = (names(&report.rewriting), Code::DamageFound);
         lines.push(format!(
@@ -353,11 +355,11 @@ mod tests {
             };
             change(status);
             let later = with(ReplicaRole::Follower, 9);
-            stopping(
+            quorum_losses(
                 [&snapshot, &later],
                 &NO_LOGS,
                 &[THREE],
-                &commits_of(&snapshot),
+                &commit_indexes(&snapshot),
             )
             .is_empty()
         };
@@ -379,19 +381,22 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_counts_only_if_it_has_what_was_committed_at_the_first_look() {
+    fn a_voter_needs_the_entries_committed_in_the_first_sample() {
         let behind = with(ReplicaRole::Follower, 7);
-        let found = stopping([&behind; 2], &NO_LOGS, &[THREE], &commits_of(&behind));
+        let found = quorum_losses([&behind; 2], &NO_LOGS, &[THREE], &commit_indexes(&behind));
         assert_eq!((&found[0].left, &found[0].lacking), (&vec![1], &vec![2]));
         let earlier = BTreeMap::from([(GroupId::new(1), Index::new(7))]);
-        assert_eq!(stopping([&behind; 2], &NO_LOGS, &[THREE], &earlier), []);
-        let forgot = with(ReplicaRole::Inactive, 9);
         assert_eq!(
-            stopping([&forgot; 2], &NO_LOGS, &[THREE], &earlier).len(),
+            quorum_losses([&behind; 2], &NO_LOGS, &[THREE], &earlier),
+            []
+        );
+        let inactive = with(ReplicaRole::Inactive, 9);
+        assert_eq!(
+            quorum_losses([&inactive; 2], &NO_LOGS, &[THREE], &earlier).len(),
             1
         );
         assert_eq!(
-            stopping([&forgot; 2], &NO_LOGS, &[NodeId::new(4)], &earlier),
+            quorum_losses([&inactive; 2], &NO_LOGS, &[NodeId::new(4)], &earlier),
             []
         );
     }
@@ -403,7 +408,12 @@ mod tests {
             unreachable!("it is up")
         };
         leader.groups[0].members[1].match_index = Some(Index::new(9));
-        let found = stopping([&snapshot; 2], &NO_LOGS, &[THREE], &commits_of(&snapshot));
+        let found = quorum_losses(
+            [&snapshot; 2],
+            &NO_LOGS,
+            &[THREE],
+            &commit_indexes(&snapshot),
+        );
         assert_eq!(found[0].lacking, [2]);
     }
 
@@ -415,13 +425,13 @@ mod tests {
             log.lately_full.push(ShardId::new(shard));
             let logs = BTreeMap::from([(TWO, log)]);
             assert_eq!(
-                stopping([&snapshot; 2], &logs, &[THREE], &commits_of(&snapshot)).len(),
+                quorum_losses([&snapshot; 2], &logs, &[THREE], &commit_indexes(&snapshot)).len(),
                 count
             );
         }
     }
 
-    fn reporting(code: Code, stopped: Option<&str>) -> ClusterSnapshot {
+    fn snapshot_reporting(code: Code, stopped: Option<&str>) -> ClusterSnapshot {
         let mut snapshot = with(ReplicaRole::Follower, 9);
         let Some(NodeAnswer::Up(status)) = snapshot.answers.get_mut(&TWO) else {
             unreachable!("it is up")
@@ -439,36 +449,41 @@ mod tests {
 
     #[test]
     fn a_voter_that_is_being_rebuilt_does_not_count() {
-        let snapshot = reporting(Code::MemberBehind, None);
-        let found = stopping([&snapshot; 2], &NO_LOGS, &[THREE], &commits_of(&snapshot));
+        let snapshot = snapshot_reporting(Code::MemberBehind, None);
+        let found = quorum_losses(
+            [&snapshot; 2],
+            &NO_LOGS,
+            &[THREE],
+            &commit_indexes(&snapshot),
+        );
         assert_eq!(found[0].lacking, [2]);
     }
 
     #[test]
-    fn a_group_that_waits_for_its_backup_keeps_no_node_from_stopping() {
-        let mut snapshot = reporting(Code::BeingRestored, None);
+    fn a_group_being_restored_does_not_block_a_stop() {
+        let mut snapshot = snapshot_reporting(Code::BeingRestored, None);
         snapshot.answers.insert(ONE, up(ONE, Vec::new()));
         assert_eq!(
-            stopping([&snapshot; 2], &NO_LOGS, &[TWO], &commits_of(&snapshot)),
+            quorum_losses([&snapshot; 2], &NO_LOGS, &[TWO], &commit_indexes(&snapshot)),
             []
         );
     }
 
     #[test]
-    fn a_node_that_writes_segments_again_must_not_stop() {
+    fn a_node_that_rewrites_segments_must_not_stop() {
         assert_eq!(
-            rewriting(&reporting(Code::DamageFound, None), &[ONE, TWO]),
+            rewriting(&snapshot_reporting(Code::DamageFound, None), &[ONE, TWO]),
             [2]
         );
     }
 
     #[test]
-    fn a_machine_that_runs_on_lost_entries_must_not_stop() {
+    fn a_running_machine_that_lost_kept_entries_must_not_stop() {
         assert_eq!(
-            unrebuildable(&reporting(Code::KeptEntriesLost, None), &[TWO]),
+            unrebuildable(&snapshot_reporting(Code::KeptEntriesLost, None), &[TWO]),
             [1]
         );
-        let stopped = reporting(Code::KeptEntriesLost, Some("lost"));
+        let stopped = snapshot_reporting(Code::KeptEntriesLost, Some("lost"));
         assert_eq!(unrebuildable(&stopped, &[ONE]), [1]);
         assert_eq!(unrebuildable(&stopped, &[TWO]), [0; 0]);
     }

@@ -1,7 +1,7 @@
 //! `margay queue retry`, `purge` and `delete`: the subcommands that act on many items of a queue at once. An item is
 //! *dead* when it has used up all its delivery attempts (*tries*).
 
-use super::context::{Connection, Context, queue_name};
+use super::context::{Connection, Context, parse_queue_name};
 use crate::terminal::{Outcome, counted};
 use clap::Args;
 use margay_client::sync::Queue;
@@ -13,7 +13,7 @@ use serde::Serialize;
 #[derive(Args, Debug)]
 pub(super) struct Retry {
     /// The queue
-    #[arg(value_parser = queue_name)]
+    #[arg(value_parser = parse_queue_name)]
     queue: String,
 }
 
@@ -21,7 +21,7 @@ pub(super) struct Retry {
 #[derive(Args, Debug)]
 pub(super) struct Purge {
     /// The queue
-    #[arg(value_parser = queue_name)]
+    #[arg(value_parser = parse_queue_name)]
     queue: String,
 
     /// Remove the dead items instead
@@ -37,7 +37,7 @@ pub(super) struct Purge {
 #[derive(Args, Debug)]
 pub(super) struct Delete {
     /// The queue
-    #[arg(value_parser = queue_name)]
+    #[arg(value_parser = parse_queue_name)]
     queue: String,
 
     /// Do it; without this, only say what would be lost
@@ -72,9 +72,9 @@ impl Purge {
         let queue = connection.queues.queue(&self.queue);
         let count = match (self.yes, self.dead) {
             (false, false) => {
-                require_confirmation(&connection, &queue, |it| it.waiting + it.delayed)?
+                refuse_unconfirmed(&connection, &queue, |it| it.waiting + it.delayed)?
             }
-            (false, true) => require_confirmation(&connection, &queue, |it| it.dead)?,
+            (false, true) => refuse_unconfirmed(&connection, &queue, |it| it.dead)?,
             (true, false) => queue.purge().map_err(|error| connection.failure(error))?,
             (true, true) => queue
                 .purge_dead()
@@ -90,7 +90,7 @@ impl Delete {
         let connection = context.connect()?;
         let queue = connection.queues.queue(&self.queue);
         let count = match self.yes {
-            false => require_confirmation(&connection, &queue, |it| {
+            false => refuse_unconfirmed(&connection, &queue, |it| {
                 it.waiting + it.delayed + it.leased + it.dead
             })?,
             true => queue.delete().map_err(|error| connection.failure(error))?,
@@ -100,18 +100,18 @@ impl Delete {
     }
 }
 
-/// Refuses a removal that lacks `--yes`. The failure states how many items would be removed, as computed by `lost`.
-/// Succeeds only if the queue does not exist, and then returns `None`.
-fn require_confirmation(
+/// Refuses a removal that lacks `--yes`. The failure states how many items would be removed, as computed by
+/// `count_affected`. Succeeds only if the queue does not exist, and then returns `None`.
+fn refuse_unconfirmed(
     connection: &Connection<'_>,
     queue: &Queue,
-    lost: fn(&Summary) -> u64,
+    count_affected: fn(&Summary) -> u64,
 ) -> Result<Option<u64>, Failure> {
     let summary = queue.summary().map_err(|error| connection.failure(error))?;
     summary.map_or(Ok(None), |summary| {
         Err(Failure::new(Code::Unconfirmed)
             .with("queue", queue.name())
-            .with("would remove", count_text(lost(&summary)))
+            .with("would remove", count_text(count_affected(&summary)))
             .remedy("repeat with --yes"))
     })
 }
@@ -120,9 +120,9 @@ fn count_text(count: u64) -> String {
     counted(usize::try_from(count).unwrap_or(usize::MAX), "item")
 }
 
-/// Prints the result. `done` is the verb of the message, such as "removed". `count` is `None` if the queue did not
+/// Prints the result. `verb` is the verb of the message, such as "removed". `count` is `None` if the queue did not
 /// exist.
-fn report(context: Context<'_>, queue: &str, done: &str, count: Option<u64>) {
+fn report(context: Context<'_>, queue: &str, verb: &str, count: Option<u64>) {
     let report = Report {
         keyspace: context.keyspace,
         queue,
@@ -130,7 +130,7 @@ fn report(context: Context<'_>, queue: &str, done: &str, count: Option<u64>) {
         item_count: count.unwrap_or(0),
     };
     context.console.result(&report, |_| match count {
-        Some(count) => format!("{done} {}", count_text(count)),
+        Some(count) => format!("{verb} {}", count_text(count)),
         None => format!("there is no queue {queue}: nothing was changed"),
     });
 }

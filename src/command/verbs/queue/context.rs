@@ -28,7 +28,7 @@ pub(super) struct Connection<'a> {
 }
 
 /// Validates the length of a queue name on the command line.
-pub(super) fn queue_name(text: &str) -> Result<String, String> {
+pub(super) fn parse_queue_name(text: &str) -> Result<String, String> {
     match text.len() {
         1..=NAME_BYTES_MAX => Ok(text.to_owned()),
         _ => Err(Refused::BadName.to_string()),
@@ -63,7 +63,7 @@ impl Connection<'_> {
                 .because(why)
                 .with("changed", "nothing")
         };
-        let create =
+        let create_command =
             |option| format!("margay keyspace create NAME --machine queue --options {option}");
         match error.into() {
             QueueError::Call(error) => {
@@ -71,10 +71,10 @@ impl Connection<'_> {
             }
             QueueError::Refused(why @ Refused::ItemTooLarge { .. }) => refused(why)
                 .remedy("store it elsewhere and push its address, or allow larger items:")
-                .remedy(create("item_bytes_max=SIZE")),
+                .remedy(create_command("item_bytes_max=SIZE")),
             QueueError::Refused(why @ Refused::Full { .. }) => refused(why)
                 .remedy("margay queue list   shows its items; take or purge some, or allow more:")
-                .remedy(create("queue_items_max=N")),
+                .remedy(create_command("queue_items_max=N")),
             QueueError::Refused(why) => refused(why),
             error @ (QueueError::LeaseEnded(_) | _) => Failure::new(Code::OutcomeUnknown)
                 .with("reason", error)

@@ -1,7 +1,7 @@
 //! `margay queue dead`: shows the dead items of a queue, without changing them. An item is *dead* when it has used up
 //! all its delivery attempts (*tries*).
 
-use super::context::{Context, queue_name};
+use super::context::{Context, parse_queue_name};
 use crate::terminal::{ByteFormat, Outcome, table};
 use clap::{Args, value_parser};
 use margay_engine::codes::Exit;
@@ -14,7 +14,7 @@ use serde::Serialize;
 )]
 pub(super) struct ShowDead {
     /// The queue
-    #[arg(value_parser = queue_name)]
+    #[arg(value_parser = parse_queue_name)]
     queue: String,
 
     /// Show up to N items

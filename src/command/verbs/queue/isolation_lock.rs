@@ -17,35 +17,35 @@ use std::path::Path;
 pub(super) struct IsolationLock {
     file: File,
     /// Whether the last `try_enter` got the exclusive lock, and `leave` has not been called since.
-    is_alone: bool,
+    got_exclusive: bool,
 }
 
 impl IsolationLock {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         File::open(path).map(|file| Self {
             file,
-            is_alone: false,
+            got_exclusive: false,
         })
     }
 
     /// Takes the lock exclusively if no other worker holds it, and shared otherwise. Returns `false` while another
     /// worker holds it exclusively.
     pub(super) fn try_enter(&mut self) -> bool {
-        self.is_alone = flock(&self.file, FlockOperation::NonBlockingLockExclusive).is_ok();
-        self.is_alone || flock(&self.file, FlockOperation::NonBlockingLockShared).is_ok()
+        self.got_exclusive = flock(&self.file, FlockOperation::NonBlockingLockExclusive).is_ok();
+        self.got_exclusive || flock(&self.file, FlockOperation::NonBlockingLockShared).is_ok()
     }
 
     /// Returns whether the item that was just taken may run now. A suspect item may run only if `try_enter` got the
     /// exclusive lock. For any other item, this downgrades the lock to shared, so that the other workers can continue.
     pub(super) fn admit(&mut self, is_suspect: bool) -> bool {
         match is_suspect {
-            true => self.is_alone,
+            true => self.got_exclusive,
             false => flock(&self.file, FlockOperation::NonBlockingLockShared).is_ok(),
         }
     }
 
     pub(super) fn leave(&mut self) {
-        self.is_alone = false;
+        self.got_exclusive = false;
         // Unlocking fails only for a file that is not open.
         let _ = flock(&self.file, FlockOperation::Unlock);
     }

@@ -22,33 +22,33 @@ pub(super) struct Lease<'a> {
     /// The fencing token that identifies the lease.
     fence: u64,
     /// The duration of the lease, and of each extension.
-    time: Duration,
+    duration: Duration,
     /// The time at which the last confirmed request was sent. That request is an extension or, before the first
     /// extension, the request that took the item.
     confirmed_ns: u64,
     /// The extension that is in flight: the time at which it was sent, and the channel for its answer.
     extension: Option<(u64, Receiver<Result<bool, ClientError>>)>,
     /// The earliest time for the next extension. It is used to pause after a failed extension.
-    pause: Deadline,
+    next_attempt: Deadline,
 }
 
 impl<'a> Lease<'a> {
-    pub(super) fn new(queue: Queue, taker: &'a Taker, fence: u64, time: Duration) -> Self {
+    pub(super) fn new(queue: Queue, taker: &'a Taker, fence: u64, duration: Duration) -> Self {
         Self {
             queue,
             taker,
             fence,
-            time,
+            duration,
             confirmed_ns: taker.asked_ns(),
             extension: None,
-            pause: Deadline::after(Duration::ZERO),
+            next_attempt: Deadline::after(Duration::ZERO),
         }
     }
 
     /// Returns the time until which the worker's command may run. This is `KILL_MARGIN_NS` before the lease can end,
     /// either by its own expiry or with the session of `taker`.
     pub(super) fn safe_until_ns(&self) -> u64 {
-        let end_ns = reliable_until_ns(self.confirmed_ns, self.time);
+        let end_ns = reliable_until_ns(self.confirmed_ns, self.duration);
         end_ns
             .min(self.taker.expiry_ns())
             .saturating_sub(KILL_MARGIN_NS)
@@ -64,23 +64,27 @@ impl<'a> Lease<'a> {
             match answer.try_recv() {
                 Err(_) => return true,
                 Ok(Ok(true)) => self.confirmed_ns = *sent_ns,
-                Ok(Err(error)) if is_transient(&error) => self.pause = Deadline::after(PAUSE),
+                Ok(Err(error)) if is_transient(&error) => {
+                    self.next_attempt = Deadline::after(PAUSE)
+                }
                 Ok(Ok(false) | Err(_)) => return false,
             }
             self.extension = None;
         }
-        if now_ns() >= self.after_confirmation_ns(self.time / 3) && self.pause.left().is_none() {
-            let (queue, fence, time) = (self.queue.clone(), self.fence, self.time);
+        if now_ns() >= self.after_confirmation_ns(self.duration / 3)
+            && self.next_attempt.left().is_none()
+        {
+            let (queue, fence, duration) = (self.queue.clone(), self.fence, self.duration);
             let (sender, answer) = channel();
             self.extension = Some((now_ns(), answer));
-            std::thread::spawn(move || sender.send(queue.extend(fence, time)));
+            std::thread::spawn(move || sender.send(queue.extend(fence, duration)));
         }
         true
     }
 
-    /// Returns `confirmed_ns` plus `time`.
-    fn after_confirmation_ns(&self, time: Duration) -> u64 {
-        let time_ns = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+    /// Returns `confirmed_ns` plus `duration`.
+    fn after_confirmation_ns(&self, duration: Duration) -> u64 {
+        let time_ns = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         self.confirmed_ns.saturating_add(time_ns)
     }
 }

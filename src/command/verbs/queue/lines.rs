@@ -47,14 +47,14 @@ impl Lines {
     /// not wait for more input, so that a slow pipe does not delay the lines that have arrived. Returns an empty batch
     /// at the end of the input.
     pub(super) fn next_batch(&mut self) -> Result<Vec<Vec<u8>>, Failure> {
-        let mut batch = Vec::from_iter(self.next()?);
+        let mut batch = Vec::from_iter(self.next_line()?);
         while batch.len() < BATCH_ITEMS_MAX && self.input.buffer().contains(&b'\n') {
-            batch.extend(self.next()?);
+            batch.extend(self.next_line()?);
         }
         Ok(batch)
     }
 
-    fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+    fn next_line(&mut self) -> Result<Option<Vec<u8>>, Failure> {
         let (mut line, mut input) = (Vec::new(), self.input.by_ref().take(LINE_BYTES_MAX as u64));
         match input
             .read_until(b'\n', &mut line)

@@ -1,6 +1,6 @@
 //! `margay queue list`: prints the number of items in each queue.
 
-use super::context::{Context, queue_name};
+use super::context::{Context, parse_queue_name};
 use crate::terminal::{ByteFormat, Outcome, rough_size, table};
 use clap::Args;
 use margay_engine::codes::Exit;
@@ -14,7 +14,7 @@ WAITING items can be taken now. DELAYED ones were pushed or given back with a de
 over. If the named queue does not exist, the exit code is 10.")]
 pub(super) struct List {
     /// The queue [default: all]
-    #[arg(value_parser = queue_name)]
+    #[arg(value_parser = parse_queue_name)]
     queue: Option<String>,
 }
 

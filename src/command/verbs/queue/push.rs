@@ -1,6 +1,6 @@
 //! `margay queue push`: adds items to a queue.
 
-use super::context::{Context, queue_name};
+use super::context::{Context, parse_queue_name};
 use super::lines::Lines;
 use crate::terminal::{ByteFormat, Outcome, argument_value, counted, refused};
 use clap::Args;
@@ -20,7 +20,7 @@ Examples:
   ls | margay queue push jobs --lines          an item for each line"))]
 pub(super) struct Push {
     /// The queue; its first push creates it
-    #[arg(value_parser = queue_name)]
+    #[arg(value_parser = parse_queue_name)]
     queue: String,
 
     /// The items
@@ -69,13 +69,13 @@ impl Push {
         let (connection, mut ids) = (context.connect()?, Vec::new());
         let queue = connection.queues.queue(&self.queue);
         while !batch.is_empty() {
-            let first = queue.push_all(
+            let first_id = queue.push_all(
                 batch.iter().map(Vec::as_slice),
                 self.delay.unwrap_or_default(),
             );
-            let first =
-                first.map_err(|error| with_pushed_lines(&ids, connection.failure(error)))?;
-            ids.extend((first..).take(batch.len()));
+            let first_id =
+                first_id.map_err(|error| with_pushed_lines(&ids, connection.failure(error)))?;
+            ids.extend((first_id..).take(batch.len()));
             batch = lines
                 .as_mut()
                 .map_or(Ok(Vec::new()), Lines::next_batch)

@@ -1,7 +1,7 @@
 //! `margay queue take`: takes items from a queue, and prints them. It then acknowledges the printed items, which
 //! removes them from the queue.
 
-use super::context::{Context, queue_name};
+use super::context::{Context, parse_queue_name};
 use crate::terminal::{ByteFormat, Envelope, Outcome, Output, argument_value};
 use clap::{Args, value_parser};
 use margay_engine::codes::{Exit, Failure};
@@ -18,7 +18,7 @@ An item is acknowledged once it is written, even if nobody reads it: use `work` 
 Without any item, the exit code is 10.")]
 pub(super) struct Take {
     /// The queue
-    #[arg(value_parser = queue_name)]
+    #[arg(value_parser = parse_queue_name)]
     queue: String,
 
     /// Take up to N items: those that are ready
@@ -58,7 +58,7 @@ struct Report<'a> {
 impl Take {
     pub(super) fn execute(&self, context: Context<'_>) -> Outcome {
         let connection = context.connect()?;
-        let failed = |error| connection.failure(error);
+        let to_failure = |error| connection.failure(error);
         let queue = connection.queues.queue(&self.queue);
         let mut taker = match self.dead {
             true => queue.taker_of_dead(),
@@ -67,22 +67,22 @@ impl Take {
         let (count, mut wait) = (self.count.unwrap_or(1), self.wait.unwrap_or_default());
         let mut left = count;
         while left > 0
-            && let Some(taken) = taker.take(left, self.lease, wait).map_err(failed)?
+            && let Some(taken) = taker.take(left, self.lease, wait).map_err(to_failure)?
         {
             let (mut printed, mut items) = (0, taken.items.iter());
-            let all = items.try_for_each(|item| {
+            let print_result = items.try_for_each(|item| {
                 self.print(context, taken.fence, item)?;
                 (printed, left) = (printed + 1, left - 1);
                 Ok(())
             });
             let receipts: Vec<Receipt> = taken.receipts().collect();
-            let (done, rest) = receipts.split_at(printed);
-            let acknowledged = queue.acknowledge(done.iter().copied());
-            if !rest.is_empty() {
+            let (printed_receipts, unprinted) = receipts.split_at(printed);
+            let acknowledged = queue.acknowledge(printed_receipts.iter().copied());
+            if !unprinted.is_empty() {
                 // If this fails, the unprinted items return to the queue when the session ends.
-                let _ = queue.put_back(rest.iter().copied());
+                let _ = queue.put_back(unprinted.iter().copied());
             }
-            all.and(acknowledged.map_err(failed))?;
+            print_result.and(acknowledged.map_err(to_failure))?;
             wait = Duration::ZERO;
         }
         if left == count {

@@ -11,12 +11,12 @@
 //!   stopping.
 //!
 //! An item is *suspect* if it may have crashed its previous worker. With `--parallel`, a suspect item that has reached
-//! `ISOLATED_TRY` tries runs alone, so that another crash does not use up the tries of other items. If the other
+//! `FIRST_ISOLATED_TRY` tries runs alone, so that another crash does not use up the tries of other items. If the other
 //! workers stay busy for `ISOLATION_TIMEOUT`, the item runs beside them after all.
 
 use super::super::lock::job::{Job, POLL_PAUSE, Stage, report_not_started};
-use super::super::lock::signals::{ENDING, Signals};
-use super::context::{Connection, Context, queue_name};
+use super::super::lock::signals::{Signals, TERMINATION_SIGNALS};
+use super::context::{Connection, Context, parse_queue_name};
 use super::isolation_lock::IsolationLock;
 use super::lease::{Lease, is_transient};
 use crate::terminal::{Console, Outcome, argument_value};
@@ -53,7 +53,7 @@ const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number of the first try in which a suspect item runs alone. Earlier tries are not isolated, because a single
 /// crash is weak evidence against an item.
-const ISOLATED_TRY: u32 = 3;
+const FIRST_ISOLATED_TRY: u32 = 3;
 
 /// Run a command for each item, which it gets on standard input
 #[derive(Args, Debug)]
@@ -69,7 +69,7 @@ Exit codes: 0 when it is told to stop, or after --count or --wait; 126 or 127 if
 be started.")]
 pub(super) struct Work {
     /// The queue
-    #[arg(value_parser = queue_name)]
+    #[arg(value_parser = parse_queue_name)]
     queue: String,
 
     /// The command and its arguments
@@ -145,14 +145,14 @@ struct Worker<'a> {
     isolation: Option<IsolationLock>,
     /// The time at which the worker stops postponing suspect items, and runs them beside other items. The deadline is
     /// not per item, because several suspect items can alternate at the head of the queue.
-    postponed: Option<Deadline>,
+    postpone_until: Option<Deadline>,
     /// Whether a signal has asked the worker to stop.
-    is_ending: bool,
+    is_stopping: bool,
 }
 
 /// How the job of one item has ended.
 enum JobOutcome {
-    Ran(ExitStatus),
+    Completed(ExitStatus),
     NotRunnable(io::Error),
     /// The job had to be killed. Holds the message for the user.
     Killed(String),
@@ -183,9 +183,9 @@ impl Work {
                 .as_deref()
                 .map(IsolationLock::open)
                 .transpose()
-                .map_err(super::workers::not_started)?,
-            postponed: None,
-            is_ending: false,
+                .map_err(super::workers::start_failure)?,
+            postpone_until: None,
+            is_stopping: false,
         };
         let Some(error) = worker.run()? else {
             return Ok(Exit::Done);
@@ -227,23 +227,23 @@ impl Worker<'_> {
     }
 
     /// Consumes the pending signals. Returns whether the worker must stop.
-    fn note_signals(&mut self) -> bool {
+    fn should_stop(&mut self) -> bool {
         let received = self.signals.take_all();
-        self.is_ending |= received.iter().any(|it| ENDING.contains(it));
-        self.is_ending
+        self.is_stopping |= received.iter().any(|it| TERMINATION_SIGNALS.contains(it));
+        self.is_stopping
     }
 
     /// Waits for an item and takes it, retrying through outages. Returns `None` if the worker must stop, because of a
     /// signal or because `--wait` has passed.
     ///
-    /// While the queue is empty (`is_idle`), the worker waits in `ready`, and does not hold the isolation lock.
+    /// While the queue is empty (`is_queue_empty`), the worker waits in `ready`, and does not hold the isolation lock.
     fn next(&mut self, mut taker: Taker) -> Result<Option<(Taker, Taken)>, Failure> {
-        let until = Deadline::after(self.work.wait.unwrap_or(Duration::MAX));
-        let (mut has_warned, mut is_idle) = (false, false);
-        while !self.note_signals() {
+        let deadline = Deadline::after(self.work.wait.unwrap_or(Duration::MAX));
+        let (mut has_warned, mut is_queue_empty) = (false, false);
+        while !self.should_stop() {
             if let Some(isolation) = &mut self.isolation {
                 isolation.leave();
-                if !is_idle && !isolation.try_enter() {
+                if !is_queue_empty && !isolation.try_enter() {
                     std::thread::sleep(POLL_PAUSE);
                     continue;
                 }
@@ -253,8 +253,10 @@ impl Worker<'_> {
             // signal, the worker abandons `ready` at once, because that call only waits. It gives `take` up to
             // `TAKE_TIMEOUT` to finish, because that call may lease an item.
             std::thread::spawn(move || {
-                let taken = match is_idle {
-                    true => taker.ready(until.left().unwrap_or_default()).map(|_| None),
+                let taken = match is_queue_empty {
+                    true => taker
+                        .ready(deadline.left().unwrap_or_default())
+                        .map(|_| None),
                     false => taker.take(1, lease, Duration::ZERO),
                 };
                 let _ = sender.send((taker, taken));
@@ -265,8 +267,8 @@ impl Worker<'_> {
                 if let Ok(answer) = answer.recv_timeout(POLL_PAUSE) {
                     break answer;
                 }
-                if self.note_signals()
-                    && (is_idle
+                if self.should_stop()
+                    && (is_queue_empty
                         || take_deadline
                             .get_or_insert_with(|| Deadline::after(TAKE_TIMEOUT))
                             .left()
@@ -284,11 +286,11 @@ impl Worker<'_> {
                     self.isolation.iter_mut().for_each(IsolationLock::leave);
                     std::thread::sleep(POSTPONE_PAUSE);
                 }
-                Ok(None) if !is_idle && until.left().is_none() => return Ok(None),
-                Ok(None) => is_idle = !is_idle,
+                Ok(None) if !is_queue_empty && deadline.left().is_none() => return Ok(None),
+                Ok(None) => is_queue_empty = !is_queue_empty,
                 // The lease of a large item ended before its contents were fetched.
                 Err(QueueError::LeaseEnded(_)) => {}
-                Err(QueueError::Call(error)) if is_transient(&error) && until.pause(PAUSE) => {
+                Err(QueueError::Call(error)) if is_transient(&error) && deadline.pause(PAUSE) => {
                     if !std::mem::replace(&mut has_warned, true) {
                         let text = format!("waiting for the cluster: {error}");
                         self.console.note_with_timeout(text);
@@ -309,11 +311,11 @@ impl Worker<'_> {
         let (Some(isolation), item) = (&mut self.isolation, &taken.items[0]) else {
             return true;
         };
-        let is_suspect = item.tries >= ISOLATED_TRY
+        let is_suspect = item.tries >= FIRST_ISOLATED_TRY
             && taken
                 .receipts()
                 .any(|it| self.queue.is_suspect(it) == Ok(true));
-        let before = self.postponed.take();
+        let old_deadline = self.postpone_until.take();
         let is_admitted = isolation.admit(is_suspect);
         if is_admitted || !is_suspect {
             return is_admitted;
@@ -322,11 +324,11 @@ impl Worker<'_> {
             self.console
                 .note_with_timeout(format!("item {}, try {}: {text}", item.id, item.tries))
         };
-        let until = self.postponed.insert(before.unwrap_or_else(|| {
+        let deadline = self.postpone_until.insert(old_deadline.unwrap_or_else(|| {
             note("its last worker has died, so it waits to run alone");
             Deadline::after(ISOLATION_TIMEOUT)
         }));
-        if until.left().is_some() {
+        if deadline.left().is_some() {
             return false;
         }
         note("it runs beside the others, because they stay busy");
@@ -373,11 +375,11 @@ impl Worker<'_> {
     /// `Job::allow`. The guard kills the job at the deadline of the latest `allow`, even if this process is suspended.
     fn supervise(&mut self, mut job: Job, mut lease: Lease<'_>) -> JobOutcome {
         let mut grace = None;
-        let until = Deadline::after(self.work.job_timeout.unwrap_or(Duration::MAX));
+        let deadline = Deadline::after(self.work.job_timeout.unwrap_or(Duration::MAX));
         loop {
             job.poll_guard();
             let is_held = lease.extend_if_due();
-            if !job.was_allowed() && (!is_held || self.note_signals()) {
+            if !job.was_allowed() && (!is_held || self.should_stop()) {
                 return JobOutcome::NotStarted;
             }
             job.allow(lease.safe_until_ns());
@@ -386,22 +388,22 @@ impl Worker<'_> {
             let has_ended_in_time = matches!(
                 job.stage(),
                 Stage::Ended {
-                    is_in_time: true,
+                    ended_in_time: true,
                     ..
                 }
             );
             if job.guard_state().has_expired && !has_ended_in_time {
                 return kill(job, "the cluster has not confirmed its lease in time");
             }
-            match (job.stage(), job.guard_state().end) {
+            match (job.stage(), job.guard_state().exit_status) {
                 (Stage::Failed(number), _) => {
                     return JobOutcome::NotRunnable(io::Error::from_raw_os_error(number));
                 }
                 (Stage::Ended { status, .. }, _) => {
                     // Ctrl-C reaches the command and this process at the same time. If the command is a shell, it dies
                     // at once, but its children take longer. So a stopping worker waits for the descendants.
-                    if !self.note_signals() || job.attached().is_empty() {
-                        return JobOutcome::Ran(status);
+                    if !self.should_stop() || job.attached().is_empty() {
+                        return JobOutcome::Completed(status);
                     }
                     if grace
                         .get_or_insert_with(|| Deadline::after(GRACE))
@@ -409,7 +411,7 @@ impl Worker<'_> {
                         .is_none()
                     {
                         let _ = job.kill();
-                        return JobOutcome::Ran(status);
+                        return JobOutcome::Completed(status);
                     }
                 }
                 (Stage::NotStarted, Some(end)) => {
@@ -417,19 +419,20 @@ impl Worker<'_> {
                     return JobOutcome::NotRunnable(io::Error::other(why));
                 }
                 (Stage::Running, Some(_)) => return kill(job, "its guard has ended"),
-                (Stage::Running, None) if until.left().is_none() => {
+                (Stage::Running, None) if deadline.left().is_none() => {
                     return kill(job, "--job-timeout is over");
                 }
                 (Stage::Running, None) => {
                     let received = self.signals.take_all();
-                    let is_first = !self.is_ending && received.iter().any(|it| ENDING.contains(it));
-                    self.is_ending |= is_first;
+                    let is_first_stop = !self.is_stopping
+                        && received.iter().any(|it| TERMINATION_SIGNALS.contains(it));
+                    self.is_stopping |= is_first_stop;
                     match self.work.on_stop {
                         _ if received.is_empty() => {}
-                        OnStop::Finish if is_first => {}
-                        OnStop::SignalCommand => job.pass_on_to_command(&received, &self.signals),
+                        OnStop::Finish if is_first_stop => {}
+                        OnStop::SignalCommand => job.forward_to_command(&received, &self.signals),
                         OnStop::SignalAll | OnStop::Finish => {
-                            _ = job.pass_on(&received, &self.signals)
+                            _ = job.forward_signals(&received, &self.signals)
                         }
                     }
                 }
@@ -444,27 +447,28 @@ impl Worker<'_> {
     /// Reports the job's outcome to the queue: acknowledges the item, gives it back (which counts as a try), or puts it
     /// back (which does not).
     fn settle(&mut self, taken: &Taken, end: &JobOutcome) -> Result<(), Failure> {
-        let (queue, item, first) = (self.queue.clone(), &taken.items[0], self.work.retry_delay);
-        let doubled = first.saturating_mul(2_u32.saturating_pow(item.tries.saturating_sub(1)));
+        let (queue, item, base_delay) =
+            (self.queue.clone(), &taken.items[0], self.work.retry_delay);
+        let doubled = base_delay.saturating_mul(2_u32.saturating_pow(item.tries.saturating_sub(1)));
         let delay = self
             .work
             .retry_delay_max
-            .map_or(first, |most| doubled.min(most));
+            .map_or(base_delay, |delay_max| doubled.min(delay_max));
         let console = self.console;
         let note = |text: &str| {
             console.note_with_timeout(format!("item {}, try {}: {text}", item.id, item.tries));
         };
-        let (is_done, was_tried) = match end {
-            JobOutcome::Ran(status) if status.success() => (true, true),
-            JobOutcome::Ran(status) => {
+        let (succeeded, uses_try) = match end {
+            JobOutcome::Completed(status) if status.success() => (true, true),
+            JobOutcome::Completed(status) => {
                 note(&format!("the command has failed ({status})"));
-                (false, !self.is_ending)
+                (false, !self.is_stopping)
             }
             JobOutcome::Killed(text) => {
                 note(text);
                 (false, true)
             }
-            JobOutcome::NotStarted if !self.is_ending => {
+            JobOutcome::NotStarted if !self.is_stopping => {
                 note("the command was not started, because its lease had ended");
                 (false, false)
             }
@@ -473,7 +477,7 @@ impl Worker<'_> {
             }
         };
         loop {
-            let settled = match (is_done, was_tried) {
+            let settled = match (succeeded, uses_try) {
                 (true, _) => queue.acknowledge(taken.receipts()),
                 (false, true) => queue.give_back(taken.receipts(), delay),
                 (false, false) => queue.put_back(taken.receipts()),
@@ -481,12 +485,12 @@ impl Worker<'_> {
             match settled {
                 Ok(()) => return Ok(()),
                 Err(QueueError::LeaseEnded(_)) => {
-                    if is_done {
+                    if succeeded {
                         note("the command is done, but its lease had ended: it may run again");
                     }
                     return Ok(());
                 }
-                Err(QueueError::Call(error)) if is_transient(&error) && !self.note_signals() => {
+                Err(QueueError::Call(error)) if is_transient(&error) && !self.should_stop() => {
                     std::thread::sleep(PAUSE);
                 }
                 Err(error) => return Err(self.connection.failure(error)),

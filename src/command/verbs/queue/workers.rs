@@ -24,28 +24,28 @@ pub(super) fn run(workers: u64, runs: u64) -> Result<i32, Failure> {
     let signals = Signals::catch();
     let shares = (0..workers).map(|number| runs / workers + u64::from(number < runs % workers));
     let lock_file =
-        memfd_create("floor", MemfdFlags::CLOEXEC).map_err(|it| not_started(it.into()))?;
+        memfd_create("floor", MemfdFlags::CLOEXEC).map_err(|it| start_failure(it.into()))?;
     let path = format!("/proc/{}/fd/{}", std::process::id(), lock_file.as_raw_fd());
     let children: io::Result<Vec<Child>> = shares
         .filter(|it| *it > 0)
-        .map(|it| start(it, &path))
+        .map(|it| start_worker(it, &path))
         .collect();
-    let mut children = children.map_err(not_started)?;
+    let mut children = children.map_err(start_failure)?;
     let mut code = 0;
     while !children.is_empty() {
         std::thread::sleep(POLL_PAUSE);
-        let mut received = signals.take_all();
+        let mut to_forward = signals.take_all();
         children.retain_mut(|worker| {
             let Ok(Some(status)) = worker.try_wait() else {
                 return true;
             };
             if code == 0 && !status.success() {
                 code = status.code().unwrap_or(1);
-                received.push(Signal::TERM);
+                to_forward.push(Signal::TERM);
             }
             false
         });
-        for (signal, worker) in received
+        for (signal, worker) in to_forward
             .iter()
             .flat_map(|signal| children.iter().map(move |it| (signal, it)))
         {
@@ -55,7 +55,7 @@ pub(super) fn run(workers: u64, runs: u64) -> Result<i32, Failure> {
     Ok(code)
 }
 
-pub(super) fn not_started(error: io::Error) -> Failure {
+pub(super) fn start_failure(error: io::Error) -> Failure {
     Failure::new(Code::KernelRefused)
         .with("call", "start a worker")
         .with("reason", error)
@@ -63,21 +63,21 @@ pub(super) fn not_started(error: io::Error) -> Failure {
 
 /// Starts one worker with this process's arguments and two hidden options. `--share` is the worker's number of runs.
 /// `--floor` is the path of a file that all workers share, and that a worker locks exclusively to run a command alone.
-fn start(runs: u64, lock_file: &str) -> io::Result<Child> {
-    let mut words: Vec<OsString> = std::env::args_os().skip(1).collect();
-    let command = words.split_off(
-        words
+fn start_worker(runs: u64, lock_file: &str) -> io::Result<Child> {
+    let mut arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let user_command = arguments.split_off(
+        arguments
             .iter()
             .position(|it| it == "--")
-            .unwrap_or(words.len()),
+            .unwrap_or(arguments.len()),
     );
     // Drop the inherited `--parent`, because the worker's parent is this process.
-    if let Some(at) = words.iter().position(|it| it == "--parent") {
-        words.drain(at..at + 2);
+    if let Some(at) = arguments.iter().position(|it| it == "--parent") {
+        arguments.drain(at..at + 2);
     }
     child_command(&[])?
-        .args(words)
+        .args(arguments)
         .args(["--share", &runs.to_string(), "--floor", lock_file])
-        .args(command)
+        .args(user_command)
         .spawn()
 }

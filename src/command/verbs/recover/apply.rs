@@ -13,7 +13,7 @@
 //! 4. It *gives up* the nodes named by `--lost`: it records in group 0 that they must not return with their data.
 //! 5. It recovers the other groups.
 
-use super::lost_nodes::{announce_losses, require_no_other_loss, require_silent};
+use super::lost_nodes::{require_disconnected, require_no_other_loss, warn_of_losses};
 use super::nodes;
 use super::report::Summary;
 use super::steps::{PAUSE, Runner, ask_with_retries, evaluate_answer, unknown_outcome};
@@ -167,11 +167,11 @@ impl Apply {
             // need a recovery too, so search again.
             let nodes = nodes::find_after_creations(globals)?;
             let runner = Runner::without_ballot(&nodes, globals.timeout());
-            let (mut late, lacking) = self.all_survivors(&runner)?;
-            late.retain(|it| all_survivors.iter().all(|known| known.group != it.group));
-            left_out = lacking;
-            if !late.is_empty() {
-                let more = self.recover(console, runner, &late)?;
+            let (mut new_groups, now_left_out) = self.all_survivors(&runner)?;
+            new_groups.retain(|it| all_survivors.iter().all(|known| known.group != it.group));
+            left_out = now_left_out;
+            if !new_groups.is_empty() {
+                let more = self.recover(console, runner, &new_groups)?;
                 recovered
                     .groups
                     .extend(more.into_iter().flat_map(|it| it.groups));
@@ -209,21 +209,21 @@ impl Apply {
         }
         // An earlier run may have recovered the groups, but ended before it gave up the lost nodes. This run must then
         // give them up, even if no group needs a recovery.
-        let is_repeated =
+        let must_record_loss =
             lost.iter().any(|it| !nodes.gone.contains(it)) && nodes.has_recovered_group();
-        if kept.is_empty() && !is_repeated {
+        if kept.is_empty() && !must_record_loss {
             return Ok(None);
         }
-        let ending: Vec<NodeId> = lost
+        let newly_lost: Vec<NodeId> = lost
             .iter()
             .copied()
             .filter(|it| !nodes.gone.contains(it))
             .collect();
-        if !ending.is_empty() {
-            require_silent(&ending, &runner)?;
+        if !newly_lost.is_empty() {
+            require_disconnected(&newly_lost, &runner)?;
             let is_accepted = self.lose_writes;
             require_no_other_loss(
-                &ending,
+                &newly_lost,
                 all_survivors,
                 &runner,
                 LossPolicy {
@@ -232,21 +232,21 @@ impl Apply {
                 },
             )?;
         }
-        announce_losses(all_survivors, &choices, &runner, console)?;
+        warn_of_losses(all_survivors, &choices, &runner, console)?;
         if !self.yes {
             console.result(&Summary::new(all_survivors, nodes), Summary::text);
-            return Err(unconfirmed(all_survivors, &kept, &lost, &runner));
+            return Err(unconfirmed_failure(all_survivors, &kept, &lost, &runner));
         }
 
-        let keeper = kept.iter().find(|it| it.group == 0).map_or(0, |it| it.node);
-        let runner = runner.acquire_ballot(NodeId::new(keeper))?;
+        let group_0_node = kept.iter().find(|it| it.group == 0).map_or(0, |it| it.node);
+        let runner = runner.acquire_ballot(NodeId::new(group_0_node))?;
         // Now that the nodes have promised the ballot, no other run can change a replica. Read the replicas again, and
         // check that the choices are unchanged.
         let groups: Vec<GroupId> = all_survivors
             .iter()
             .map(|survivors| survivors.group)
             .collect();
-        let all_survivors = survivors::all_of(&groups, &runner)?;
+        let all_survivors = survivors::collect_each(&groups, &runner)?;
         for (survivors, choice) in all_survivors.iter().zip(&choices) {
             if options.choose(survivors, nodes)? != *choice {
                 return Err(refused(
@@ -278,7 +278,7 @@ impl Apply {
             may_lose_committed: self.lose_committed,
             may_start_empty: self.empty,
             restart_nodes: match self.empty {
-                true => survivors::collect_known(GroupId::SYSTEM, runner)?.restart_nodes(),
+                true => survivors::collect_existing(GroupId::SYSTEM, runner)?.restart_nodes(),
                 false => Vec::new(),
             },
         })
@@ -297,9 +297,9 @@ impl Apply {
             let mut groups: Vec<GroupId> = self.groups.iter().copied().map(GroupId::new).collect();
             groups.sort_unstable();
             groups.dedup();
-            return Ok((survivors::all_of(&groups, runner)?, Vec::new()));
+            return Ok((survivors::collect_each(&groups, runner)?, Vec::new()));
         }
-        let stuck = survivors::all_stuck(runner)?.into_iter();
+        let stuck = survivors::collect_stuck(runner)?.into_iter();
         Ok(
             stuck
                 .partition(|it| (!it.replicas.is_empty() || self.empty) && !it.has_only_unfilled()),
@@ -325,7 +325,7 @@ fn require_none_left_out(
 
 /// Builds the error for a run without `--yes`, which lists what the recovery would do. `kept` has the planned result
 /// for each group.
-fn unconfirmed(
+fn unconfirmed_failure(
     all_survivors: &[GroupSurvivors],
     kept: &[GroupReport],
     lost: &[NodeId],
@@ -334,11 +334,11 @@ fn unconfirmed(
     let nodes = runner.nodes;
     let mut failure = Failure::new(Code::Unconfirmed);
     for node in nodes.up.keys() {
-        let here = || kept.iter().filter(|it| it.node == node.number());
-        let empty = here().filter(|it| it.last == 0).count();
+        let on_node = || kept.iter().filter(|it| it.node == node.number());
+        let empty = on_node().filter(|it| it.last == 0).count();
         let name = nodes.name(*node);
-        if here().count() > empty {
-            let groups = counted(here().count() - empty, "group");
+        if on_node().count() > empty {
+            let groups = counted(on_node().count() - empty, "group");
             failure = failure.with("would keep", format!("the log of {name} for {groups}"));
         }
         if empty > 0 {
@@ -395,8 +395,8 @@ fn carry_out_all(
         carry_out(runner, survivors, choice)?;
     }
     record_recovery(console, runner, lost)?;
-    for some in chosen.chunks(GROUPS_AT_ONCE) {
-        let done = in_parallel(some, |(survivors, choice)| {
+    for batch in chosen.chunks(GROUPS_AT_ONCE) {
+        let done = in_parallel(batch, |(survivors, choice)| {
             carry_out(runner, survivors, *choice)
         });
         done.into_iter().collect::<Result<(), _>>()?;
@@ -446,7 +446,10 @@ fn start_empty(runner: &Runner<'_>, group: GroupId, node: NodeId) -> Result<(), 
         let answer = ask_with_retries(address, &request, deadline);
         let answer = answer.map_err(|error| unknown_outcome(group, &name, &error))?;
         evaluate_answer(group, &name, &answer)?;
-        if survivors::collect_known(group, runner)?.leader().is_some() {
+        if survivors::collect_existing(group, runner)?
+            .leader()
+            .is_some()
+        {
             return Ok(());
         }
     }

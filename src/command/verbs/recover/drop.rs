@@ -52,7 +52,7 @@ impl Drop {
         if !nodes.up.contains_key(&node) {
             return Err(refused(group, format!("{name} does not answer")));
         }
-        let survivors = survivors::collect_known(group, &runner)?;
+        let survivors = survivors::collect_existing(group, &runner)?;
         if let Some(replica) = survivors.replica_on(node) {
             if !replica.is_aside {
                 let reason = format!("the replica on {name} is not set aside");

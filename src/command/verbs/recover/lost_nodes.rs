@@ -26,7 +26,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
 ///
 /// # Errors
 /// Fails with the name of a node that is still running.
-pub(super) fn require_silent(lost: &[NodeId], runner: &Runner<'_>) -> Result<(), Failure> {
+pub(super) fn require_disconnected(lost: &[NodeId], runner: &Runner<'_>) -> Result<(), Failure> {
     let (nodes, poll) = (runner.nodes, || find_connected(lost, runner));
     let Some((survivor, heard)) = retry(
         Deadline::after(SILENCE_TIMEOUT),
@@ -57,8 +57,8 @@ pub(super) fn warn_if_connected(
         && let Some((survivor, heard)) = find_connected(&Vec::from_iter(silent), runner)
     {
         let (survivor, heard) = (runner.nodes.name(survivor), runner.nodes.name(heard));
-        let doubt = "unless that has failed just now, only this host cannot reach it, and this plan is wrong";
-        console.warn(&format!("{survivor} still hears {heard}: {doubt}"));
+        let caveat = "unless that has failed just now, only this host cannot reach it, and this plan is wrong";
+        console.warn(&format!("{survivor} still hears {heard}: {caveat}"));
     }
 }
 
@@ -89,27 +89,29 @@ pub(super) fn require_no_other_loss(
 ) -> Result<(), Failure> {
     let nodes = runner.nodes;
     let needs_lost = |survivors: &GroupSurvivors| {
-        let mapped = nodes
+        let map_entries = nodes
             .map
             .iter()
             .filter_map(|map| map.group(survivors.group));
-        let mut members = mapped.flat_map(|it| &it.members).chain(&survivors.silent);
+        let mut members = map_entries
+            .flat_map(|it| &it.members)
+            .chain(&survivors.silent);
         members.any(|it| lost.contains(it))
     };
-    let is_left_out = |survivors: &GroupSurvivors| {
+    let is_outside_run = |survivors: &GroupSurvivors| {
         recovered
             .binary_search_by_key(&survivors.group, |it| it.group)
             .is_err()
     };
-    let stuck = survivors::all_stuck(runner)?.into_iter();
-    let stuck = stuck.filter(|it| is_left_out(it) && needs_lost(it) && !it.awaits_restore());
-    let named = |survivors: GroupSurvivors| {
+    let stuck = survivors::collect_stuck(runner)?.into_iter();
+    let stuck = stuck.filter(|it| is_outside_run(it) && needs_lost(it) && !it.awaits_restore());
+    let with_keyspace = |survivors: GroupSurvivors| {
         (
             survivors.group,
             nodes.keyspace_of(survivors.group).unwrap_or_default(),
         )
     };
-    let at_risk: Vec<(GroupId, String)> = stuck.map(named).collect();
+    let at_risk: Vec<(GroupId, String)> = stuck.map(with_keyspace).collect();
 
     let groups = at_risk
         .iter()
@@ -122,7 +124,7 @@ pub(super) fn require_no_other_loss(
 
 /// Warns of the groups that may lose acknowledged writes in this recovery, and names the nodes that may have had those
 /// writes.
-pub(super) fn announce_losses(
+pub(super) fn warn_of_losses(
     recovered: &[GroupSurvivors],
     choices: &[Choice],
     runner: &Runner<'_>,
@@ -138,9 +140,9 @@ pub(super) fn announce_losses(
         let (Choice::Keep(node, _) | Choice::Empty(node)) = choice else {
             continue;
         };
-        let more = survivors.may_have_newer_writes(*node);
-        if !more.is_empty() {
-            holders.extend(more);
+        let maybe_ahead = survivors.may_have_newer_writes(*node);
+        if !maybe_ahead.is_empty() {
+            holders.extend(maybe_ahead);
             groups.push((
                 survivors.group,
                 nodes.keyspace_of(survivors.group).unwrap_or_default(),

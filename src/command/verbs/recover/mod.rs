@@ -64,12 +64,12 @@ impl Recover {
                 let runner = Runner::without_ballot(&nodes, globals.timeout());
                 match plan.group {
                     Some(group) => {
-                        let survivors = survivors::collect_known(GroupId::new(group), &runner)?;
+                        let survivors = survivors::collect_existing(GroupId::new(group), &runner)?;
                         warn_if_connected(std::slice::from_ref(&survivors), &runner, console);
                         console.result(&Report::new(&survivors, &nodes), Report::text);
                     }
                     None => {
-                        let stuck = survivors::all_stuck(&runner)?;
+                        let stuck = survivors::collect_stuck(&runner)?;
                         warn_if_connected(&stuck, &runner, console);
                         console.result(&Summary::new(&stuck, &nodes), Summary::text);
                     }

@@ -38,9 +38,9 @@ fn tls_failure(error: OperatorError) -> Option<Failure> {
 pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
     let deadline = globals.deadline();
     let endpoints = globals.addresses();
-    let first = ask_cluster(&endpoints, &MapRequest, deadline.share(4));
+    let endpoint_map = ask_cluster(&endpoints, &MapRequest, deadline.share(4));
     let mut nodes = Nodes::default();
-    if let Ok(map) = &first {
+    if let Ok(map) = &endpoint_map {
         nodes.cluster = map.cluster;
         nodes.learn_map(map.clone());
     }
@@ -48,12 +48,12 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
     // A surviving node that was offline may know outdated addresses. Repeat until the answers reveal no new address.
     loop {
         let known = endpoints.iter().chain(nodes.addresses.values()).cloned();
-        let new: Vec<String> = known.filter(|it| asked.insert(it.clone())).collect();
-        if new.is_empty() {
+        let unasked: Vec<String> = known.filter(|it| asked.insert(it.clone())).collect();
+        if unasked.is_empty() {
             break;
         }
         let node_deadline = deadline.share(3);
-        let found = in_parallel(&new, |address| {
+        let found = in_parallel(&unasked, |address| {
             let info = match ask(address, &NodeInfoRequest, node_deadline) {
                 Ok(info) => info,
                 Err(error) => return tls_failure(error).map(Err),
@@ -74,7 +74,7 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
     answers
         .into_iter()
         .for_each(|(at, info)| nodes.mark_reachable(at, &info));
-    match first {
+    match endpoint_map {
         Err(error) if nodes.up.is_empty() => Err(endpoint_failure(error)),
         Ok(_) | Err(_) => Ok(nodes),
     }
@@ -91,18 +91,19 @@ pub(super) fn find_after_creations(globals: &Globals) -> Result<Nodes, Failure> 
     for (node, address) in &nodes.up {
         let mut groups = nodes.map.iter().flat_map(|map| &map.groups);
         // Groups are created in the order of their ids, so it is enough to wait for the last group.
-        let Some(last) = groups.rfind(|it| it.members.contains(node)) else {
+        let Some(last_group) = groups.rfind(|it| it.members.contains(node)) else {
             continue;
         };
         let request = StatusRequest {
-            from_group: last.group,
+            from_group: last_group.group,
             groups_max: 1,
         };
-        let lacks_it = || ask(address, &request, deadline).is_ok_and(|it| it.groups.is_empty());
+        let lacks_replica =
+            || ask(address, &request, deadline).is_ok_and(|it| it.groups.is_empty());
         retry(
             creation_deadline,
             CREATION_TIMEOUT / 40,
-            lacks_it,
+            lacks_replica,
             |lacks| *lacks,
         );
     }

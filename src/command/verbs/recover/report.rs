@@ -162,17 +162,17 @@ impl<'a> Summary<'a> {
             }
             false => "",
         };
-        let special = self
+        let own_advice = self
             .groups
             .iter()
             .filter(|it| it.is_starved || it.awaits_restore);
-        let special: String = special
+        let own_advice: String = own_advice
             .map(|it| format!("\nGroup {}: {}", it.group, it.advice))
             .collect();
         format!(
             "{}\n\n`margay recover plan GROUP` shows what each node has. Bring silent nodes back with their data if \
              you can: then nothing is lost.\nOtherwise each group can continue with its newest log:\n  \
-             margay recover apply --all{}{empty}{special}",
+             margay recover apply --all{}{empty}{own_advice}",
             table(&header, rows),
             lost_flag(&silent)
         )
@@ -230,8 +230,8 @@ impl<'a> Report<'a> {
         let silent = self.silent.iter().map(|node| {
             let address = self.nodes.addresses.get(node).cloned().unwrap_or_else(dash);
             let row = [node.to_string(), address, dash(), "silent".to_owned()];
-            let rest = [dash(), dash(), dash(), String::new()];
-            [row, rest].concat()
+            let other_cells = [dash(), dash(), dash(), String::new()];
+            [row, other_cells].concat()
         });
         let keyspace = self.keyspace.iter();
         let keyspace: String = keyspace.map(|it| format!(" of keyspace {it}")).collect();
@@ -260,7 +260,7 @@ fn advice(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
     let running = survivors.lost_entries.running_nodes();
     let mut advice = match survivors.leader() {
         _ if survivors.awaits_restore() => advice_when_unrestored(survivors, nodes),
-        _ if survivors.is_blocked_by_lost_entries() => advice_when_starved(survivors, nodes),
+        _ if survivors.is_blocked_by_lost_entries() => advice_for_lost_entries(survivors, nodes),
         _ if !survivors.is_stuck() && !running.is_empty() => format!(
             "Its machine has not stopped on {}. If it is being rebuilt there, look again. Otherwise do not restart \
              it: overwrite or delete the data of the lost entries, and the other replicas get its state.",
@@ -287,24 +287,24 @@ fn advice(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
 }
 
 fn advice_when_unrestored(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
-    let first = match survivors.silent.is_empty() {
+    let preface = match survivors.silent.is_empty() {
         true => String::new(),
         false => format!(
             "First try to bring {} back: the group may have served there.\n",
             nodes.labels(&survivors.silent)
         ),
     };
-    format!("{first}No replica that answers has got its state from the backup: {RESTORE_FIRST}.")
+    format!("{preface}No replica that answers has got its state from the backup: {RESTORE_FIRST}.")
 }
 
-fn advice_when_starved(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
+fn advice_for_lost_entries(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
     let Some(best) = survivors.best().map(|it| it.remains.node) else {
         return "no replica that answers can be kept: start another node".to_owned();
     };
     if let Some(objection) = survivors.lost_entries.objection(best, nodes) {
         return format!("No machine runs, but {objection}.");
     }
-    let first = match survivors.silent.is_empty() {
+    let preface = match survivors.silent.is_empty() {
         true => String::new(),
         false => format!(
             "First try to bring {} back, with the data.\n",
@@ -312,7 +312,7 @@ fn advice_when_starved(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
         ),
     };
     format!(
-        "No machine runs, and no node that answers has the {}.\n{first}The group can continue without them, and \
+        "No machine runs, and no node that answers has the {}.\n{preface}The group can continue without them, and \
          loses their data; its sessions end, and all other replicas are replaced:\n  \
          margay recover apply {} --keep {best}{} --lose-committed",
         survivors.lost_entries.describe(best),
@@ -323,28 +323,28 @@ fn advice_when_starved(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
 
 fn advice_when_stuck(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
     let (group, lost) = (survivors.group, lost_flag(&survivors.silent));
-    let mut first = String::new();
+    let mut preface = String::new();
     if survivors
         .current()
         .any(|it| it.remains.state == RemainsState::Damaged)
     {
-        first +=
+        preface +=
             "Damaged replicas repair each other within seconds, if they can: look again first.\n";
     }
     if !survivors.silent.is_empty() {
         let silent = nodes.labels(&survivors.silent);
-        first +=
+        preface +=
             &format!("First try to bring {silent} back, with the data: then nothing is lost.\n");
     }
     if survivors.replicas.is_empty() && group != GroupId::SYSTEM {
         return format!(
-            "No node that answers has a replica of it. {first}The group can start again empty, so that the rest of \
+            "No node that answers has a replica of it. {preface}The group can start again empty, so that the rest of \
              its keyspace goes on:\n  margay recover apply {group} --empty{lost}"
         );
     }
     if survivors.has_only_unfilled() && group != GroupId::SYSTEM {
         return format!(
-            "The replicas that answer were never filled. {first}Once they are dropped, the group can start again \
+            "The replicas that answer were never filled. {preface}Once they are dropped, the group can start again \
              empty:\n  margay recover apply {group} --empty{lost}"
         );
     }
@@ -353,18 +353,18 @@ fn advice_when_stuck(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
             .to_owned();
     };
     if group == GroupId::SYSTEM {
-        first +=
+        preface +=
             "The cluster then forgets what was created or deleted after the end of that log.\n";
     }
     if let Some(warning) = survivors.stale_log_warning(best.remains.node, nodes) {
-        first += &format!("Beware: {warning}.\n");
+        preface += &format!("Beware: {warning}.\n");
     }
-    let (ahead, mut option) = (survivors.ahead_of(best), "");
+    let (ahead, mut extra_flag) = (survivors.ahead_of(best), "");
     if !ahead.is_empty() {
         let ahead = nodes.labels(&ahead);
-        first +=
+        preface +=
             &format!("Other entries are committed on {ahead}: no log has all that was answered.\n");
-        option = " --lose-committed";
+        extra_flag = " --lose-committed";
     }
     let (well, needed) = survivors.quorum_counts();
     let are_needed = match needed {
@@ -377,8 +377,8 @@ fn advice_when_stuck(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
         more => format!("{more} are"),
     };
     format!(
-        "{are_needed}, and {is_well} well. {first}The group can continue with the log of one node, and loses what only \
-         others have:\n  margay recover apply {group} --keep {}{lost}{option}",
+        "{are_needed}, and {is_well} well. {preface}The group can continue with the log of one node, and loses what only \
+         others have:\n  margay recover apply {group} --keep {}{lost}{extra_flag}",
         best.remains.node,
     )
 }

@@ -61,7 +61,7 @@ impl<'a> Runner<'a> {
         let run = Run::new(self.run.cluster, ballot);
         let runner = Self { run, ..self };
         match runner.request_promises()? {
-            promised if promised > ballot => Err(superseded(promised)),
+            promised if promised > ballot => Err(superseded_failure(promised)),
             _ => Ok(runner),
         }
     }
@@ -168,8 +168,12 @@ pub(super) fn evaluate_answer(
     let reason = match answer {
         RecoveryAnswer::Step(ReplicaRecovered::Done) => return Ok(true),
         RecoveryAnswer::Step(ReplicaRecovered::NoReplica) => return Ok(false),
-        RecoveryAnswer::Step(ReplicaRecovered::RulesNeeded(it)) => return Err(rules_needed(*it)),
-        RecoveryAnswer::Outvoted(ballot) => return Err(superseded(*ballot).with("group", group)),
+        RecoveryAnswer::Step(ReplicaRecovered::RulesNeeded(it)) => {
+            return Err(old_rules_failure(*it));
+        }
+        RecoveryAnswer::Outvoted(ballot) => {
+            return Err(superseded_failure(*ballot).with("group", group));
+        }
         RecoveryAnswer::Step(ReplicaRecovered::Led) => "the group has a leader by now".to_owned(),
         RecoveryAnswer::Step(ReplicaRecovered::TooDamaged) => {
             format!("too much of the replica on {node} is lost: keep another one")
@@ -189,12 +193,12 @@ pub(super) fn evaluate_answer(
     Err(refused(group, reason))
 }
 
-pub(super) fn rules_needed(rules: Rules) -> Failure {
+pub(super) fn old_rules_failure(rules: Rules) -> Failure {
     refused::because(format!("this needs the rules of version {rules}"))
         .remedy("put them in force: margay upgrade finalize")
 }
 
-fn superseded(ballot: Ballot) -> Failure {
+fn superseded_failure(ballot: Ballot) -> Failure {
     refused::because("another `recover apply` is under way")
         .with("its ballot", ballot)
         .remedy("let that one finish; then `margay recover plan` shows what is left")

@@ -2,7 +2,7 @@
 //! the group may have no leader that could report on its members.
 
 use super::nodes;
-use super::steps::{Runner, ask_with_retries, rules_needed};
+use super::steps::{Runner, ask_with_retries, old_rules_failure};
 use crate::cluster::{endpoint_failure, in_parallel, require_known_group};
 use margay_engine::admin::recovery::{GroupSurvivors, KeptEntryStatus, LostEntries};
 use margay_engine::codes::Failure;
@@ -21,7 +21,7 @@ pub(super) const GROUPS_AT_ONCE: usize = 16;
 /// # Errors
 /// Fails if [`collect`] fails, or if the group has no surviving replica and is missing from the cluster's list of
 /// groups.
-pub(super) fn collect_known(
+pub(super) fn collect_existing(
     group: GroupId,
     runner: &Runner<'_>,
 ) -> Result<GroupSurvivors, Failure> {
@@ -42,10 +42,10 @@ pub(super) fn collect_known(
 ///
 /// # Errors
 /// Fails if the groups cannot be listed, or if [`collect`] fails for a group.
-pub(super) fn all_stuck(runner: &Runner<'_>) -> Result<Vec<GroupSurvivors>, Failure> {
+pub(super) fn collect_stuck(runner: &Runner<'_>) -> Result<Vec<GroupSurvivors>, Failure> {
     let groups = nodes::groups(runner.nodes, runner.deadline())?.into_iter();
-    let unled: Vec<GroupId> = groups.filter(|(_, led)| !led).map(|(id, _)| id).collect();
-    let mut all_survivors = all_of(&unled, runner)?;
+    let leaderless: Vec<GroupId> = groups.filter(|(_, led)| !led).map(|(id, _)| id).collect();
+    let mut all_survivors = collect_each(&leaderless, runner)?;
     // Ignore leftover replicas of groups that group 0 (the metadata group) does not know.
     all_survivors.retain(|it| it.is_stuck() && !it.is_unknown());
     Ok(all_survivors)
@@ -54,14 +54,14 @@ pub(super) fn all_stuck(runner: &Runner<'_>) -> Result<Vec<GroupSurvivors>, Fail
 /// Collects the surviving replicas of each of `groups`.
 ///
 /// # Errors
-/// Fails if [`collect_known`] fails for any of the groups.
-pub(super) fn all_of(
+/// Fails if [`collect_existing`] fails for any of the groups.
+pub(super) fn collect_each(
     groups: &[GroupId],
     runner: &Runner<'_>,
 ) -> Result<Vec<GroupSurvivors>, Failure> {
     let chunks = groups.chunks(GROUPS_AT_ONCE);
     let all_survivors =
-        chunks.flat_map(|it| in_parallel(it, |group| collect_known(*group, runner)));
+        chunks.flat_map(|it| in_parallel(it, |group| collect_existing(*group, runner)));
     all_survivors.collect()
 }
 
@@ -78,7 +78,7 @@ fn collect(group: GroupId, runner: &Runner<'_>) -> Result<GroupSurvivors, Failur
     for answer in answers {
         let answer = answer.map_err(|error| endpoint_failure(error).with("group", group))?;
         if let RecoveryAnswer::Step(ReplicaRecovered::RulesNeeded(rules)) = answer {
-            return Err(rules_needed(rules));
+            return Err(old_rules_failure(rules));
         }
         if let RecoveryAnswer::Found(survivor) = answer {
             replicas.push(*survivor);

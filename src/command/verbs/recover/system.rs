@@ -31,7 +31,7 @@ pub(super) fn record_recovery(
     lost: &[NodeId],
 ) -> Result<(), Failure> {
     let nodes = runner.nodes;
-    let unrecorded = |why: &str| {
+    let note_unrecorded = |why: &str| {
         if !lost.is_empty() {
             let lost = nodes.labels(lost);
             console.note(&format!(
@@ -39,22 +39,22 @@ pub(super) fn record_recovery(
             ));
         }
     };
-    if survivors::collect_known(GroupId::SYSTEM, runner)?.is_stuck() {
-        unrecorded("group 0 is not recovered");
+    if survivors::collect_existing(GroupId::SYSTEM, runner)?.is_stuck() {
+        note_unrecorded("group 0 is not recovered");
         return Ok(());
     }
     let addresses: Vec<String> = nodes.up.values().cloned().collect();
-    let last = nodes::groups(nodes, runner.deadline())?
+    let highest_group = nodes::groups(nodes, runner.deadline())?
         .into_keys()
         .next_back();
-    let request = GroupsCountOn(nodes.cluster, last.unwrap_or_default());
+    let request = GroupsCountOn(nodes.cluster, highest_group.unwrap_or_default());
     match ask_cluster(&addresses, &request, runner.deadline()) {
         Ok(()) => {
             let lost = nodes.incarnations_of(lost);
             merge_tables(&addresses, &nodes.tables, &lost, runner.deadline()).map(drop)
         }
         Err(error) if error.refusal() == Some(&Refusal::BadRequest) => {
-            unrecorded("the rules in force are older than version 6");
+            note_unrecorded("the rules in force are older than version 6");
             Ok(())
         }
         Err(error) => Err(unknown_outcome(GroupId::SYSTEM, "its leader", &error)),

@@ -21,10 +21,10 @@ const POLL_PAUSE: Duration = Duration::from_millis(100);
 const SILENT_POLLS_MAX: u32 = 50;
 /// The child's command line is checked for being outdated once in this many polls, which is once per second.
 const OUTDATED_CHECK_POLLS: u64 = 10;
-/// The shortest delay before a restart. The delay doubles, up to `PAUSE_MAX`, each time the process exits early. An
-/// exit is early if the process has run for less than `PAUSE_MAX`. Any other exit resets the delay.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(8);
+/// The shortest delay before a restart. The delay doubles, up to `RESTART_DELAY_MAX`, each time the process exits
+/// early. An exit is early if the process has run for less than `RESTART_DELAY_MAX`. Any other exit resets the delay.
+const RESTART_DELAY_MIN: Duration = Duration::from_millis(250);
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(8);
 /// How long a child may take to exit after SIGTERM. A door gives its in-flight calls three seconds to finish.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much the child's `oom_score_adj` is raised, so that the kernel kills the child before the node when memory runs
@@ -35,7 +35,7 @@ const OOM_SCORE_MAX: i32 = 1_000;
 const STARTING: &str = "is starting";
 
 /// The supervisor of one child process.
-pub(super) struct Child {
+pub(super) struct Supervisor {
     /// The subcommand that the child runs: `etcd` or `gateway`.
     verb: String,
     state: Mutex<State>,
@@ -47,7 +47,7 @@ struct State {
     is_stopped: bool,
 }
 
-impl Child {
+impl Supervisor {
     /// Creates the supervisor for the subcommand `verb`, without starting a process. From now on, the node reports
     /// itself as healthy only while this child is serving.
     pub(super) fn new(verb: &str) -> Self {
@@ -69,32 +69,33 @@ impl Child {
         is_outdated: impl Fn(&[String]) -> bool,
     ) {
         let verb = &self.verb;
-        let mut waiting = WaitLogger::new(Code::DoorDown, format!("`margay {verb}` waits"));
-        let (mut pause, mut outage) = (PAUSE_MIN, STARTING.to_owned());
+        let mut wait_logger = WaitLogger::new(Code::DoorDown, format!("`margay {verb}` waits"));
+        let (mut pause, mut outage) = (RESTART_DELAY_MIN, STARTING.to_owned());
         while !self.state().is_stopped {
             let arguments = arguments().inspect_err(|failure| {
-                waiting.log(failure);
+                wait_logger.log(failure);
                 report_outage(verb, &format!("waits: {}", in_one_line(failure)));
             });
             let Ok(Some(arguments)) = arguments else {
-                thread::sleep(PAUSE_MIN);
+                thread::sleep(RESTART_DELAY_MIN);
                 continue;
             };
             report_outage(verb, &outage);
-            let early_exit_deadline = Deadline::after(PAUSE_MAX);
-            let Some(end) = self
+            let early_exit_deadline = Deadline::after(RESTART_DELAY_MAX);
+            let Some(exit_status) = self
                 .run(&arguments, || is_outdated(&arguments))
                 .unwrap_or_else(|it| Some(it.to_string()))
             else {
                 break;
             };
-            outage = format!("has ended ({end}), and starts again: see the log of its node");
+            outage =
+                format!("has ended ({exit_status}), and starts again: see the log of its node");
             report_outage(verb, &outage);
             pause = early_exit_deadline
                 .left()
-                .map_or(PAUSE_MIN, |_| (2 * pause).min(PAUSE_MAX));
+                .map_or(RESTART_DELAY_MIN, |_| (2 * pause).min(RESTART_DELAY_MAX));
             let (code, after) = (Code::DoorDown, humantime::format_duration(pause));
-            tracing::error!(%code, "`margay {verb}` has ended ({end}), and starts again in {after}");
+            tracing::error!(%code, "`margay {verb}` has ended ({exit_status}), and starts again in {after}");
             thread::sleep(pause);
         }
         loop {
@@ -110,7 +111,7 @@ impl Child {
         is_outdated: impl Fn() -> bool,
     ) -> io::Result<Option<String>> {
         let mut command = child_command(&Vec::from_iter(arguments.iter().map(String::as_str)))?;
-        let heartbeat = HeartbeatReceiver::of(command.stdout(Stdio::null()))?;
+        let heartbeat = HeartbeatReceiver::attach_to(command.stdout(Stdio::null()))?;
         let mut silent_polls: Option<u32> = None;
         let mut polls: u64 = 0;
         let mut state = self.state();
@@ -124,20 +125,20 @@ impl Child {
                 state.process = None;
                 return Ok(Some(status.to_string()));
             }
-            let id = process.id();
+            let pid = process.id();
             drop(state);
             polls += 1;
             if polls.is_multiple_of(OUTDATED_CHECK_POLLS) && is_outdated() {
-                self.end_outdated();
+                self.terminate_outdated();
             }
-            silent_polls = self.poll_heartbeat(&heartbeat, id, silent_polls);
+            silent_polls = self.poll_heartbeat(&heartbeat, pid, silent_polls);
             thread::sleep(POLL_PAUSE);
             state = self.state();
         }
         Ok(None)
     }
 
-    fn end_outdated(&self) {
+    fn terminate_outdated(&self) {
         if let Some(process) = &self.state().process {
             tracing::info!(
                 "`margay {}` is restarted, because this node has a new address",
@@ -148,14 +149,14 @@ impl Child {
         }
     }
 
-    /// Checks for a heartbeat, and reports the child's status or a hang. `id` is the child's process id.
+    /// Checks for a heartbeat, and reports the child's status or a hang. `pid` is the child's process id.
     ///
     /// `silent_polls` is the number of polls since the last heartbeat. The count is `None` before the first heartbeat,
     /// and after a hang has been reported. Returns the updated count.
     fn poll_heartbeat(
         &self,
         heartbeat: &HeartbeatReceiver,
-        id: u32,
+        pid: u32,
         silent_polls: Option<u32>,
     ) -> Option<u32> {
         let verb = &self.verb;
@@ -165,7 +166,7 @@ impl Child {
                 Some(0)
             }
             (None, Some(SILENT_POLLS_MAX)) => {
-                let outage = format!("hangs: kill process {id}, and the node starts another");
+                let outage = format!("hangs: kill process {pid}, and the node starts another");
                 tracing::error!(code = %Code::DoorDown, "`margay {verb}` {outage}");
                 report_outage(verb, &outage);
                 None

@@ -87,13 +87,13 @@ impl ChildCommand {
             let allowed = admission.check_listen_address(*address);
             allowed.map_err(|it| it.remedy(format!("these options go into `{verb}.options`")))?;
         }
-        let usual = share_bytes
+        let default_budget = share_bytes
             .saturating_sub(PROCESS_BYTES)
             .clamp(Budget::BYTES_MIN, Budget::DEFAULT_BYTES);
-        command.add("--memory-budget", usual);
+        command.add("--memory-budget", default_budget);
         command.memory_bytes = admission
             .memory_budget
-            .unwrap_or(usual)
+            .unwrap_or(default_budget)
             .saturating_add(PROCESS_BYTES);
         Ok(command)
     }
@@ -117,9 +117,9 @@ impl ChildCommand {
     pub(super) fn with_certificates(&self) -> Result<Self, Failure> {
         let mut command = self.clone();
         let (globals, admission) = self.admission()?;
-        let has_node_key = uses_node_certificate(&globals)?;
+        let has_node_cert = uses_node_certificate(&globals)?;
         let is_gateway = self.etcd.is_none();
-        if trusts_cluster(&admission, self.security.as_ref())? || (is_gateway && has_node_key) {
+        if trusts_cluster_ca(&admission, self.security.as_ref())? || (is_gateway && has_node_cert) {
             if !self.has("--trusted-ca-file") {
                 let reason = "callers would get all rights of the node: remove --insecure, \
                               or add --trusted-ca-file or a client's --tls-cert";
@@ -212,10 +212,10 @@ impl ChildCommand {
             } else {
                 "http"
             };
-            let mut open = door.listen.iter().filter(|it| !it.ip().is_loopback());
-            let url = match (options.advertise.first(), open.next()) {
+            let mut non_loopback = door.listen.iter().filter(|it| !it.ip().is_loopback());
+            let url = match (options.advertise.first(), non_loopback.next()) {
                 (Some(url), _) => url.clone(),
-                (None, Some(open)) => format!("{scheme}://:{}", open.port()),
+                (None, Some(non_loopback)) => format!("{scheme}://:{}", non_loopback.port()),
                 (None, None) => format!("{scheme}://{}", door.listen[0]),
             };
             self.etcd = Some((options.keyspace().to_owned(), url));
@@ -265,21 +265,21 @@ impl ChildCommand {
 /// Returns whether the child authenticates to the cluster with the certificate of a node. Such a certificate has all
 /// rights.
 fn uses_node_certificate(globals: &Globals) -> Result<bool, Failure> {
-    let typed = globals.tls.explicit();
-    let Some(certificate) = typed.certificate else {
+    let tls_options = globals.tls.explicit();
+    let Some(certificate) = tls_options.certificate else {
         return Ok(false);
     };
     let files = Files::new(
-        typed.authorities,
+        tls_options.authorities,
         certificate,
-        typed.key.unwrap_or_default(),
+        tls_options.key.unwrap_or_default(),
     );
-    let own = Credentials::read(&files, Usage::Client).map_err(|it| file_failure(&it))?;
-    Ok(own.certificate().cluster().is_some())
+    let credentials = Credentials::read(&files, Usage::Client).map_err(|it| file_failure(&it))?;
+    Ok(credentials.certificate().cluster().is_some())
 }
 
 /// Returns whether the child accepts callers whose certificates were signed by one of the cluster's authorities.
-fn trusts_cluster(
+fn trusts_cluster_ca(
     admission: &Admission,
     security: Option<&SecurityConfig>,
 ) -> Result<bool, Failure> {

@@ -11,7 +11,7 @@
 
 use crate::cluster::in_parallel;
 use crate::local::identity::{self, Membership};
-use crate::verbs::bootstrap::founder::AHEAD_SECONDS_MAX;
+use crate::verbs::bootstrap::founder::FOUND_UNTIL_AHEAD_MAX;
 use margay_client::operator::{Deadline, Line};
 use margay_wire::admin::ServiceStateRequest;
 use std::path::Path;
@@ -33,9 +33,9 @@ pub(super) fn poll(data: &Path) {
     let mut deadline: Option<Deadline> = None;
     while deadline.is_none_or(|it| it.left().is_some()) {
         if let Ok(Some(member)) = identity::membership(data) {
-            deadline.get_or_insert(Deadline::after(Duration::from_secs(AHEAD_SECONDS_MAX)));
+            deadline.get_or_insert(Deadline::after(Duration::from_secs(FOUND_UNTIL_AHEAD_MAX)));
             in_parallel(&identity::departed_founders(data), |it| {
-                contact(it, &member)
+                announce_cluster(it, &member)
             });
         }
         thread::sleep(POLL_PAUSE);
@@ -44,9 +44,9 @@ pub(super) fn poll(data: &Path) {
 
 /// Announces the cluster to the node at `address`, if that node has the same `cluster.name` and no member has contacted
 /// it yet. The name is checked because the host may belong to another cluster by now.
-fn contact(address: &str, member: &Membership) {
-    let mut line = Line::to(address.to_owned());
-    let state = line.ask(
+fn announce_cluster(address: &str, member: &Membership) {
+    let mut connection = Line::to(address.to_owned());
+    let state = connection.ask(
         &ServiceStateRequest::default(),
         Deadline::after(REQUEST_TIMEOUT),
     );
@@ -55,6 +55,6 @@ fn contact(address: &str, member: &Membership) {
     }) {
         let request = ServiceStateRequest::from_member(member.cluster);
         // If the request is lost, the next poll repeats it.
-        let _ = line.ask(&request, Deadline::after(REQUEST_TIMEOUT));
+        let _ = connection.ask(&request, Deadline::after(REQUEST_TIMEOUT));
     }
 }

@@ -28,7 +28,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-const PAUSE: Duration = Duration::from_millis(500);
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The address that Debian and Ubuntu assign to the host's own name in `/etc/hosts`.
 const OWN_NAME_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
@@ -121,14 +121,15 @@ impl Founding {
 
     /// Repeats the founding attempt until the node belongs to a cluster.
     fn found_cluster(&self, data: &Path, console: &Console) {
-        let mut waiting = WaitLogger::new(Code::FoundingWaits, "this node stays blank".to_owned());
-        waiting.begin();
+        let mut wait_logger =
+            WaitLogger::new(Code::FoundingWaits, "this node stays blank".to_owned());
+        wait_logger.begin();
         let mut attempt: Result<(), Failure> = Ok(());
         while !is_member(data) {
             // Log the failure of the previous attempt only here, after the check of the membership. The failure is
             // irrelevant if another node has made this node a member meanwhile.
             if let Err(failure) = &attempt {
-                waiting.log(failure);
+                wait_logger.log(failure);
             }
             self.route_own_name();
             attempt =
@@ -139,7 +140,7 @@ impl Founding {
             {
                 self.contact.write(&cluster);
             }
-            thread::sleep(PAUSE);
+            thread::sleep(ATTEMPT_PAUSE);
         }
     }
 
@@ -169,7 +170,7 @@ impl Founding {
                     .is_ok_and(|it| it.iter().all(means_this_host))
         };
         let is_own = in_parallel(&self.config.nodes, |name| is_own(&name));
-        let own: Vec<&String> = self
+        let own_names: Vec<&String> = self
             .config
             .nodes
             .iter()
@@ -177,7 +178,7 @@ impl Founding {
             .filter(|it| it.1)
             .map(|it| it.0)
             .collect();
-        if let [name] = own[..] {
+        if let [name] = own_names[..] {
             set_local_route(name, self.listen);
         }
     }

@@ -93,9 +93,9 @@ impl Run {
         let signals = Signals::block_for_node().map_err(runtime_failure)?;
         let layers = self.settings.layers(globals);
         let mut config = settings::resolve(console, &layers)?;
-        let _lines = logging::start(globals);
-        let value = |it: &Setting| Some(format!("{} = {}\n", it.key, layers.get(it.key)?.0));
-        diagnosis::record_settings(SETTINGS.into_iter().filter_map(value).collect());
+        let _log_guard = logging::start(globals);
+        let setting_line = |it: &Setting| Some(format!("{} = {}\n", it.key, layers.get(it.key)?.0));
+        diagnosis::record_settings(SETTINGS.into_iter().filter_map(setting_line).collect());
         let services = Services::plan(&config)?;
         config.memory_limit_bytes = services.node_memory_bytes();
         services.format_if_new()?;
@@ -108,32 +108,32 @@ impl Run {
         }
         services.check_certificates_at_start()?;
         let cores = HostCores::detect();
-        let mut start = PreparedNode::prepare(console, config, &cores, signals)?;
-        start.services = services.report(&start.config, &layers);
-        console.note_with_timeout(start.greeting());
+        let mut prepared = PreparedNode::prepare(console, config, &cores, signals)?;
+        prepared.services = services.report(&prepared.config, &layers);
+        console.note_with_timeout(prepared.startup_line());
         if !margay_node::IS_OPTIMISED {
             console.note_with_timeout(UNOPTIMISED.to_owned());
         }
-        let crowded = contention_warning(&start.config.cores, &cores, start.shards.len());
+        let contention = contention_warning(&prepared.config.cores, &cores, prepared.shards.len());
         let warnings = settings::warnings(&layers)
-            .chain(ownership::warning(&start.config.data))
+            .chain(ownership::warning(&prepared.config.data))
             .chain(cluster_name::warning(
-                &start.config.data,
+                &prepared.config.data,
                 cluster_name::configured(&layers),
             ))
-            .chain(certificates::warnings(&start.config))
-            .chain(crowded.map(|text| (Code::CoresCrowded, text)));
+            .chain(certificates::warnings(&prepared.config))
+            .chain(contention.map(|text| (Code::CoresCrowded, text)));
         for (code, text) in warnings {
             tracing::warn!(%code, "{text}");
         }
-        for address in start
+        for address in prepared
             .config
             .http_listen
             .into_iter()
-            .chain([start.config.listen])
+            .chain([prepared.config.listen])
         {
             if timeouts
-                .wait_for_address(address, &start.signals)?
+                .wait_for_address(address, &prepared.signals)?
                 .is_break()
             {
                 return Ok(Exit::Done);
@@ -142,19 +142,25 @@ impl Run {
         huge_pages::disable();
         let (_children, signals) = services.start(
             globals,
-            &start.config,
-            start.node.cluster.is_zero(),
-            &start.shards,
-            start.signals,
+            &prepared.config,
+            prepared.node.cluster.is_zero(),
+            &prepared.shards,
+            prepared.signals,
         )?;
-        let data = start.config.data.clone();
-        conclude(serve(PreparedNode { signals, ..start }), &data)
+        let data = prepared.config.data.clone();
+        exit_outcome(
+            serve(PreparedNode {
+                signals,
+                ..prepared
+            }),
+            &data,
+        )
     }
 }
 
 /// Converts the shards' reason for stopping into the outcome of the process. A node that has left its cluster
 /// (`NodeLeft`) exits successfully.
-fn conclude(ended: Result<Option<Code>, RuntimeError>, data: &Path) -> Outcome {
+fn exit_outcome(ended: Result<Option<Code>, RuntimeError>, data: &Path) -> Outcome {
     match ended.map_err(runtime_failure)? {
         None | Some(Code::NodeLeft) => Ok(Exit::Done),
         Some(code) => {
@@ -188,22 +194,22 @@ impl PreparedNode {
         cores: &HostCores,
         signals: Signals,
     ) -> Result<Self, Failure> {
-        let foreign = require_formatted(&config.data)?;
+        let foreign_files_note = require_formatted(&config.data)?;
         let security = config.security.as_ref().map(load_security).transpose();
         let security = security.map_err(|error| file_failure(&error))?;
         let lock = DirectoryLock::acquire(&config.data).map_err(runtime_failure)?;
         let node = identity::read(&config.data)?;
         identity::require_not_gone(&config.data, &node)?;
         let plan = ShardPlan::new(&config, cores, fixed_shard_count(&node))
-            .map_err(|error| error.failure(&config.cores))?;
-        if let Some(shortage) = plan.shortage {
-            return Err(shortage.failure(&config.cores));
+            .map_err(|error| error.into_failure(&config.cores))?;
+        if let Some(shortage) = plan.disk_error {
+            return Err(shortage.into_failure(&config.cores));
         }
-        if let Some(reason) = plan.fewer_because {
+        if let Some(reason) = plan.reduction_notice {
             tracing::warn!(code = %Code::FewerShards, "{reason}");
         }
-        if let Some(foreign) = foreign {
-            console.note_with_timeout(foreign);
+        if let Some(foreign_files_note) = foreign_files_note {
+            console.note_with_timeout(foreign_files_note);
         }
         Ok(Self {
             config,
@@ -217,7 +223,7 @@ impl PreparedNode {
     }
 
     /// Returns the first line of output, which says which node is starting and to which cluster it belongs.
-    fn greeting(&self) -> String {
+    fn startup_line(&self) -> String {
         let node = &self.node;
         let founding = self.config.services.founding.as_ref();
         let awaited = founding.map_or("a bootstrap", |_| "the nodes of `cluster.nodes`");

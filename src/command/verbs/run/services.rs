@@ -6,7 +6,7 @@
 //!
 //! In the configuration, `proxies()` returns both kinds of children.
 
-use super::child::Child;
+use super::child::Supervisor;
 use super::child_command::ChildCommand;
 use super::cluster_name;
 use super::departed_founders;
@@ -44,11 +44,11 @@ pub(in crate::verbs) struct Services {
 }
 
 /// A guard that stops the child processes when it is dropped.
-pub(super) struct RunningChildren(Arc<[Child]>);
+pub(super) struct RunningChildren(Arc<[Supervisor]>);
 
 impl Drop for RunningChildren {
     fn drop(&mut self) {
-        Child::stop_all(&self.0);
+        Supervisor::stop_all(&self.0);
     }
 }
 
@@ -153,17 +153,17 @@ impl Services {
         shards: &[ShardPlacement],
         signals: Signals,
     ) -> Result<(RunningChildren, Signals), Failure> {
-        let (takeover, permit) = (
-            PortConflicts::begin(config),
-            StorePermit::begin(config, is_blank),
+        let (conflicts, permit) = (
+            PortConflicts::load(config),
+            StorePermit::at_startup(config, is_blank),
         );
         let door_keyspace = self.commands.iter().find_map(|it| Some(it.etcd.clone()?.0));
         service_state::update(|it| it.door_keyspace = door_keyspace);
         self.founding.iter().for_each(Founding::load_contact);
-        let children: Arc<[Child]> = self
+        let children: Arc<[Supervisor]> = self
             .commands
             .iter()
-            .map(|it| Child::new(it.verb()))
+            .map(|it| Supervisor::new(it.verb()))
             .collect();
         let (services, running) = (Arc::new(self), RunningChildren(Arc::clone(&children)));
         let (shared, own_globals) = (Arc::clone(&services), globals.clone());
@@ -173,25 +173,25 @@ impl Services {
             }
             departed_founders::poll(&shared.data);
         })?;
-        for at in 0..children.len() {
+        for index in 0..children.len() {
             let (services, children, globals) = (
                 Arc::clone(&services),
                 Arc::clone(&children),
                 globals.clone(),
             );
-            let (mut takeover, permit) = (takeover.clone(), permit.clone());
+            let (mut conflicts, permit) = (conflicts.clone(), permit.clone());
             spawn("child", shards, move || {
-                let command = &services.commands[at];
-                children[at].supervise(
-                    || services.prepare_start(command, &mut takeover, &permit, &globals),
-                    |words| services.has_moved(words),
+                let command = &services.commands[index];
+                children[index].supervise(
+                    || services.prepare_start(command, &mut conflicts, &permit, &globals),
+                    |arguments| services.has_new_address(arguments),
                 );
             })?;
         }
         let signals = match children.is_empty() {
             true => signals,
             false => signals
-                .with_hook(move || Child::stop_all(&children))
+                .with_hook(move || Supervisor::stop_all(&children))
                 .map_err(runtime_failure)?,
         };
         Ok((running, signals))
@@ -206,10 +206,11 @@ impl Services {
         }))
     }
 
-    /// Returns whether the node's address has changed since a child was started with the command line `words`. Such a
-    /// child must be restarted. It treats the old address as local, although another node may have that address by now.
-    fn has_moved(&self, words: &[String]) -> bool {
-        matches!(self.member(), Ok(Some((_, parent))) if !words.contains(&parent.argument()))
+    /// Returns whether the node's address has changed since a child was started with the command line `arguments`. Such
+    /// a child must be restarted. It treats the old address as local, although another node may have that address by
+    /// now.
+    fn has_new_address(&self, arguments: &[String]) -> bool {
+        matches!(self.member(), Ok(Some((_, parent))) if !arguments.contains(&parent.argument()))
     }
 
     /// Returns the command line of a child if the child can start now. For a door, first creates the store if it is
@@ -219,12 +220,12 @@ impl Services {
     fn prepare_start(
         &self,
         command: &ChildCommand,
-        takeover: &mut PortConflicts,
+        conflicts: &mut PortConflicts,
         permit: &StorePermit,
         globals: &Globals,
     ) -> Result<Option<Vec<String>>, Failure> {
         if command.etcd.is_some() {
-            takeover.poll_ports();
+            conflicts.poll_ports();
         }
         let Some((node, parent)) = self.member()? else {
             return Ok(None);
@@ -242,12 +243,12 @@ impl Services {
         }
         #[cfg(feature = "etcd")]
         if let Some((keyspace, _)) = &command.etcd
-            && !crate::verbs::etcd::store::provide_for_node(
+            && !crate::verbs::etcd::store::ensure_for_node(
                 &globals,
                 &map,
                 keyspace,
                 permit.is_valid(&node),
-                takeover,
+                conflicts,
             )?
         {
             return Ok(None);

@@ -27,7 +27,7 @@ impl StorePermit {
     /// the file is removed. Otherwise it is written if the node is blank.
     ///
     /// Must be called with the data directory locked, and before the node can become a member.
-    pub(super) fn begin(config: &Config, is_blank: bool) -> Self {
+    pub(super) fn at_startup(config: &Config, is_blank: bool) -> Self {
         let permit = Self {
             file: Marker::new(&config.data, CREATES_STORE_FILE),
             until_seconds: config

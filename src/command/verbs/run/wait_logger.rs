@@ -41,10 +41,10 @@ impl WaitLogger {
             return;
         }
         let text = in_one_line(failure);
-        let is_old = |(last_logged, until): &(String, Deadline)| {
+        let is_recent_repeat = |(last_logged, until): &(String, Deadline)| {
             *last_logged == text && until.left().is_some()
         };
-        if !self.last_logged.as_ref().is_some_and(is_old) {
+        if !self.last_logged.as_ref().is_some_and(is_recent_repeat) {
             tracing::warn!(code = %self.code, "{}: {}", self.what, text);
             self.last_logged = Some((text, Deadline::after(REPEAT_AFTER)));
         }
@@ -63,7 +63,7 @@ pub(super) fn in_one_line(failure: &Failure) -> String {
     } else {
         format!("{}: ", code.title())
     };
-    let remedies: Vec<&str> = match remedy_for_settings(code) {
+    let remedies: Vec<&str> = match remedy_for_log(code) {
         Some(remedy) => vec![remedy],
         None => failure.remedies().collect(),
     };
@@ -75,7 +75,7 @@ pub(super) fn in_one_line(failure: &Failure) -> String {
 
 /// Returns a replacement for the usual remedy of `code`, if it needs one. The usual remedies of these codes name
 /// command-line options such as `--timeout`, which do not apply to the node's own requests.
-fn remedy_for_settings(code: Code) -> Option<&'static str> {
+fn remedy_for_log(code: Code) -> Option<&'static str> {
     let remedies = [
         (
             Code::Unreachable,

@@ -11,7 +11,7 @@ use margay_wire::admin::{Map, SessionExpire, SessionListRequest, SessionRow};
 use serde::Serialize;
 
 /// The remedy to show if the cluster's feature version (its *rules*) is too old to expire sessions.
-const FINALIZE: &str =
+const UPGRADE_REMEDY: &str =
     "margay upgrade finalize   puts them in force once all nodes run the new version";
 
 /// End a session; its locks and items are free one session timeout later
@@ -52,11 +52,11 @@ impl Expire {
         };
         let Some(ends_in_ms) = row.ends_in_ms else {
             console.result(&report, |report| table_of([&report.session]));
-            let then = format!(
+            let consequence = format!(
                 "it takes no more commands, and loses what it holds {} later",
                 time(row.timeout_ms)
             );
-            return Err(refused::without_yes("would expire", name, &then));
+            return Err(refused::without_yes("would expire", name, &consequence));
         };
         console.result(&report, |_| {
             format!(
@@ -81,7 +81,7 @@ impl Expire {
                     "this needs rules {}, but older ones are in force",
                     Rules::RESTORING
                 ))
-                .remedy(FINALIZE));
+                .remedy(UPGRADE_REMEDY));
         }
         let found = page.sessions.into_iter().find(|it| it.session == session);
         found.ok_or_else(|| {

@@ -56,20 +56,20 @@ impl List {
             unanswered_group: None,
             being_restored: Vec::new(),
         };
-        let mut listed = Ok(Exit::Done);
-        let (groups, closed) = (self.groups(&map)?, groups_being_restored(globals));
+        let mut outcome = Ok(Exit::Done);
+        let (groups, restoring) = (self.groups(&map)?, groups_being_restored(globals));
         for group in groups {
-            if closed.contains(&group) {
+            if restoring.contains(&group) {
                 report.being_restored.push(group.number());
                 continue;
             }
-            match self.add_group(globals, &map, group, &mut report) {
+            match self.add_sessions(globals, &map, group, &mut report) {
                 Ok(()) if report.next.is_some() => break,
                 Ok(()) | Err(LeaderError::Gone(_)) => {}
                 Err(error) if report.sessions.is_empty() => return Err(error.into()),
                 Err(error) => {
                     report.unanswered_group = Some(group.number());
-                    listed = Err(error.into());
+                    outcome = Err(error.into());
                     break;
                 }
             }
@@ -91,13 +91,15 @@ impl List {
                 "there may be more: repeat with --from {next}, or a higher --limit"
             ));
         }
-        listed
+        outcome
     }
 
     /// Returns the groups to query, in ascending order.
     fn groups(&self, map: &Map) -> Result<Vec<GroupId>, Failure> {
         let mut groups = match (&self.keyspace, self.group.map(GroupId::new)) {
-            (Some(name), _) => keyspaces::named(&map.keyspaces, name)?.groups.clone(),
+            (Some(name), _) => keyspaces::find_keyspace(&map.keyspaces, name)?
+                .groups
+                .clone(),
             (None, Some(group)) => require_known_group(group, map).map(|()| vec![group])?,
             (None, None) => map
                 .keyspaces
@@ -112,7 +114,7 @@ impl List {
 
     /// Fetches the sessions of a group page by page, and adds them to `report` until `--limit` is reached. Each page
     /// gets the full `--timeout`.
-    fn add_group(
+    fn add_sessions(
         &self,
         globals: &Globals,
         map: &Map,
@@ -122,14 +124,14 @@ impl List {
         let from = self.from.filter(|from| from.group == group);
         let mut next = Some(from.map_or(SessionId::new(0), |from| from.session));
         while let Some(session) = next {
-            let left = self
+            let remaining = self
                 .limit
                 .saturating_sub(u32::try_from(report.sessions.len()).unwrap_or(u32::MAX));
-            if left == 0 {
+            if remaining == 0 {
                 report.next = Some(SessionName { group, session }.to_string());
                 break;
             }
-            let request = SessionListRequest::new(group, session, left);
+            let request = SessionListRequest::new(group, session, remaining);
             let page = ask_leader(globals, map, group, &request, globals.deadline())?;
             report
                 .sessions

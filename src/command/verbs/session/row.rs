@@ -79,7 +79,7 @@ impl Row {
 
     fn cells(&self) -> Vec<String> {
         let or_unknown = |it: &Option<String>| it.as_deref().unwrap_or(UNKNOWN_CELL).to_owned();
-        let state = |ms| format!("expired, ends in {}", time(ms));
+        let expired_text = |ms| format!("expired, ends in {}", time(ms));
         vec![
             self.id.clone(),
             or_unknown(&self.keyspace),
@@ -89,7 +89,8 @@ impl Row {
             time(self.silent_ms),
             self.pending_events.to_string(),
             self.pending_outputs.to_string(),
-            self.ends_in_ms.map_or_else(|| "open".to_owned(), state),
+            self.ends_in_ms
+                .map_or_else(|| "open".to_owned(), expired_text),
         ]
     }
 }

@@ -24,7 +24,7 @@ use margay_types::{NodeId, Rules};
 use margay_wire::admin::{
     LogsReport, MachineOffer, Map, MapNode, MapRequest, Raise, Upgrade as Versions, UpgradeRequest,
 };
-use report::{Report, ReportMachine, ReportNode, raises_text, text};
+use report::{Report, ReportMachine, ReportNode, pending_upgrades_text, text};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Show the versions of a cluster, or put new ones in force
@@ -65,7 +65,7 @@ struct NodeVersions {
 /// The reason why the versions of a node are unknown.
 enum UnavailableReason {
     /// The node is too old to report its versions. Holds the newest rules that the node supports.
-    Older(Rules),
+    TooOld(Rules),
     /// The node does not answer.
     Silent(Failure),
     /// The node was not asked, because the user named it in `--without`.
@@ -137,44 +137,47 @@ impl VersionSnapshot {
     }
 
     fn included_nodes(&self) -> impl Iterator<Item = &NodeVersions> {
-        let seen = self.nodes.iter();
-        seen.filter(|seen| !matches!(seen.versions, Err(UnavailableReason::Excluded)))
+        let reported = self.nodes.iter();
+        reported.filter(|reported| !matches!(reported.versions, Err(UnavailableReason::Excluded)))
     }
 
     /// Returns the nodes that `--without` excludes.
     fn without(&self) -> Vec<NodeId> {
-        let is_excluded =
-            |seen: &&NodeVersions| matches!(seen.versions, Err(UnavailableReason::Excluded));
-        let seen = self.nodes.iter().filter(is_excluded);
-        seen.map(|seen| seen.node.node).collect()
+        let is_excluded = |reported: &&NodeVersions| {
+            matches!(reported.versions, Err(UnavailableReason::Excluded))
+        };
+        let reported = self.nodes.iter().filter(is_excluded);
+        reported.map(|reported| reported.node.node).collect()
     }
 
     /// Returns the newest rules that all nodes offer, apart from excluded nodes. A node that does not answer counts as
     /// offering only `Rules::FIRST`, because it could come back with any binary.
-    fn offered(&self) -> Rules {
+    fn common_rules(&self) -> Rules {
         let offers = self
             .included_nodes()
-            .map(|seen| seen.offers().unwrap_or(Rules::FIRST));
+            .map(|reported| reported.offers().unwrap_or(Rules::FIRST));
         offers.min().unwrap_or(Rules::FIRST)
     }
 
     /// Returns the nodes that block the upgrade. A node that is not excluded blocks it if it does not answer, or if
     /// another such node offers newer rules.
-    fn behind(&self) -> Vec<NodeId> {
+    fn blockers(&self) -> Vec<NodeId> {
         let newest = self.included_nodes().filter_map(NodeVersions::offers).max();
         let behind = self.included_nodes();
-        let behind = behind.filter(|seen| seen.offers().is_none() || seen.offers() < newest);
-        behind.map(|seen| seen.node.node).collect()
+        let behind =
+            behind.filter(|reported| reported.offers().is_none() || reported.offers() < newest);
+        behind.map(|reported| reported.node.node).collect()
     }
 
     /// Returns whether every node that is not excluded knows that `rules` are in force, and has upgraded all its Raft
     /// groups. A node that is too old to report this only has to offer `rules`.
     fn all_upgraded_to(&self, rules: Rules) -> bool {
-        self.included_nodes().all(|seen| match &seen.versions {
-            Ok(versions) => versions.rules_in_force >= rules && versions.groups_behind == 0,
-            Err(UnavailableReason::Older(known)) => *known >= rules,
-            Err(UnavailableReason::Silent(_) | UnavailableReason::Excluded) => false,
-        })
+        self.included_nodes()
+            .all(|reported| match &reported.versions {
+                Ok(versions) => versions.rules_in_force >= rules && versions.groups_behind == 0,
+                Err(UnavailableReason::TooOld(known)) => *known >= rules,
+                Err(UnavailableReason::Silent(_) | UnavailableReason::Excluded) => false,
+            })
     }
 
     /// Returns the newest rules that any node reports as in force.
@@ -182,7 +185,7 @@ impl VersionSnapshot {
         let versions = self
             .nodes
             .iter()
-            .filter_map(|seen| seen.versions.as_ref().ok());
+            .filter_map(|reported| reported.versions.as_ref().ok());
         let rules = versions.map(|versions| versions.rules_in_force);
         rules.max().unwrap_or(Rules::FIRST)
     }
@@ -195,24 +198,27 @@ impl VersionSnapshot {
     }
 
     fn machine(&self, name: &str) -> ReportMachine {
-        let offers = self.included_nodes().map(|seen| seen.machine(name));
+        let offers = self.included_nodes().map(|reported| reported.machine(name));
         let offers: Option<Vec<&MachineOffer>> = offers.collect();
         let offers = offers.unwrap_or_default();
         // Compare only the nodes that report versions. The other nodes are too old or do not answer, which the output
         // already shows in its table of nodes.
-        let reporting = || self.included_nodes().filter(|seen| seen.versions.is_ok());
-        let newest_of = |seen: &NodeVersions| seen.machine(name).map(|offer| offer.newest);
+        let reporting = || {
+            self.included_nodes()
+                .filter(|reported| reported.versions.is_ok())
+        };
+        let newest_of = |reported: &NodeVersions| reported.machine(name).map(|offer| offer.newest);
         let newest = reporting().filter_map(newest_of).max();
-        let lacking = || reporting().filter(|seen| newest_of(seen) < newest);
-        let live = self.logs.values().flat_map(|it| &it.oldest_versions);
-        let oldest = live.filter(|it| it.0 == name).min();
+        let lacking = || reporting().filter(|reported| newest_of(reported) < newest);
+        let oldest_versions = self.logs.values().flat_map(|it| &it.oldest_versions);
+        let oldest = oldest_versions.filter(|it| it.0 == name).min();
         ReportMachine {
             name: name.to_owned(),
             has_new_types: self.types.new_fingerprint(name).is_some(),
-            types_differ: self.types.difference(&self.map, name),
+            types_differ: self.types.mismatch_text(&self.map, name),
             flaws: self
                 .types
-                .of(name)
+                .of_machine(name)
                 .next()
                 .map(|it| it.1.flaws.clone())
                 .unwrap_or_default(),
@@ -221,25 +227,29 @@ impl VersionSnapshot {
             offered: offers.iter().map(|offer| offer.newest).min(),
             in_force: offers.iter().map(|offer| offer.in_force).min().flatten(),
             newest,
-            lacked_by: lacking().map(|seen| seen.node.address.clone()).collect(),
+            lacked_by: lacking()
+                .map(|reported| reported.node.address.clone())
+                .collect(),
             lacking: lacking()
-                .map(|seen| node_name(&self.map, seen.node.node))
+                .map(|reported| node_name(&self.map, reported.node.node))
                 .collect(),
         }
     }
 
     fn report(&self) -> Report {
-        let (offered, in_force) = (self.offered(), self.in_force());
+        let (offered, in_force) = (self.common_rules(), self.in_force());
         let machines = self.machines();
         let nodes: Vec<ReportNode> = self.nodes.iter().map(report_node).collect();
-        let is_raised = |it: &ReportMachine| {
+        let is_up_to_date = |it: &ReportMachine| {
             it.in_force >= it.offered && it.mismatch_text().is_none() && !it.has_new_types
         };
-        let are_raised = machines.iter().all(is_raised);
+        let machines_current = machines.iter().all(is_up_to_date);
         let waiting = self.logs.values().filter(|_| in_force < Rules::KEEPING);
         Report {
             waiting_for_rules: waiting.flat_map(|it| it.keeping_machines.clone()).collect(),
-            is_current: are_raised && self.all_upgraded_to(offered) && self.behind().is_empty(),
+            is_current: machines_current
+                && self.all_upgraded_to(offered)
+                && self.blockers().is_empty(),
             rules_in_force: in_force.number(),
             rules_offered: offered.number(),
             nodes,
@@ -253,7 +263,7 @@ impl NodeVersions {
     fn offers(&self) -> Option<Rules> {
         match &self.versions {
             Ok(versions) => Some(versions.rules_newest),
-            Err(UnavailableReason::Older(rules)) => Some(*rules),
+            Err(UnavailableReason::TooOld(rules)) => Some(*rules),
             Err(UnavailableReason::Silent(_) | UnavailableReason::Excluded) => None,
         }
     }
@@ -271,28 +281,28 @@ fn versions_of(address: &str, deadline: Deadline) -> Result<Versions, Unavailabl
         |error| UnavailableReason::Silent(operator_failure(error, AddressSource::NodesOption));
     let newest = newest_rules(address, deadline).map_err(silent)?;
     if newest == Rules::FIRST {
-        return Err(UnavailableReason::Older(newest));
+        return Err(UnavailableReason::TooOld(newest));
     }
     ask(address, &UpgradeRequest::default(), deadline).map_err(silent)
 }
 
-fn report_node(seen: &NodeVersions) -> ReportNode {
+fn report_node(reported: &NodeVersions) -> ReportNode {
     let blank = ReportNode {
-        node: seen.node.node.number(),
-        address: seen.node.address.clone(),
+        node: reported.node.node.number(),
+        address: reported.node.address.clone(),
         binary: None,
         rules_newest: None,
         groups_behind: None,
         reason: None,
     };
-    match &seen.versions {
+    match &reported.versions {
         Ok(versions) => ReportNode {
             binary: Some(versions.binary.clone()),
             rules_newest: Some(versions.rules_newest.number()),
             groups_behind: Some(versions.groups_behind),
             ..blank
         },
-        Err(UnavailableReason::Older(rules)) => ReportNode {
+        Err(UnavailableReason::TooOld(rules)) => ReportNode {
             rules_newest: Some(rules.number()),
             reason: Some("its version knows no others".to_owned()),
             ..blank
@@ -313,7 +323,7 @@ impl Finalize {
         let deadline = globals.deadline();
         let endpoints = globals.addresses();
         let snapshot = VersionSnapshot::of(&endpoints, &self.without, deadline)?;
-        let behind = snapshot.behind();
+        let behind = snapshot.blockers();
         if !behind.is_empty() {
             return Err(snapshot.lacking(&behind));
         }
@@ -329,7 +339,7 @@ impl Finalize {
         if !self.yes {
             console.result(&report, text);
             return Err(Failure::new(Code::Unconfirmed)
-                .with("would raise", raises_text(&report))
+                .with("would raise", pending_upgrades_text(&report))
                 .with(
                     "then",
                     "older binaries refuse the directories of these nodes",
@@ -340,21 +350,21 @@ impl Finalize {
         }
         let machines = snapshot.machines().into_iter();
         // The request lists new types among the machines, with the fingerprint as the name and 1 as the version.
-        let shapes = report
+        let fingerprints = report
             .machines
             .iter()
             .filter_map(|it| Some((snapshot.types.new_fingerprint(&it.name)?.to_owned(), 1)));
         let raise = Raise {
-            rules: snapshot.offered(),
+            rules: snapshot.common_rules(),
             machines: machines
                 .filter_map(|machine| Some((machine.name, machine.offered?)))
-                .chain(shapes)
+                .chain(fingerprints)
                 .collect(),
             without: snapshot.without(),
         };
         let request = UpgradeRequest { raise: Some(raise) };
         let mut has_begun = false;
-        let mut had_new_types = report.has_new_types();
+        let mut types_pending = report.has_new_types();
         loop {
             let answer = ask_cluster(&endpoints, &request, deadline)
                 .map_err(|error| unknown_outcome(endpoint_failure(error)))?;
@@ -369,14 +379,14 @@ impl Finalize {
             // `VersionSnapshot::of` first counts the groups that are not upgraded yet, and then asks for the types. If
             // new types came into force in between, the count is stale. So finish only if the previous snapshot already
             // had no pending types.
-            if report.is_current && !had_new_types {
+            if report.is_current && !types_pending {
                 console.result(&report, text);
                 return Ok(Exit::Done);
             }
-            had_new_types = report.has_new_types();
+            types_pending = report.has_new_types();
             if !deadline.pause(PAUSE) {
                 let raised = format!("rules {}", report.rules_in_force);
-                return Err(unfinished("raised so far", raised));
+                return Err(unfinished_error("raised so far", raised));
             }
         }
     }
@@ -388,11 +398,11 @@ fn unknown_outcome(failure: Failure) -> Failure {
     if !matches!(failure.exit(), Exit::NotReached | Exit::OutcomeUnknown) {
         return failure;
     }
-    unfinished("reason", failure.summary())
+    unfinished_error("reason", failure.summary())
 }
 
 /// Returns the "outcome unknown" error for an upgrade that has not finished, with the detail `fact: value`.
-fn unfinished(fact: &'static str, value: String) -> Failure {
+fn unfinished_error(fact: &'static str, value: String) -> Failure {
     Failure::new(Code::OutcomeUnknown)
         .with(fact, value)
         .remedy("repeat this command: it continues where it stopped")
@@ -413,7 +423,7 @@ impl VersionSnapshot {
         let mut types = report
             .machines
             .iter()
-            .flat_map(|it| self.types.of(&it.name));
+            .flat_map(|it| self.types.of_machine(&it.name));
         if let Some((_, types)) = types.find(|it| !it.1.obstacles.is_empty()) {
             return Err(flaws_failure(&types.name, &types.obstacles).with("changed", "nothing"));
         }
@@ -425,8 +435,11 @@ impl VersionSnapshot {
         if raised.is_empty() {
             return Ok(());
         }
-        let unfit = incompatible_replicas(endpoints, &self.map, deadline.share(2));
-        match unfit.into_iter().find(|it| raised.contains(&it.1.as_str())) {
+        let incompatible = incompatible_replicas(endpoints, &self.map, deadline.share(2));
+        match incompatible
+            .into_iter()
+            .find(|it| raised.contains(&it.1.as_str()))
+        {
             Some((_, _, text)) => Err(refused::because(text)
                 .with("changed", "nothing")
                 .remedy("give the nodes a binary that runs all groups; see margay explain M214")),
@@ -449,16 +462,16 @@ const NEW_BINARY: &str = "start the new binary there; to leave out a dead node: 
 /// Without this check, `finalize` would raise only the versions that all nodes share, and the upgrade would look
 /// finished.
 fn require_same_machines(report: &Report) -> Result<(), Failure> {
-    let lacks = report.machines.iter().filter_map(|machine| {
-        let lack = machine.mismatch_text()?;
-        Some(format!("{}: {lack}", machine.name))
+    let mismatches = report.machines.iter().filter_map(|machine| {
+        let mismatch = machine.mismatch_text()?;
+        Some(format!("{}: {mismatch}", machine.name))
     });
-    let lacks: Vec<String> = lacks.collect();
-    if lacks.is_empty() {
+    let mismatches: Vec<String> = mismatches.collect();
+    if mismatches.is_empty() {
         return Ok(());
     }
     Err(Failure::new(Code::Refused)
-        .with("machines", lacks.join("\n"))
+        .with("machines", mismatches.join("\n"))
         .remedy(NEW_BINARY))
 }
 

@@ -89,7 +89,7 @@ impl ReportMachine {
 }
 
 /// Describes which versions `margay upgrade finalize` would put in force.
-pub(super) fn raises_text(report: &Report) -> String {
+pub(super) fn pending_upgrades_text(report: &Report) -> String {
     let rules = (report.rules_in_force < report.rules_offered).then(|| {
         format!(
             "rules {} to {}",
@@ -161,12 +161,12 @@ pub(super) fn text(report: &Report) -> String {
     }
     if !report.waiting_for_rules.is_empty() {
         let machines = Vec::from_iter(report.waiting_for_rules.iter().cloned()).join(", ");
-        let (rules, raise) = (
+        let (rules, finalize_command) = (
             Rules::KEEPING,
             program::rename_commands("margay upgrade finalize"),
         );
         parts.push(format!(
-            "kept commands of {machines} are refused until rules {rules} are in force: {raise}"
+            "kept commands of {machines} are refused until rules {rules} are in force: {finalize_command}"
         ));
     }
     parts.join("\n\n")

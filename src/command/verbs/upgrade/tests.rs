@@ -56,7 +56,7 @@ fn a_machine_that_all_nodes_have_alike_can_be_raised() {
     let report = snapshot([Some(2), Some(2)]).report();
     assert_eq!(require_same_machines(&report), Ok(()));
     assert!(!report.is_current);
-    assert_eq!(raises_text(&report), "machine map to version 2");
+    assert_eq!(pending_upgrades_text(&report), "machine map to version 2");
     assert!(snapshot([Some(1), Some(1)]).report().is_current);
 }
 

@@ -63,15 +63,15 @@ impl Draft {
     ///
     /// # Errors
     /// Fails if the ports collide. That happens, for example, if `--nodes` lists the client addresses of an etcd.
-    pub(super) fn require_own_port(&self) -> Result<(), Failure> {
+    pub(super) fn require_no_port_clash(&self) -> Result<(), Failure> {
         let Some(suffix) = self.common_port().map(|it| format!(":{it}")) else {
             return Ok(());
         };
-        let listens = self
+        let listen_settings = self
             .settings
             .iter()
             .filter(|(key, _)| key.ends_with(".listen"));
-        for (key, value) in listens {
+        for (key, value) in listen_settings {
             if value
                 .as_str()
                 .is_some_and(|all| all.split(',').any(|it| it.ends_with(&suffix)))

@@ -59,10 +59,10 @@ pub(super) fn ignored_variable_note(name: &str) -> (Severity, String) {
     if !has_key_prefix(key) {
         return (Severity::Remark, text);
     }
-    let proper = key.to_uppercase().replace('-', "_");
+    let suffix = key.to_uppercase().replace('-', "_");
     (
         Severity::Access,
-        format!("{text}; if a script passes it to etcd, write {PREFIX}{proper}"),
+        format!("{text}; if a script passes it to etcd, write {PREFIX}{suffix}"),
     )
 }
 
@@ -90,7 +90,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Settings, String> {
     let mut settings = match has_variables {
         true => etcd_variables::read(text)?,
         false => Settings {
-            flags: yaml(text)?,
+            flags: parse_yaml(text)?,
             ..Settings::default()
         },
     };
@@ -98,10 +98,10 @@ pub(super) fn read(bytes: &[u8]) -> Result<Settings, String> {
     flags.retain(|_, value| !value.is_empty());
     // Many other programs have a key `name` in their YAML too. So in YAML, `name` counts as a sign of etcd only if it
     // is the only key.
-    let is_of_etcd = |key: &String| {
+    let is_etcd_key = |key: &String| {
         (key == "name" && (has_variables || flags.len() == 1)) || has_key_prefix(key)
     };
-    match flags.keys().any(is_of_etcd) {
+    match flags.keys().any(is_etcd_key) {
         true => Ok(settings),
         false => Err(
             "it sets no key of etcd; if etcd really runs with its defaults, add \
@@ -112,7 +112,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Settings, String> {
 }
 
 /// Parses etcd's YAML, and flattens its sections into flags.
-fn yaml(text: &str) -> Result<Flags, String> {
+fn parse_yaml(text: &str) -> Result<Flags, String> {
     // YAML does not treat a no-break space as indentation, so a key that is indented with one would silently leave its
     // section. Refuse such characters, and other artefacts of copy and paste.
     for (number, line) in (1..).zip(text.lines()) {
@@ -137,12 +137,12 @@ fn yaml(text: &str) -> Result<Flags, String> {
     for (key, value) in entries {
         let key = &key.to_ascii_lowercase();
         let Some((_, prefix)) = SECTIONS.iter().find(|(name, _)| name == key) else {
-            require_top_level_key(key)?;
-            flags.insert(key.to_owned(), scalar(key, value)?);
+            reject_ignored_key(key)?;
+            flags.insert(key.to_owned(), flag_value(key, value)?);
             continue;
         };
         for (inner, value) in self::entries(&format!("`{key}`"), value)? {
-            let (name, value) = (inner.to_ascii_lowercase(), scalar(inner, value)?);
+            let (name, value) = (inner.to_ascii_lowercase(), flag_value(inner, value)?);
             // Only `client-transport-security` has an empty prefix. Accept only `TLS_KEYS` there, because any other key
             // would be mistaken for the top-level key of the same name.
             if !prefix.is_empty() || TLS_KEYS.contains(&name.as_str()) {
@@ -161,7 +161,7 @@ fn yaml(text: &str) -> Result<Flags, String> {
 }
 
 /// Fails if `key` is the name of an etcd flag that etcd ignores at the top level of its YAML.
-fn require_top_level_key(key: &str) -> Result<(), String> {
+fn reject_ignored_key(key: &str) -> Result<(), String> {
     let (side, inner) = key
         .strip_prefix("peer-")
         .map_or(("client", key), |it| ("peer", it));
@@ -196,11 +196,13 @@ fn other_kind_of_file(key: &str) -> Option<String> {
 
 /// Returns the keys and values of a mapping. `subject` names the mapping in an error.
 fn entries<'a>(subject: &str, map: &'a Yaml) -> Result<Vec<(&'a str, &'a Yaml)>, String> {
-    let named = |(key, value): (&'a Yaml, &'a Yaml)| Some((key.as_str()?, value));
+    let with_str_key = |(key, value): (&'a Yaml, &'a Yaml)| Some((key.as_str()?, value));
     if map.is_null() {
         return Ok(Vec::new());
     }
-    let entries = map.as_hash().and_then(|it| it.iter().map(named).collect());
+    let entries = map
+        .as_hash()
+        .and_then(|it| it.iter().map(with_str_key).collect());
     let entries: Vec<(&str, &Yaml)> = entries.ok_or_else(|| {
         format!("{subject} has neither ETCD_* variables nor lines of the form `key: value`")
     })?;
@@ -217,14 +219,15 @@ fn entries<'a>(subject: &str, map: &'a Yaml) -> Result<Vec<(&'a str, &'a Yaml)>,
 }
 
 /// Converts the YAML value of `key` into the text of a flag. The items of a list are joined with commas.
-fn scalar(key: &str, value: &Yaml) -> Result<String, String> {
+fn flag_value(key: &str, value: &Yaml) -> Result<String, String> {
     Ok(match value {
         Yaml::String(text) | Yaml::Real(text) => text.trim().to_owned(),
         Yaml::Integer(number) => number.to_string(),
         Yaml::Boolean(truth) => truth.to_string(),
         Yaml::Null => String::new(),
         Yaml::Array(all) => {
-            let all: Result<Vec<String>, String> = all.iter().map(|it| scalar(key, it)).collect();
+            let all: Result<Vec<String>, String> =
+                all.iter().map(|it| flag_value(key, it)).collect();
             all?.join(",")
         }
         Yaml::Hash(_) => {
@@ -243,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_the_same_however_it_was_saved() {
+    fn a_file_parses_the_same_however_it_was_saved() {
         let clean = read(b"ETCD_NAME=a\nETCD_CERT_FILE=/x/a.crt\nETCD_PEER_AUTO_TLS=true\n")
             .unwrap()
             .flags;
@@ -274,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_may_go_on_over_spaces_and_lines() {
+    fn a_list_may_continue_across_spaces_and_lines() {
         for saved in [
             "ETCD_CORS=\"a=1,\n  b=2\"",
             "ETCD_CORS=a=1, b=2",

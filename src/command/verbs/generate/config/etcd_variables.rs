@@ -36,7 +36,7 @@ pub(super) fn has_assignment(text: &str) -> bool {
     text.lines().any(|line| {
         // Ignore an indented `Name=URL`, which may be one line of a multi-line YAML value such as `initial-cluster`.
         let is_indented = line.starts_with(char::is_whitespace);
-        assignment(without_export(line.trim())).is_some_and(|(name, _)| {
+        split_assignment(without_export(line.trim())).is_some_and(|(name, _)| {
             name.starts_with(PREFIX)
                 || name == "Environment"
                 || (!is_indented && name.starts_with(char::is_uppercase))
@@ -113,7 +113,7 @@ impl<'a> Reader<'a> {
                 self.earlier_sections = self.settings.flags.clone();
             }
         }
-        let exports_only = statement != line && statement.split_whitespace().all(is_name);
+        let exports_only = statement != line && statement.split_whitespace().all(is_variable_name);
         if line.trim().is_empty()
             || is_header
             || exports_only
@@ -121,7 +121,7 @@ impl<'a> Reader<'a> {
         {
             return Ok(());
         }
-        match assignment(statement) {
+        match split_assignment(statement) {
             Some(("EnvironmentFile", path)) if !path.trim().is_empty() => Err(format!(
                 "the unit takes variables from {}, so name that file, or a copy that has the unit's variables too",
                 path.trim().trim_start_matches('-')
@@ -151,7 +151,7 @@ impl<'a> Reader<'a> {
                     false => Ok(()),
                 }
             }
-            found => match (pasting_mistake(&line), found) {
+            parsed => match (pasting_mistake(&line), parsed) {
                 (Some(mistake), _) => Err(mistake),
                 (None, Some(("Environment", list))) => self.read_environment(list),
                 (None, Some((name, value))) => self.read_assignments(format!("{name}={value}")),
@@ -170,9 +170,9 @@ impl<'a> Reader<'a> {
             self.settings = Settings::default();
         }
         words.iter().try_for_each(|word| {
-            let found = assignment(word);
+            let parsed = split_assignment(word);
             let (name, value) =
-                found.ok_or_else(|| format!("`{word}` is not of the form NAME=VALUE"))?;
+                parsed.ok_or_else(|| format!("`{word}` is not of the form NAME=VALUE"))?;
             self.set(name, value)
         })
     }
@@ -185,13 +185,13 @@ impl<'a> Reader<'a> {
             }
             // A quoted value must not continue into a line that begins with `ETCD_`. Otherwise, two unclosed quotes
             // would pair up and hide all variables between them.
-            let is_value = |line: &&str| !without_export(line.trim()).starts_with(PREFIX);
-            let line = self.next_line().filter(is_value);
+            let may_continue_value = |line: &&str| !without_export(line.trim()).starts_with(PREFIX);
+            let line = self.next_line().filter(may_continue_value);
             text = format!("{text}\n{}", line.ok_or("a quote is not closed")?);
         };
         let mut variables: Vec<(&str, String)> = Vec::new();
         for word in &words {
-            match (assignment(word), variables.last_mut()) {
+            match (split_assignment(word), variables.last_mut()) {
                 (Some((name, value)), None) => variables.push((name, value.to_owned())),
                 (Some((name, value)), Some(_)) if name.starts_with(PREFIX) => {
                     variables.push((name, value.to_owned()));
@@ -262,12 +262,12 @@ fn without_export(line: &str) -> &str {
 }
 
 /// Splits `NAME=VALUE`, and allows spaces after the name.
-fn assignment(text: &str) -> Option<(&str, &str)> {
+fn split_assignment(text: &str) -> Option<(&str, &str)> {
     let (name, value) = text.split_once('=')?;
-    is_name(name.trim_end()).then_some((name.trim_end(), value))
+    is_variable_name(name.trim_end()).then_some((name.trim_end(), value))
 }
 
-fn is_name(word: &str) -> bool {
+fn is_variable_name(word: &str) -> bool {
     !word.is_empty()
         && word
             .chars()

@@ -8,7 +8,7 @@ use super::draft::{Draft, Severity};
 use super::etcd_file;
 use super::translation::Translation;
 use crate::terminal::{Console, file_failure, rough_size};
-use crate::verbs::backup::try_import;
+use crate::verbs::backup::preview_import;
 use crate::verbs::etcd::options::DoorOptions;
 use clap::{Args, Parser};
 use margay_engine::codes::{Code, Failure};
@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 /// The host should have this many times the size of the store in memory. That leaves room for a copy of the store
 /// during a checkpoint or an import. It also covers the door's buffers, which by default may take up to a quarter of
 /// the memory.
-const MEMORY_PER_BYTE: u64 = 3;
+const MEMORY_FACTOR: u64 = 3;
 
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Options for a move from etcd")]
@@ -111,10 +111,10 @@ impl FromEtcd {
             draft.note(Severity::Task, text);
         }
         if let Some(data) = &self.etcd_data {
-            let imported = try_import(console, data)?;
+            let imported = preview_import(console, data)?;
             draft.etcd_voters = imported.voters;
             check_store(draft, imported.bytes, door.quota_backend_bytes);
-            check_own_certificate(draft, &door);
+            check_server_certificate(draft, &door);
         }
         for client in &self.etcd_clients {
             check_client(draft, etcd.option("trusted-ca-file"), client)?;
@@ -127,7 +127,7 @@ impl FromEtcd {
 /// Notes the store's size, `bytes`. Adds a blocker if the store takes over half of the quota, or if this host has too
 /// little memory for it.
 fn check_store(draft: &mut Draft, bytes: u64, quota_bytes: Option<u64>) {
-    let (size, needed) = (rough_size(bytes), MEMORY_PER_BYTE * bytes);
+    let (size, needed) = (rough_size(bytes), MEMORY_FACTOR * bytes);
     draft.note(
         Severity::Task,
         format!("the store will take {size} in Margay, with 240 bytes for each version of a key"),
@@ -147,7 +147,7 @@ fn check_store(draft: &mut Draft, bytes: u64, quota_bytes: Option<u64>) {
 }
 
 /// Checks that the door's server certificate loads and is valid for the advertised address. Adds a blocker if not.
-fn check_own_certificate(draft: &mut Draft, door: &DoorOptions) {
+fn check_server_certificate(draft: &mut Draft, door: &DoorOptions) {
     match (door.admission.certificates(), door.advertised()) {
         (Err(failure), _) => draft.blockers.push(failure.facts_line()),
         (Ok(Some(store)), Some(address)) if !store.current().certificate().is_for(&address) => {

@@ -22,8 +22,8 @@ use margay_engine::codes::{Code, Exit, Failure, program};
 use serde::Serialize;
 use std::fmt::Write;
 
-const PACKAGED: &str = include_str!("../../../../package/margay.toml");
-/// The line of [`PACKAGED`] that sets the node's port.
+const PACKAGED_CONFIG: &str = include_str!("../../../../package/margay.toml");
+/// The line of [`PACKAGED_CONFIG`] that sets the node's port.
 const PACKAGED_LISTEN: &str = "\nlisten = \"[::]:7400\"";
 /// How long after the file's generation blank nodes may use it to form a new cluster. This sets `cluster.found_until`
 /// ("to found" as in "founding").
@@ -75,14 +75,14 @@ struct Report {
 impl ConfigFile {
     pub(super) fn execute(&self, console: &Console, globals: &Globals) -> Outcome {
         let mut draft = Draft::default();
-        let doors = [
+        let proxies = [
             (self.etcd, ["etcd.listen", "[::]:2379", "etcd.options"]),
             (
                 self.gateway,
                 ["gateway.listen", "[::]:7580", "gateway.options"],
             ),
         ];
-        for (_, [listen, address, options]) in doors.into_iter().filter(|it| it.0) {
+        for (_, [listen, address, options]) in proxies.into_iter().filter(|it| it.0) {
             draft.settings.push((listen, address.into()));
             draft
                 .settings
@@ -121,8 +121,8 @@ impl ConfigFile {
             let reason = "it needs --cluster NAME and --nodes HOST,..";
             return Err(Failure::new(Code::Misused).with("reason", reason));
         };
-        Bootstrap::of(name, &draft.nodes)?.check_addresses()?;
-        draft.require_own_port()?;
+        Bootstrap::new(name, &draft.nodes)?.check_addresses()?;
+        draft.require_no_port_clash()?;
         let until = date(margay_tls::unix_seconds() + FOUNDING_SECONDS);
         let founding = [
             ("cluster.name", name.into()),
@@ -134,7 +134,7 @@ impl ConfigFile {
                 .iter()
                 .any(|it| line.starts_with(it))
         };
-        let lines = PACKAGED
+        let lines = PACKAGED_CONFIG
             .lines()
             .filter(|it| !(self.insecure && is_for_tls(it)));
         let mut text = Vec::from_iter(lines).join("\n").trim_end().to_owned();

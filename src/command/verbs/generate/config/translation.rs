@@ -23,8 +23,8 @@ const SAME_NAME_OPTIONS: [&str; 6] = [
 ];
 
 /// The words that etcd reads as true, in lower case: those of Go (for environment variables) and those of YAML 1.1.
-const TRUE: [&str; 6] = ["true", "t", "1", "yes", "y", "on"];
-const FALSE: [&str; 6] = ["false", "f", "0", "no", "n", "off"];
+const TRUE_WORDS: [&str; 6] = ["true", "t", "1", "yes", "y", "on"];
+const FALSE_WORDS: [&str; 6] = ["false", "f", "0", "no", "n", "off"];
 
 /// Advice about etcd settings that have no equivalent, as `(prefixes of the setting's name, severity, advice)`. The
 /// first matching row is used.
@@ -158,7 +158,7 @@ impl Translation {
     /// Fails if a value cannot be parsed, if the settings for TLS are incomplete, or if etcd reads its settings from
     /// another file.
     pub(super) fn of(mut flags: Flags) -> Result<Self, String> {
-        flags.retain(|_, value| !FALSE.contains(&value.to_lowercase().as_str()));
+        flags.retain(|_, value| !FALSE_WORDS.contains(&value.to_lowercase().as_str()));
         // If `config-file` is set, etcd ignores all other variables. Translating them could give a wrong result, such
         // as a door without TLS.
         if let Some(path) = flags.get("config-file") {
@@ -179,7 +179,7 @@ impl Translation {
         it.take_tls(has_tls)?;
         SAME_NAME_OPTIONS
             .iter()
-            .try_for_each(|name| it.pass_on(name).map(drop))?;
+            .try_for_each(|name| it.copy_option(name).map(drop))?;
         for prefix in ["experimental-", ""] {
             if let Some(time) = it.take(&format!("{prefix}watch-progress-notify-interval"))? {
                 // In YAML, the interval is a plain number of nanoseconds.
@@ -192,7 +192,7 @@ impl Translation {
             }
         }
         for name in std::mem::take(&mut it.rest).into_keys() {
-            let matches = |beginnings: &[&str]| beginnings.iter().any(|it| name.starts_with(it));
+            let matches = |prefixes: &[&str]| prefixes.iter().any(|it| name.starts_with(it));
             it.notes
                 .push(match ADVICE.iter().find(|row| matches(row.0)) {
                     Some((_, severity, advice)) => {
@@ -226,7 +226,7 @@ impl Translation {
     }
 
     /// Turns a setting of etcd into the door's option of the same name. Returns whether the setting was present.
-    fn pass_on(&mut self, name: &str) -> Result<bool, String> {
+    fn copy_option(&mut self, name: &str) -> Result<bool, String> {
         let option = self.take(name)?.map(|value| format!("--{name}={value}"));
         self.options.extend(option.clone());
         Ok(option.is_some())
@@ -252,13 +252,13 @@ impl Translation {
             .get("initial-cluster")
             .cloned()
             .unwrap_or_default();
-        let names = members
+        let entries = members
             .split(',')
             .map(str::trim)
             .filter(|it| !it.is_empty());
         let mut seen: Vec<&str> = Vec::new();
         // A member with several URLs appears once for each. Only its first URL is used.
-        for (member, url) in names.zip(self.take_urls("initial-cluster")?) {
+        for (member, url) in entries.zip(self.take_urls("initial-cluster")?) {
             let name = member.split('=').next().unwrap_or(member);
             if !seen.contains(&name) {
                 seen.push(name);
@@ -294,11 +294,13 @@ impl Translation {
                 .map(|it| format!("--listen-metrics={it}")),
         );
         let urls = self.take_urls("advertise-client-urls")?;
-        let own = urls.iter().filter(|it| it.has_tls() == has_tls);
-        let own = own.filter(|it| !it.address().is_some_and(|it| it.ip().is_unspecified()));
-        let own = own.min_by_key(|it| it.address().is_some_and(|it| it.ip().is_loopback()));
+        let advertised = urls.iter().filter(|it| it.has_tls() == has_tls);
+        let advertised =
+            advertised.filter(|it| !it.address().is_some_and(|it| it.ip().is_unspecified()));
+        let advertised =
+            advertised.min_by_key(|it| it.address().is_some_and(|it| it.ip().is_loopback()));
         self.options
-            .extend(own.map(|it| format!("--advertise={it}")));
+            .extend(advertised.map(|it| format!("--advertise={it}")));
         Ok(has_tls)
     }
 
@@ -327,20 +329,20 @@ impl Translation {
     fn take_tls(&mut self, has_tls: bool) -> Result<(), String> {
         let mut has_authorities = false;
         if has_tls {
-            if !(self.pass_on("cert-file")? && self.pass_on("key-file")?) {
+            if !(self.copy_option("cert-file")? && self.copy_option("key-file")?) {
                 return Err(
                     "clients use TLS, but cert-file or key-file is not set; there is no auto-tls"
                         .to_owned(),
                 );
             }
-            has_authorities = self.pass_on("trusted-ca-file")?;
-            let least = self.take("tls-min-version")?;
+            has_authorities = self.copy_option("trusted-ca-file")?;
+            let min_version = self.take("tls-min-version")?;
             self.options.push(format!(
                 "--tls-min-version={}",
-                least.as_deref().unwrap_or("TLS1.2")
+                min_version.as_deref().unwrap_or("TLS1.2")
             ));
             if let Some(value) = self.take("client-cert-auth")? {
-                if !TRUE.contains(&value.to_lowercase().as_str()) {
+                if !TRUE_WORDS.contains(&value.to_lowercase().as_str()) {
                     return Err(format!(
                         "client-cert-auth is `{value}`: write true or false"
                     ));

@@ -82,7 +82,7 @@ pub(crate) fn run(machines: &Registry, start: PreparedNode) -> Result<Option<Cod
     security
         .as_deref()
         .map_or(Ok(()), |it| start_tls_threads(it, &shards))?;
-    disable_unfit_polling(&mut config, &shards);
+    disable_unsuitable_polling(&mut config, &shards);
     watch_memory(&config, &shards)?;
     let (limits, reserved) = (resource_limits::raise_limits(), config.http_descriptors());
     let shares = resource_limits::descriptor_shares_reserving(limits, shards.len(), reserved)?;
@@ -149,7 +149,7 @@ fn executor_config(config: &Config, shards: Vec<ShardPlacement>) -> ExecutorConf
 }
 
 /// Turns busy-polling off, with a warning, if it is configured but unsuitable for the shards' cores.
-fn disable_unfit_polling(config: &mut Config, shards: &[ShardPlacement]) {
+fn disable_unsuitable_polling(config: &mut Config, shards: &[ShardPlacement]) {
     if config.poll_us > 0
         && let Some(reason) = HostCores::detect().reason_not_to_poll(shards)
     {
@@ -238,16 +238,16 @@ fn monitor(
 /// Returns `None` if the thread cannot be started. The node then runs without these checks.
 fn watch(data: &Path, lock: &DirectoryLock, shards: Shards<ShardCore>) -> Option<DirectoryWatch> {
     let code = Code::DirectoryGone;
-    let all = shards.clone();
-    let give_up = move |missing: &Path| {
+    let all_shards = shards.clone();
+    let stop_shards = move |missing: &Path| {
         tracing::error!(%code, missing = %missing.display(), "the data directory is gone: the node stops");
-        for shard in all.ids() {
-            all.force_visit(shard, Box::new(move |core| core.mark_failed(code)));
+        for shard in all_shards.ids() {
+            all_shards.force_visit(shard, Box::new(move |core| core.mark_failed(code)));
         }
     };
     let lock = lock.file().ok()?;
     let log_count = u32::try_from(shards.ids().count()).ok()?;
-    let watch = DirectoryWatch::start(data, lock, log_count, give_up).ok()?;
+    let watch = DirectoryWatch::start(data, lock, log_count, stop_shards).ok()?;
     let begin = watch.begin_callback();
     // `visit` fails if the mailbox is full, but the mailbox of a shard that has just been started is empty.
     let _ = shards.visit(ShardId::FIRST, Box::new(move |_| begin()));
@@ -299,11 +299,11 @@ impl BootPlan {
                 });
             }
         };
-        let place = BootTarget {
+        let target = BootTarget {
             data: &self.data,
             shard: environment.shard,
         };
-        let restored = boot(&environment.disk, place, (manifest, files), self.log)
+        let restored = boot(&environment.disk, target, (manifest, files), self.log)
             .await
             .map_err(|error| boot_failure(&error))?;
         require_descriptors(
@@ -481,8 +481,8 @@ fn facts(
 /// * the secret from which the ids of new logs are derived.
 fn random_numbers() -> Result<[u64; 3], RuntimeError> {
     let mut bytes = [[0; 8]; 3];
-    let wanted = bytes.as_flattened_mut();
-    getrandom(wanted, GetRandomFlags::empty()).map_err(|error| RuntimeError::Kernel {
+    let buffer = bytes.as_flattened_mut();
+    getrandom(buffer, GetRandomFlags::empty()).map_err(|error| RuntimeError::Kernel {
         what: "draw a random number",
         source: error.into(),
     })?;
@@ -494,7 +494,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_with_more_segments_than_it_may_have_open_is_told_what_it_needs() {
+    fn too_many_segments_report_the_descriptors_needed() {
         assert!(require_descriptors(128, 128, 3).is_ok());
         let refused = require_descriptors(140, 128, 3);
         let Err(RuntimeError::TooFewDescriptors { available, needed }) = refused else {

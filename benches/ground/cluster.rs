@@ -13,7 +13,7 @@ use margay_engine::shard::{
 use margay_engine::storage::{LogOptions, Slice};
 use margay_machine::{Command as _, CommandHeader, Registry};
 use margay_resources::bench::{Append, Bench};
-use margay_simulation::booting::write_blank;
+use margay_simulation::booting::format_data_directory;
 use margay_types::{
     ClientId, GroupId, Incarnation, NodeId, ProcessLife, SequenceNumber, SessionId, ShardId,
 };
@@ -331,7 +331,7 @@ impl Node {
         let boot_id = ProcessLife::new(place as u64 + 1);
         let options = LogOptions::default();
         let booted = async {
-            let written = write_blank(disk.clone(), incarnation(place)).await;
+            let written = format_data_directory(disk.clone(), incarnation(place)).await;
             written.expect("nothing fails here");
             let process = Process {
                 boot_id,

@@ -20,7 +20,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 enum Stage {
     Waiting,
     Published(NodeManifest),
-    GivenUp,
+    Failed,
 }
 
 /// The state that the shards of a starting node share, in order to wait for shard 0.
@@ -52,7 +52,7 @@ impl Preparation {
             .unwrap_or_else(PoisonError::into_inner);
         match &*guard {
             Stage::Published(manifest) => Some(manifest.clone()),
-            Stage::Waiting | Stage::GivenUp => None,
+            Stage::Waiting | Stage::Failed => None,
         }
     }
 
@@ -76,7 +76,7 @@ impl Publisher {
 
 impl Drop for Publisher {
     fn drop(&mut self) {
-        self.0.set(Stage::GivenUp);
+        self.0.set(Stage::Failed);
     }
 }
 
@@ -86,7 +86,7 @@ mod tests {
     use margay_types::Incarnation;
 
     #[test]
-    fn whoever_waits_gets_what_was_published_however_late_it_asks() {
+    fn early_and_late_waiters_get_the_manifest() {
         let preparation = Preparation::new();
         let waiting = preparation.clone();
         let early = std::thread::spawn(move || waiting.wait());
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_a_first_shard_that_gave_up() {
+    fn wait_returns_none_if_the_publisher_is_dropped() {
         let preparation = Preparation::new();
         drop(preparation.publisher());
         assert_eq!(preparation.wait(), None);

@@ -65,7 +65,7 @@ struct Arguments {
 }
 
 /// Parses the value of `--seeds`, which is one number or a range `A..B`.
-fn seeds_of(text: &str) -> Option<std::ops::Range<u64>> {
+fn parse_seeds(text: &str) -> Option<std::ops::Range<u64>> {
     match text.split_once("..") {
         Some((from, to)) => Some(from.parse().ok()?..to.parse().ok()?),
         None => {
@@ -77,7 +77,7 @@ fn seeds_of(text: &str) -> Option<std::ops::Range<u64>> {
 
 /// Returns the trials (optional faults and checkers) in `names`, together with `Trials::ALWAYS_ON`. Returns `None` if a
 /// name is unknown.
-fn trials_of(names: &[String]) -> Option<Trials> {
+fn parse_trials(names: &[String]) -> Option<Trials> {
     let mut trials = Trials::always_on();
     for name in names {
         trials = match name.as_str() {
@@ -94,11 +94,11 @@ fn trials_of(names: &[String]) -> Option<Trials> {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let Some(seeds) = seeds_of(&arguments.seeds) else {
+    let Some(seeds) = parse_seeds(&arguments.seeds) else {
         eprintln!("seeds are one number, or A..B");
         return ExitCode::from(2);
     };
-    let Some(trials) = trials_of(&arguments.tried) else {
+    let Some(trials) = parse_trials(&arguments.tried) else {
         eprintln!("trials are {:?}", Trial::ALL.map(Trial::name));
         return ExitCode::from(2);
     };
@@ -118,10 +118,10 @@ fn main() -> ExitCode {
         true => Verbosity::Verbose,
         false => Verbosity::Quiet,
     };
-    if let Some(counted) = run_measurement(&arguments, seeds.start, &Trace::new(echo)) {
-        let (Ok(text) | Err(text)) = &counted;
+    if let Some(measurement) = run_measurement(&arguments, seeds.start, &Trace::new(echo)) {
+        let (Ok(text) | Err(text)) = &measurement;
         eprintln!("{text}");
-        return ExitCode::from(u8::from(counted.is_err()));
+        return ExitCode::from(u8::from(measurement.is_err()));
     }
     let mut failed = Vec::new();
     for seed in seeds {
@@ -140,9 +140,9 @@ fn main() -> ExitCode {
         let trace = Trace::new(options.echo);
         match run_caught(&options, &trace) {
             Ok(report) => eprintln!("seed {seed}: {report:?}"),
-            Err(what) => {
+            Err(failure) => {
                 failed.push(seed);
-                print_failure(seed, &arguments, &trace, &what);
+                print_failure(seed, &arguments, &trace, &failure);
             }
         }
     }
@@ -161,7 +161,7 @@ fn run_measurement(
     trace: &Trace,
 ) -> Option<Result<String, String>> {
     Some(match arguments.shards {
-        Some(most) => cores::table(seed, most, trace),
+        Some(shards_max) => cores::table(seed, shards_max, trace),
         None => scale::measure(seed, arguments.nodes.zip(arguments.groups)?, trace),
     })
 }
@@ -187,7 +187,7 @@ fn find(arguments: &Arguments, seeds: &std::ops::Range<u64>) -> ExitCode {
     let lengths = [(SHORT_MS, short), (arguments.faulty_ms, long)];
     for mutant in Mutant::ALL.into_iter().filter(is_wanted) {
         let line = match finder::find(mutant, &lengths) {
-            Some(noticed) => noticed.to_string(),
+            Some(detection) => detection.to_string(),
             None => format!("# {}: none of these seeds", mutant.name()),
         };
         if writeln!(std::io::stdout(), "{line}").is_err() {
@@ -197,7 +197,7 @@ fn find(arguments: &Arguments, seeds: &std::ops::Range<u64>) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn print_failure(seed: u64, arguments: &Arguments, trace: &Trace, what: &str) {
+fn print_failure(seed: u64, arguments: &Arguments, trace: &Trace, failure: &str) {
     for line in trace.last_lines(arguments.lines) {
         eprintln!("  {line}");
     }
@@ -211,7 +211,7 @@ fn print_failure(seed: u64, arguments: &Arguments, trace: &Trace, what: &str) {
         .map(|it| format!(" --try {it}"))
         .collect();
     eprintln!(
-        "seed {seed} FAILED: {what}\nrepeat: cargo run --release -p margay-simulation -- \
+        "seed {seed} FAILED: {failure}\nrepeat: cargo run --release -p margay-simulation -- \
          --seeds {seed}{nodes}{calm}{tried} --faulty-ms {} --trace",
         arguments.faulty_ms
     );

@@ -117,7 +117,7 @@ const CUT_RECHECK_NS: u64 = 3_000_000;
 
 /// The offset of the flags in the header of a frame (a message of Margay's protocol). Bit 0 says that the frame has a
 /// checksum.
-const FLAGS_AT: usize = 6;
+const FLAGS_OFFSET: usize = 6;
 
 /// While bit flips are enabled, one in this many eligible sends is corrupted.
 const SENDS_PER_FLIP: u64 = 50;
@@ -160,10 +160,10 @@ impl Network {
         // Corrupt only sends whose damage the receiver can detect: those that begin with a hello (the handshake
         // message, which starts with `MAGIC`), or with a frame that has a checksum. Some simulated clients send no
         // checksums.
-        let has_checksum =
-            bytes.starts_with(&MAGIC) || bytes.get(FLAGS_AT).is_some_and(|it| it & 1 == 1);
-        let is_exposed = slots.iter().all(|it| *it < self.flips_below) && has_checksum;
-        if !is_exposed || !self.random.chance(1, SENDS_PER_FLIP) {
+        let is_detectable =
+            bytes.starts_with(&MAGIC) || bytes.get(FLAGS_OFFSET).is_some_and(|it| it & 1 == 1);
+        let may_flip = slots.iter().all(|it| *it < self.flips_below) && is_detectable;
+        if !may_flip || !self.random.chance(1, SENDS_PER_FLIP) {
             return None;
         }
         let (mut bytes, bit) = (bytes.to_vec(), self.random.below(8 * bytes.len() as u64));
@@ -255,9 +255,9 @@ impl Network {
                 let mut rest = bytes;
                 while rest.len() > 1 && self.random.chance(1, 4) {
                     let at = 1 + self.random.below(rest.len() as u64 - 1);
-                    let (piece, behind) = rest.split_at(usize::try_from(at).unwrap_or(1));
+                    let (piece, tail) = rest.split_at(usize::try_from(at).unwrap_or(1));
                     self.send_in_order(now_ns, number, from, Packet::Bytes(piece.to_vec()));
-                    rest = behind;
+                    rest = tail;
                 }
                 self.send_in_order(now_ns, number, from, Packet::Bytes(rest.to_vec()));
             }
@@ -344,13 +344,13 @@ impl Network {
         let Some(connection) = self.connections.get_mut(&number) else {
             return;
         };
-        let out = direction_from(connection, by);
-        let back = &mut connection.directions[1 - out];
-        back.packets.clear();
-        let is_over = back.is_ended;
-        back.is_ended = true;
+        let outgoing = direction_from(connection, by);
+        let incoming = &mut connection.directions[1 - outgoing];
+        incoming.packets.clear();
+        let has_ended = incoming.is_ended;
+        incoming.is_ended = true;
         if mode == CloseMode::SomeBytes {
-            let packets = &mut connection.directions[out].packets;
+            let packets = &mut connection.directions[outgoing].packets;
             let kept = self.random.below(packets.len() as u64 + 1);
             packets.truncate(usize::try_from(kept).unwrap_or(0));
             let latest_ns = packets.iter().map(|(due_ns, _)| *due_ns).max();
@@ -361,11 +361,11 @@ impl Network {
                 let kept = self.random.below(bytes.len() as u64 + 1);
                 bytes.truncate(usize::try_from(kept).unwrap_or(0));
             }
-            connection.directions[out].is_ended = false;
+            connection.directions[outgoing].is_ended = false;
         }
-        if is_over
-            && connection.directions[out].is_ended
-            && connection.directions[out].packets.is_empty()
+        if has_ended
+            && connection.directions[outgoing].is_ended
+            && connection.directions[outgoing].packets.is_empty()
         {
             self.connections.remove(&number);
             return;
@@ -430,11 +430,11 @@ impl Network {
         let direction = &mut connection.directions[at];
         let is_cut = self.cuts.contains(&(from, to));
         if is_cut && is_datagram {
-            let is_late =
+            let is_dropped =
                 |due: u64, packet: &Packet| due <= now_ns && matches!(packet, Packet::Bytes(_));
             direction
                 .packets
-                .retain(|(due, packet)| !is_late(*due, packet));
+                .retain(|(due, packet)| !is_dropped(*due, packet));
         }
         let Some(first_ns) = direction.packets.iter().map(|(due, _)| *due).min() else {
             return;
@@ -457,13 +457,13 @@ impl Network {
         if let Some(next_ns) = direction.packets.iter().map(|(due, _)| *due).min() {
             self.wakes.insert((next_ns, number, at));
         }
-        let is_over = due.iter().any(|(_, packet)| *packet == Packet::End);
+        let has_ended = due.iter().any(|(_, packet)| *packet == Packet::End);
         arrivals.extend(due.into_iter().map(|(_, packet)| Arrival {
             connection: number,
             at: to,
             packet,
         }));
-        if is_over
+        if has_ended
             && connection
                 .directions
                 .iter()
@@ -500,7 +500,7 @@ mod tests {
     /// If more bytes followed a truncated packet, the receiver would read them as the rest of the truncated frame. It
     /// would then see a message that was never sent.
     #[test]
-    fn only_the_end_follows_torn_bytes() {
+    fn only_the_end_follows_a_truncated_packet() {
         let options = NetworkOptions {
             delay_ns_min: 1,
             delay_ns_max: 1_000,
@@ -520,8 +520,8 @@ mod tests {
                 let arrivals = network.take_arrivals(now_ns);
                 packets.extend(arrivals.into_iter().map(|it| it.packet));
             }
-            let is_torn = |it: &Packet| matches!(it, Packet::Bytes(bytes) if bytes.len() < 16);
-            if let Some(at) = packets.iter().position(is_torn) {
+            let is_truncated = |it: &Packet| matches!(it, Packet::Bytes(bytes) if bytes.len() < 16);
+            if let Some(at) = packets.iter().position(is_truncated) {
                 assert_eq!(packets[at + 1..], [Packet::End], "seed {seed}");
                 torn_count += 1;
             }

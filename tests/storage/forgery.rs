@@ -9,7 +9,7 @@ use margay_engine::storage::recovery::{RecoveredLog, recover};
 use margay_engine::storage::segment::{log_directory, segment_path};
 use margay_engine::storage::{LogOptions, NewEntry};
 use margay_raft::{EntryKind, Position, WriteId};
-use margay_simulation::booting::write_blank;
+use margay_simulation::booting::format_data_directory;
 use margay_simulation::disk::{DiskOptions, VirtualDisk};
 use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_types::{GroupId, Incarnation, Index, LogTime, ProcessLife, ReplicaNumber, Term};
@@ -28,8 +28,11 @@ fn start(disk: &VirtualDisk, life: u64) -> RecoveredLog<VirtualDisk> {
 /// Cuts the power while the only entry of a new node is written. Returns the disk, and the log that was recovered.
 fn interrupted(payload: &[u8], loss: &CrashLoss) -> (VirtualDisk, RecoveredLog<VirtualDisk>) {
     let disk = VirtualDisk::new(DiskOptions::default());
-    disk.run(write_blank(disk.clone(), Incarnation::new([1; 16])))
-        .unwrap();
+    disk.run(format_data_directory(
+        disk.clone(),
+        Incarnation::new([1; 16]),
+    ))
+    .unwrap();
     let process = Process {
         boot_id: ProcessLife::new(5),
         shard_count: 1,

@@ -147,7 +147,7 @@ impl ObservedGroup {
         let entries = self
             .committed
             .iter()
-            .map(|name| self.entries.get(&(*name.0, *name.1)));
+            .map(|key| self.entries.get(&(*key.0, *key.1)));
         entries.flatten().filter(|it| it.kind == kind).count() as u64
     }
 }
@@ -269,10 +269,10 @@ impl AgreementChecker {
         // right. Any of its machines may then stop.
         let differs =
             mistake_plan.is_some_and(|mistake_plan| mistake_plan.mistake == Some(Mistake::Differs));
-        let may_stop_with = |it: &&Stopped| differs && it.reason == StopReason::Diverged;
+        let is_divergence_stop = |it: &&Stopped| differs && it.reason == StopReason::Diverged;
         // A machine may panic on purpose before the checker knows the group's mistake. The checker learns the mistake
         // from the response that confirms the group's creation, which may still be in flight.
-        let is_unannounced =
+        let is_planned_panic =
             |it: &&Stopped| mistake_plan.is_none() && it.message.contains(PLANNED_PANIC);
         // The machine of a new replica may count as stopped while the replica waits for the state of another member.
         let is_uninitialized = |it: &&Stopped| {
@@ -287,14 +287,14 @@ impl AgreementChecker {
         };
         let is_excused = |it: &&Stopped| {
             may_stop
-                || is_unannounced(it)
+                || is_planned_panic(it)
                 || is_uninitialized(it)
                 || is_damaged(it)
                 || it.lacks_memory()
                 || it.is_being_built()
         };
         let stopped = view.stopped.filter(|it| !is_excused(it));
-        if let Some(stopped) = stopped.filter(|it| !may_stop_with(it)) {
+        if let Some(stopped) = stopped.filter(|it| !is_divergence_stop(it)) {
             return Err(format!(
                 "the machine of group {group} on node {slot} has stopped: {stopped:?}"
             ));
@@ -367,9 +367,9 @@ impl AgreementChecker {
         let observed = self.groups.entry(view.group).or_default();
         // A machine starts again from its checkpoint if it is being rebuilt, or was dropped for lack of memory. Its
         // applied index may then go back.
-        let is_built = view.stopped.is_some_and(Stopped::is_being_built);
-        let is_unloaded = is_built || view.stopped.is_some_and(Stopped::lacks_memory);
-        self.repacks += u64::from(is_built && seen.applied > Index::ZERO);
+        let is_rebuilding = view.stopped.is_some_and(Stopped::is_being_built);
+        let is_unloaded = is_rebuilding || view.stopped.is_some_and(Stopped::lacks_memory);
+        self.repacks += u64::from(is_rebuilding && seen.applied > Index::ZERO);
         if is_unloaded {
             seen.applied = Index::ZERO;
         }
@@ -406,15 +406,16 @@ impl AgreementChecker {
         observed.note_committed(view, seen.commit)?;
         let mistake_plan = self.mistake_plans.get(&view.group);
         if !is_unloaded
-            && mistake_plan.is_some_and(|mistake_plan| mistake_plan.is_at(Mistake::Differs, slot))
+            && mistake_plan
+                .is_some_and(|mistake_plan| mistake_plan.applies_to(Mistake::Differs, slot))
         {
             observed.differing_chains.insert(applied, view.host.chain());
             observed.is_mistake_copied |= view.awaits_witness;
         } else if !is_unloaded && !observed.is_mistake_copied {
             observed.note_chain(view.host)?;
         }
-        let is_known = seen.compared == Some(applied) && view.host.next_to_reinstate().is_none();
-        let compared = (is_known || observed.kept.compare(view.host)?).then_some(applied);
+        let is_compared = seen.compared == Some(applied) && view.host.next_to_reinstate().is_none();
+        let compared = (is_compared || observed.kept.compare(view.host)?).then_some(applied);
         *seen = ReplicaProgress {
             replica: number,
             commit,
@@ -430,9 +431,9 @@ impl AgreementChecker {
 /// Checks that a leader has advanced its commit index to an entry of its own term, or to one that all members have.
 fn check_commit_term(view: &ReplicaView<'_>, leader_term: Option<Term>) -> Result<(), String> {
     let commit = view.replica.commit_index();
-    let is_own = view.replica.term_at(commit) == leader_term;
+    let is_own_term = view.replica.term_at(commit) == leader_term;
     let mut members = view.replica.progress();
-    if is_own || members.all(|member| member.match_index >= commit) {
+    if is_own_term || members.all(|member| member.match_index >= commit) {
         return Ok(());
     }
     Err(format!(
@@ -481,24 +482,19 @@ fn note_records(
             log_time,
             payload: entry.payload.to_vec(),
         };
-        let name = (view.index(), view.term());
-        let is_new = !observed.entries.contains_key(&name);
+        let key = (view.index(), view.term());
+        let is_new = !observed.entries.contains_key(&key);
         if is_new && entry.kind == EntryKind::Expire {
             let ids = entry.payload.chunks_exact(8);
             expiries.extend(ids.map(|id| SessionExpiry {
                 group: view.group(),
                 session: SessionId::new(u64::from_le_bytes(id.try_into().expect("8 bytes"))),
-                entry: name,
+                entry: key,
             }));
         }
-        let first = observed
-            .entries
-            .entry(name)
-            .or_insert_with(|| known.clone());
+        let first = observed.entries.entry(key).or_insert_with(|| known.clone());
         if *first != known {
-            return Err(format!(
-                "two different entries have index and term {name:?}"
-            ));
+            return Err(format!("two different entries have index and term {key:?}"));
         }
     }
     Ok(())

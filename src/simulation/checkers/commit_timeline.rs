@@ -41,19 +41,21 @@ impl CommitTimeline {
                 .and_then(|it| it.range(index..).next());
             first.map_or(u64::MAX, |(_, step)| *step)
         };
-        let last_in = pins
+        let last_to_reach = pins
             .iter()
             .map(|(group, index)| (step_at(group, *index), group))
             .max();
-        let first_out = pins
+        let first_to_pass = pins
             .iter()
             .map(|(group, index)| (step_at(group, index.next()), group))
             .min();
-        match last_in.zip(first_out) {
-            Some(((begun, late), (ended, early))) if ended <= begun => Err(format!(
-                "a backup claims one moment, but group {early} went past its pin \
+        match last_to_reach.zip(first_to_pass) {
+            Some(((reached_step, late), (passed_step, early))) if passed_step <= reached_step => {
+                Err(format!(
+                    "a backup claims one moment, but group {early} went past its pin \
                  before group {late} reached its own: {pins:?}"
-            )),
+                ))
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -65,20 +67,21 @@ mod tests {
     use margay_types::Term;
 
     #[test]
-    fn only_entries_that_ended_their_logs_at_the_same_time_are_a_moment() {
-        let (mut moments, mut agreement) = (CommitTimeline::default(), AgreementChecker::default());
+    fn pins_must_all_be_the_last_commit_at_one_instant() {
+        let (mut timeline, mut agreement) =
+            (CommitTimeline::default(), AgreementChecker::default());
         for (group, index) in [(1, 1), (2, 1), (1, 2), (2, 2)] {
             let observed = agreement.groups.entry(GroupId::new(group)).or_default();
             observed.committed.insert(Index::new(index), Term::new(1));
-            moments.sample(&agreement);
+            timeline.sample(&agreement);
         }
-        let is_moment = |(one, two)| {
+        let is_consistent = |(one, two)| {
             let pins =
                 [(1, one), (2, two)].map(|(group, at)| (GroupId::new(group), Index::new(at)));
-            moments.check_pins(&pins.into()).is_ok()
+            timeline.check_pins(&pins.into()).is_ok()
         };
         assert_eq!(
-            [(1, 1), (2, 1), (2, 2), (1, 2), (2, 3)].map(is_moment),
+            [(1, 1), (2, 1), (2, 2), (1, 2), (2, 3)].map(is_consistent),
             [true, true, true, false, false]
         );
     }

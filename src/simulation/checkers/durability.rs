@@ -33,7 +33,7 @@ impl DurabilityChecker {
         // recorded again below, and any other was deleted. Damaged replicas keep their old records.
         let began_with = self
             .present_at_start
-            .extract_if(.., |(known, _)| *known == slot);
+            .extract_if(.., |(node, _)| *node == slot);
         let began_with: Vec<_> = began_with.filter(|it| !damaged.contains(&it.1)).collect();
         self.reported
             .retain(|replica, _| !began_with.contains(replica));
@@ -47,7 +47,7 @@ impl DurabilityChecker {
     /// Forgets what a node had made durable, so that nothing is required of its next process. Called when the node's
     /// disk is replaced by an older copy.
     pub fn forget(&mut self, slot: NetworkSlot) {
-        self.reported.retain(|(known, _), _| *known != slot);
+        self.reported.retain(|(node, _), _| *node != slot);
     }
 
     /// Checks the replicas of a node when its process starts to serve. The groups in `damaged` are exempt.
@@ -60,20 +60,20 @@ impl DurabilityChecker {
         replicas: impl Iterator<Item = ReplicaView<'a>>,
         damaged: &[GroupId],
     ) -> Result<(), String> {
-        let found: BTreeMap<GroupId, (ReplicaNumber, Index)> = replicas
+        let recovered: BTreeMap<GroupId, (ReplicaNumber, Index)> = replicas
             .map(|view| {
                 let replica = view.replica;
                 (view.group, (replica.number(), replica.last_index()))
             })
             .collect();
-        let here = found.keys().chain(damaged).map(|group| (slot, *group));
-        self.present_at_start.extend(here);
-        let of_node = (slot, GroupId::SYSTEM)..(slot + 1, GroupId::SYSTEM);
-        let reported = self.reported.range(of_node);
+        let present = recovered.keys().chain(damaged).map(|group| (slot, *group));
+        self.present_at_start.extend(present);
+        let node_range = (slot, GroupId::SYSTEM)..(slot + 1, GroupId::SYSTEM);
+        let reported = self.reported.range(node_range);
         // A replica may lack entries if the node has detected the damage. The other members repair such a replica.
         let reported = reported.filter(|((_, group), _)| !damaged.contains(group));
         for ((_, group), (reported_number, durable)) in reported {
-            let (number, last) = found.get(group).copied().unwrap_or_default();
+            let (number, last) = recovered.get(group).copied().unwrap_or_default();
             // A replica with a higher number has replaced the recorded one, and need not have its entries. A missing
             // replica counts as number 0 with an empty log.
             if number <= *reported_number && (number, last) < (*reported_number, *durable) {

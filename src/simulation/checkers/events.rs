@@ -74,7 +74,7 @@ impl EventModel {
                 self.timers.retain(|it| it.0 != number);
             }
             if number == 0 {
-                self.set(1, 10, None);
+                self.set_timer(1, 10, None);
             }
         }
     }
@@ -101,20 +101,20 @@ impl EventModel {
     /// Applies a command's side effect. Its events are marked `'o'` if they go to the command's own session, and `'a'`
     /// if they go to all sessions.
     pub(crate) fn on_command(&mut self, session: SessionId, payload: &[u8]) {
-        match SideEffect::of(payload) {
+        match SideEffect::from_payload(payload) {
             SideEffect::PublishToSession(count) => {
                 (0..count).for_each(|it| self.publish(Some(session), ('o', it, 0)))
             }
             SideEffect::PublishToAll => self.publish(None, ('a', session.number(), 0)),
             SideEffect::SetTimer(timer, after_ms, period_ms) => {
-                self.set(timer, after_ms, period_ms)
+                self.set_timer(timer, after_ms, period_ms)
             }
             SideEffect::CancelTimer(timer) => self.timers.retain(|it| it.0 != timer),
         }
     }
 
     /// Sets or replaces a timer. A period below 10 ms is raised to 10 ms.
-    fn set(&mut self, timer: u64, after_ms: u64, period_ms: Option<u64>) {
+    fn set_timer(&mut self, timer: u64, after_ms: u64, period_ms: Option<u64>) {
         self.timers.retain(|it| it.0 != timer);
         self.timers.push((
             timer,
@@ -178,12 +178,12 @@ impl EventModel {
 impl Listener {
     /// Updates `droppable_up_to` for the log time `now`.
     fn update_droppable(&mut self, now: LogTime) {
-        let old = self
-            .events
-            .partition_point(|it| now.since_ns(it.1) > self.timeout_ns) as u64;
-        let beyond = old.max((self.events.len() as u64).saturating_sub(PENDING_MAX));
-        if beyond > self.received {
-            self.droppable_up_to = beyond;
+        let too_old =
+            self.events
+                .partition_point(|it| now.since_ns(it.1) > self.timeout_ns) as u64;
+        let droppable = too_old.max((self.events.len() as u64).saturating_sub(PENDING_MAX));
+        if droppable > self.received {
+            self.droppable_up_to = droppable;
         }
     }
 
@@ -202,31 +202,36 @@ impl Listener {
     /// Checks the contents and the order of everything that the session delivered to its application.
     fn check(&self, delivered: &[Delivery]) -> Result<(), String> {
         // `last` is the number of the last delivered event. It is too late to deliver an event with a number up to
-        // `passed`, because that event, a later event or a later response has been delivered.
-        let (mut last, mut passed) = (0, 0);
+        // `stale_up_to`, because that event, a later event or a later response has been delivered.
+        let (mut last, mut stale_up_to) = (0, 0);
         for &delivered in delivered {
-            let is_right = match delivered {
+            let is_valid = match delivered {
                 Delivery::Event(number, index, event) => {
-                    let known = usize::try_from(number - 1)
+                    let expected = usize::try_from(number - 1)
                         .ok()
                         .and_then(|at| self.events.get(at));
-                    let follows = number == last + 1 || number - 1 <= self.droppable_up_to;
-                    number > passed
-                        && follows
-                        && known.is_some_and(|it| (it.0, it.2) == (index, event))
+                    let has_no_illegal_gap =
+                        number == last + 1 || number - 1 <= self.droppable_up_to;
+                    number > stale_up_to
+                        && has_no_illegal_gap
+                        && expected.is_some_and(|it| (it.0, it.2) == (index, event))
                 }
                 Delivery::Answer(index) => last <= self.last_event_before(index),
                 Delivery::QueryAnswer(_) => true,
             };
-            if !is_right {
+            if !is_valid {
                 return Err(format!(
                     "{delivered:?} is wrong, or out of order behind event {last}"
                 ));
             }
             match delivered {
-                Delivery::Event(number, ..) => (last, passed) = (number, number),
-                Delivery::Answer(index) => passed = passed.max(self.last_event_before(index)),
-                Delivery::QueryAnswer(index) => passed = passed.max(self.last_event_up_to(index)),
+                Delivery::Event(number, ..) => (last, stale_up_to) = (number, number),
+                Delivery::Answer(index) => {
+                    stale_up_to = stale_up_to.max(self.last_event_before(index))
+                }
+                Delivery::QueryAnswer(index) => {
+                    stale_up_to = stale_up_to.max(self.last_event_up_to(index))
+                }
             }
         }
         Ok(())

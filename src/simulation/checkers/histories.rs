@@ -94,7 +94,7 @@ impl HistoryChecker {
     /// Checks the replicas of a node after the node has run.
     pub(crate) fn check_node(&mut self, node: &Node) -> Result<(), String> {
         let (slot, mut present) = (node.slot, node.damaged_groups());
-        let mut has_ended = false;
+        let mut was_replaced = false;
         for shard in node.shards() {
             for view in shard.replicas() {
                 let agreement = self.agreements.entry((view.stamp, view.history));
@@ -104,7 +104,7 @@ impl HistoryChecker {
                 }
                 agreement.check_replica(slot, shard, &view)?;
                 agreement.expiries.clear();
-                has_ended |= self.note_replica(slot, &view);
+                was_replaced |= self.note_replica(slot, &view);
                 present.push(view.group);
             }
         }
@@ -113,8 +113,8 @@ impl HistoryChecker {
             self.logs
                 .retain(|(at, group), _| *at != slot || present.contains(group));
         }
-        match has_ended || self.logs.len() < count {
-            true => self.require_committed_kept(),
+        match was_replaced || self.logs.len() < count {
+            true => self.check_committed_survive(),
             false => Ok(()),
         }
     }
@@ -134,8 +134,8 @@ impl HistoryChecker {
         }
         let (commit, durable) = (replica.commit_index(), replica.durable_index());
         let known = self.committed.get(&(slot, group, identity));
-        let is_more = commit > known.map_or(Index::ZERO, |it| it.last);
-        if is_more && commit <= durable && !self.lost.contains(&slot) {
+        let has_advanced = commit > known.map_or(Index::ZERO, |it| it.last);
+        if has_advanced && commit <= durable && !self.lost.contains(&slot) {
             let (last, lineage) = (commit, replica.committed_lineage());
             self.committed
                 .insert((slot, group, identity), LogPrefix { last, lineage });
@@ -147,15 +147,15 @@ impl HistoryChecker {
     }
 
     /// Returns whether a replica of the group on a surviving node has all of `prefix` in its durable log.
-    fn has_survived(&self, name: StampedGroup, prefix: &LogPrefix) -> bool {
+    fn has_survived(&self, stamped: StampedGroup, prefix: &LogPrefix) -> bool {
         let mut logs = self.logs.iter();
         logs.any(|((slot, group), (identity, log))| {
-            (*group, identity.0) == name && !self.lost.contains(slot) && log.includes(prefix)
+            (*group, identity.0) == stamped && !self.lost.contains(slot) && log.includes(prefix)
         })
     }
 
     /// Fails if a prefix in `committed` is no longer on any surviving node.
-    fn require_committed_kept(&self) -> Result<(), String> {
+    fn check_committed_survive(&self) -> Result<(), String> {
         // Skip the check until nodes were lost. In normal operation, a replica may be removed while other nodes are
         // still writing its entries to their disks.
         let mut committed = self.committed.iter().filter(|_| !self.lost.is_empty());
@@ -172,21 +172,25 @@ impl HistoryChecker {
     /// Checks at the end of a run that diverged histories share no entry that was appended after they diverged. Also
     /// checks that the surviving nodes still have the committed entries.
     pub(crate) fn check_at_end(&self) -> Result<(), String> {
-        let entries = |(name, number): &(StampedGroup, u32)| {
-            let observed = self.agreements.get(&(name.1, *number))?.groups.get(&name.0);
+        let entries = |(stamped, number): &(StampedGroup, u32)| {
+            let observed = self
+                .agreements
+                .get(&(stamped.1, *number))?
+                .groups
+                .get(&stamped.0);
             Some(&observed?.entries)
         };
         for (own, other) in self.pairs() {
-            let parted = own.1.kept_since(own.1.common_count(other.1));
-            let (Some(parted), Some(owns), Some(others)) =
-                (parted, entries(own.0), entries(other.0))
+            let fork_index = own.1.kept_since(own.1.common_count(other.1));
+            let (Some(fork_index), Some(own_entries), Some(other_entries)) =
+                (fork_index, entries(own.0), entries(other.0))
             else {
                 continue;
             };
             // No-op entries are exempt: the leaders of two histories may begin the same term with the same empty entry.
-            let mut later = owns.iter().filter(|(at, _)| at.0 > parted);
-            let shared =
-                later.find(|(at, it)| it.kind != EntryKind::NoOp && others.get(at) == Some(it));
+            let mut later = own_entries.iter().filter(|(at, _)| at.0 > fork_index);
+            let shared = later
+                .find(|(at, it)| it.kind != EntryKind::NoOp && other_entries.get(at) == Some(it));
             if let Some((at, _)) = shared {
                 let ((group, _), own, other) = (own.0.0, own.1, other.1);
                 return Err(format!(
@@ -194,7 +198,7 @@ impl HistoryChecker {
                 ));
             }
         }
-        self.require_committed_kept()
+        self.check_committed_survive()
     }
 
     /// Returns all pairs of different histories of the same group, in both orders.

@@ -30,14 +30,14 @@ impl KeptStates {
     /// returns `true` otherwise. Returns `false` without comparing if the machine keeps no entries, has stopped, or is
     /// still being rebuilt.
     pub(crate) fn compare(&mut self, host: &Host) -> Result<bool, String> {
-        let is_intact = host.stopped().is_none() && host.next_to_reinstate().is_none();
-        let Some(live) = host.live().filter(|_| is_intact) else {
+        let is_running = host.stopped().is_none() && host.next_to_reinstate().is_none();
+        let Some(live) = host.live().filter(|_| is_running) else {
             return Ok(false);
         };
         let entries = live.from(Index::ZERO);
         let parts = entries.flat_map(|it| live.parts(it.index).map(move |part| (it.index, part)));
-        let (index, own) = (host.applied_index(), (host.digest(), digest_of(parts)));
-        match *self.digests.entry(index).or_insert(own) == own {
+        let (index, digests) = (host.applied_index(), (host.digest(), digest_of(parts)));
+        match *self.digests.entry(index).or_insert(digests) == digests {
             true => Ok(true),
             false => Err(format!(
                 "the state at index {index} differs from another replica's"
@@ -124,9 +124,9 @@ impl KeeperModel {
     /// Called when a session ends. `Rental` then removes the session's values whose keys satisfy `ends_with_session`.
     pub(crate) fn on_ended(&mut self, session: SessionId) {
         if self.keeper == Keeper::Rental {
-            let is_own =
+            let is_removed =
                 |key: &u8, it: &mut StoredValue| ends_with_session(*key) && it.session == session;
-            self.ended_count += self.values.extract_if(.., is_own).count() as u64;
+            self.ended_count += self.values.extract_if(.., is_removed).count() as u64;
         }
     }
 
@@ -149,15 +149,15 @@ impl KeeperModel {
                 (set.key, Some(set.value), Some(set.expected.unwrap_or(0)))
             }
         };
-        let mut found = 0;
+        let mut version = 0;
         for (part, &key) in (0..).zip(values) {
-            found = self.values.get(&key).map_or(0, |it| it.index.number());
+            version = self.values.get(&key).map_or(0, |it| it.index.number());
             let Some(value) = value else {
                 self.values.remove(&key);
                 continue;
             };
             let expected = expected.or((self.keeper == Keeper::Pallets).then_some(0));
-            if expected.is_none_or(|it| it == found) {
+            if expected.is_none_or(|it| it == version) {
                 let deadline = now.plus_ns(lease_ms(key) * 1_000_000);
                 let stored = StoredValue {
                     index,
@@ -170,7 +170,7 @@ impl KeeperModel {
             }
         }
         postcard::to_allocvec(&match self.keeper {
-            Keeper::Shelf => found,
+            Keeper::Shelf => version,
             Keeper::Pallets => self.values.len() as u64,
             Keeper::Rental => self.ended_count,
         })

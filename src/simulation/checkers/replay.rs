@@ -126,7 +126,7 @@ pub fn replay(
                 "no log was seen with the committed entry {index} of term {term}"
             ));
         };
-        let before = expired_by(entry, &model);
+        let before = proposed_expiries(entry, &model);
         let effect = model.apply(*index, entry)?;
         if let Some(keeper) = &model.keeper {
             keeper.check_live_parts(*index, &observed.kept)?;
@@ -135,11 +135,11 @@ pub fn replay(
             .iter()
             .filter(|it| !model.sessions.contains_key(&it.0))
         {
-            let led_ns = entry.log_time.since_ns(model.term_start);
-            check_expiry(*index, *term, *ended, led_ns, observed, history)?;
+            let term_age_ns = entry.log_time.since_ns(model.term_start);
+            check_expiry(*index, *term, *ended, term_age_ns, observed, history)?;
         }
-        if let Some((_, done)) = commands.next_if(|(at, _)| *at == index) {
-            check_command(*index, done, effect.as_ref())?;
+        if let Some((_, answered)) = commands.next_if(|(at, _)| *at == index) {
+            check_command(*index, answered, effect.as_ref())?;
         }
         while let Some(query) = queries.next_if(|query| query.index == *index) {
             model.check_query(query)?;
@@ -163,19 +163,19 @@ pub fn replay(
 /// * The client no longer relied on the session being open.
 ///
 /// Both must hold at the time at which the entry was proposed, which is the earliest time at which it could be applied.
-/// `led_ns` is the log time from the start of the term to the entry.
+/// `term_age_ns` is the log time from the start of the term to the entry.
 fn check_expiry(
     index: Index,
     term: Term,
     (session, timeout_ns): (SessionId, u64),
-    led_ns: u64,
+    term_age_ns: u64,
     observed: &ObservedGroup,
     history: &GroupHistory,
 ) -> Result<(), String> {
     // Skip the first condition while the term is younger than the timeout. During that period, a session may expire
     // once the log shows no activity for twice its timeout, even if a leader has heard from it without logging that.
     if let Some(silence_ns) = observed.silences.get(&(index, term, session))
-        && led_ns >= timeout_ns
+        && term_age_ns >= timeout_ns
         && silence_ns + CLOCK_JUMP_ALLOWANCE_NS < timeout_ns
     {
         return Err(format!(
@@ -195,7 +195,7 @@ fn check_expiry(
 }
 
 /// Returns the open sessions that `entry` proposes to expire, each with its timeout in nanoseconds.
-fn expired_by(entry: &KnownEntry, model: &Model) -> Vec<(SessionId, u64)> {
+fn proposed_expiries(entry: &KnownEntry, model: &Model) -> Vec<(SessionId, u64)> {
     if entry.kind != EntryKind::Expire {
         return Vec::new();
     }
@@ -207,29 +207,33 @@ fn expired_by(entry: &KnownEntry, model: &Model) -> Vec<(SessionId, u64)> {
     known.collect()
 }
 
-fn check_command(index: Index, done: &DoneCommand, effect: Option<&Effect>) -> Result<(), String> {
+fn check_command(
+    index: Index,
+    answered: &DoneCommand,
+    effect: Option<&Effect>,
+) -> Result<(), String> {
     let Some(effect) = effect else {
         return Err(format!(
             "command {} of session {} was answered at {index}, where it had no effect",
-            done.sequence, done.session
+            answered.sequence, answered.session
         ));
     };
-    if (effect.session, effect.sequence) != (done.session, done.sequence) {
+    if (effect.session, effect.sequence) != (answered.session, answered.sequence) {
         return Err(format!(
             "command {} of session {} was answered at {index}, where {} of {} stands",
-            done.sequence, done.session, effect.sequence, effect.session
+            answered.sequence, answered.session, effect.sequence, effect.session
         ));
     }
-    if effect.output == done.output {
+    if effect.output == answered.output {
         return Ok(());
     }
     Err(format!(
         "command {} of session {} at {index} was answered {:?}; the model says {:?} (bench: {:?}, {:?})",
-        done.sequence,
-        done.session,
-        done.output,
+        answered.sequence,
+        answered.session,
+        answered.output,
         effect.output,
-        bench_output(&done.output),
+        bench_output(&answered.output),
         bench_output(&effect.output)
     ))
 }
@@ -346,12 +350,12 @@ impl Model {
     /// Ends a session if the log shows no activity for its timeout. While the term is younger than the timeout, the
     /// session must have been inactive for twice as long.
     fn expire(&mut self, now: LogTime, id: SessionId) {
-        let is_over = |session: &ModelSession| {
+        let has_timed_out = |session: &ModelSession| {
             let silence_ns = now.since_ns(session.last_active.max(self.timeout_start_min));
             let is_term_old = now.since_ns(self.term_start) >= session.timeout_ns;
             silence_ns >= session.timeout_ns * if is_term_old { 1 } else { 2 }
         };
-        if self.sessions.get(&id).is_some_and(is_over) {
+        if self.sessions.get(&id).is_some_and(has_timed_out) {
             self.end(id);
         }
     }

@@ -50,8 +50,8 @@ impl VoteChecker {
     fn on_message(&mut self, envelope: &Envelope, message: &Message) -> Result<(), String> {
         match message {
             Message::RequestVote(request) => self.note_vote(envelope, request.term, envelope.from),
-            Message::RequestVoteResponse(answer) if answer.granted => {
-                self.note_vote(envelope, answer.term, envelope.to)
+            Message::RequestVoteResponse(response) if response.granted => {
+                self.note_vote(envelope, response.term, envelope.to)
             }
             Message::Heartbeat(heartbeat) => self.note_leader(envelope, heartbeat.term),
             Message::RequestVoteResponse(_)
@@ -76,25 +76,25 @@ impl VoteChecker {
         term: Term,
         candidate: ReplicaNumber,
     ) -> Result<(), String> {
-        let voter = (envelope.group, envelope.from, term);
-        let known = *self.votes.entry(voter).or_insert(candidate);
-        if known == candidate {
+        let key = (envelope.group, envelope.from, term);
+        let recorded = *self.votes.entry(key).or_insert(candidate);
+        if recorded == candidate {
             return Ok(());
         }
         Err(format!(
-            "replica {} of group {} votes for {candidate} in term {term}, after it voted for {known}",
+            "replica {} of group {} votes for {candidate} in term {term}, after it voted for {recorded}",
             envelope.from, envelope.group
         ))
     }
 
     fn note_leader(&mut self, envelope: &Envelope, term: Term) -> Result<(), String> {
         let leader = envelope.from;
-        let known = *self.leaders.entry((envelope.group, term)).or_insert(leader);
-        if known == leader {
+        let recorded = *self.leaders.entry((envelope.group, term)).or_insert(leader);
+        if recorded == leader {
             return Ok(());
         }
         Err(format!(
-            "replicas {known} and {leader} of group {} both lead in term {term}",
+            "replicas {recorded} and {leader} of group {} both lead in term {term}",
             envelope.group
         ))
     }

@@ -139,13 +139,13 @@ impl FileContents {
     /// them. Writes that are still in flight are left alone.
     fn supersede(&mut self, range: &Range<usize>) {
         let (start, end, sector_bytes) = (range.start, range.end, self.sector_bytes);
-        let is_left = |offset: usize, length: usize| offset + length <= start || end <= offset;
+        let is_outside = |offset: usize, length: usize| offset + length <= start || end <= offset;
         let split = std::mem::take(&mut self.pending)
             .into_iter()
             .flat_map(|pending| {
-                let whole = pending.stage == WriteStage::InFlight
-                    || is_left(pending.offset, pending.bytes.len());
-                if whole {
+                let is_unaffected = pending.stage == WriteStage::InFlight
+                    || is_outside(pending.offset, pending.bytes.len());
+                if is_unaffected {
                     return vec![pending];
                 }
                 let PendingWrite {
@@ -162,7 +162,7 @@ impl FileContents {
                     stage,
                 });
                 sectors
-                    .filter(|sector| is_left(sector.offset, sector.bytes.len()))
+                    .filter(|sector| is_outside(sector.offset, sector.bytes.len()))
                     .collect()
             });
         self.pending = split.collect();
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_readable_is_lost_at_the_second_cut_unless_synced() {
+    fn a_cached_sector_is_lost_at_the_second_cut_unless_synced() {
         let mut contents = written(&[7]);
         contents.crash(&mut CrashLoss::All(CrashOutcome::Readable).outcomes());
         assert_eq!(contents.visible(), &[7; 4]);
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_write_that_stays_readable_never_hides_a_newer_one_that_is_kept() {
+    fn a_sync_does_not_restore_bytes_that_a_durable_write_replaced() {
         let mut contents = FileContents::new(4);
         contents.extend(4);
         contents.sync();
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_durable_write_ends_what_was_only_readable_before_it() {
+    fn a_durable_write_supersedes_older_cached_sectors() {
         let mut contents = written(&[1, 2]);
         contents.begin_write(9, 0, vec![8; 4]);
         contents.finish_durable(9);

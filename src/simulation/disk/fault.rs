@@ -135,11 +135,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mask_names_the_sectors_that_are_kept() {
+    fn a_mask_selects_the_items_that_are_kept() {
         let mut outcomes = CrashLoss::Mask(0b101).outcomes();
-        let fates: Vec<CrashOutcome> = (0..4).map(|_| outcomes.next_outcome()).collect();
+        let actual: Vec<CrashOutcome> = (0..4).map(|_| outcomes.next_outcome()).collect();
         assert_eq!(
-            fates,
+            actual,
             vec![
                 CrashOutcome::Kept,
                 CrashOutcome::Lost,
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn drawn_fates_are_repeated_by_their_seed() {
+    fn the_same_seed_draws_the_same_outcomes() {
         let draw = |seed| {
             let mut outcomes = CrashLoss::Drawn(seed).outcomes();
             (0..32).map(|_| outcomes.next_outcome()).collect::<Vec<_>>()

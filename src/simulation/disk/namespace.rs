@@ -69,11 +69,11 @@ impl Namespace {
         if !matches!(self.visible.get(directory), Some(Entry::Directory)) && !is_root(directory) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let within = self
+        let children = self
             .visible
             .keys()
             .filter(|path| path.parent() == Some(directory));
-        let names = within.filter_map(|path| path.file_name());
+        let names = children.filter_map(|path| path.file_name());
         Ok(names
             .map(|name| name.to_string_lossy().into_owned())
             .collect())
@@ -81,11 +81,11 @@ impl Namespace {
 
     /// Makes the durable names directly inside `directory` equal to the visible ones.
     pub(crate) fn sync_directory(&mut self, directory: &Path) {
-        let inside = |path: &PathBuf| path.parent() == Some(directory);
-        self.durable.retain(|path, _| !inside(path));
-        let seen = self.visible.iter().filter(|(path, _)| inside(path));
+        let is_inside = |path: &PathBuf| path.parent() == Some(directory);
+        self.durable.retain(|path, _| !is_inside(path));
+        let visible = self.visible.iter().filter(|(path, _)| is_inside(path));
         self.durable
-            .extend(seen.map(|(path, node)| (path.clone(), *node)));
+            .extend(visible.map(|(path, entry)| (path.clone(), *entry)));
     }
 
     /// Simulates a power cut. `outcomes` supplies the outcome of each change that is not durable, in the order of the
@@ -101,8 +101,8 @@ impl Namespace {
         changed.dedup();
         for path in changed {
             match outcomes.next_outcome() {
-                CrashOutcome::Kept => copy(&path, &self.visible, &mut self.durable),
-                CrashOutcome::Lost => copy(&path, &self.durable, &mut self.visible),
+                CrashOutcome::Kept => mirror_name(&path, &self.visible, &mut self.durable),
+                CrashOutcome::Lost => mirror_name(&path, &self.durable, &mut self.visible),
                 CrashOutcome::Readable => {}
             }
         }
@@ -111,7 +111,7 @@ impl Namespace {
 
     /// Returns the ids of all files that have a visible name.
     pub(crate) fn files(&self) -> impl Iterator<Item = FileId> + '_ {
-        self.visible.values().filter_map(|node| match node {
+        self.visible.values().filter_map(|entry| match entry {
             Entry::File(id) => Some(*id),
             Entry::Directory => None,
         })
@@ -133,9 +133,9 @@ impl Namespace {
         for names in [&mut self.visible, &mut self.durable] {
             let before = names.clone();
             names.retain(|path, _| {
-                path.ancestors()
-                    .skip(1)
-                    .all(|above| is_root(above) || before.get(above) == Some(&Entry::Directory))
+                path.ancestors().skip(1).all(|ancestor| {
+                    is_root(ancestor) || before.get(ancestor) == Some(&Entry::Directory)
+                })
             });
         }
     }
@@ -146,9 +146,9 @@ fn is_root(path: &Path) -> bool {
 }
 
 /// Makes `to` agree with `from` about `path`. If `from` lacks the name, it is removed from `to`.
-fn copy(path: &Path, from: &BTreeMap<PathBuf, Entry>, to: &mut BTreeMap<PathBuf, Entry>) {
+fn mirror_name(path: &Path, from: &BTreeMap<PathBuf, Entry>, to: &mut BTreeMap<PathBuf, Entry>) {
     match from.get(path) {
-        Some(node) => to.insert(path.to_path_buf(), *node),
+        Some(entry) => to.insert(path.to_path_buf(), *entry),
         None => to.remove(path),
     };
 }
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_directory_takes_its_files_along() {
+    fn losing_a_directory_loses_its_files() {
         let mut names = Namespace::default();
         names.create_directory(Path::new("d")).unwrap();
         names.create_file(Path::new("d/f"), FileId(1)).unwrap();

@@ -103,10 +103,10 @@ impl DiskState {
 
     /// Counts the start of an operation, and returns its planned fault. Fails if the process with `process_epoch` has
     /// ended, if the power is off, or if the power fails during this operation.
-    pub(crate) fn begin(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
+    pub(crate) fn begin_operation(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
         let fault = self.count_operation(process_epoch)?;
         if self.is_power_off {
-            Err(power_is_off())
+            Err(power_off_error())
         } else {
             Ok(fault)
         }
@@ -115,15 +115,18 @@ impl DiskState {
     /// Counts the start of a write operation, and returns its planned fault. The caller then passes that fault to
     /// `start_write`.
     ///
-    /// Unlike `begin`, this succeeds if the power fails during the operation, because parts of the write may still
-    /// reach the disk.
-    pub(crate) fn begin_write(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
+    /// Unlike `begin_operation`, this succeeds if the power fails during the operation, because parts of the write may
+    /// still reach the disk.
+    pub(crate) fn begin_write_operation(
+        &mut self,
+        process_epoch: u64,
+    ) -> io::Result<Option<Fault>> {
         self.count_operation(process_epoch)
     }
 
     fn count_operation(&mut self, process_epoch: u64) -> io::Result<Option<Fault>> {
         if self.is_power_off || self.process_epoch != process_epoch {
-            return Err(power_is_off());
+            return Err(power_off_error());
         }
         let fault = self.plan.fault(self.operation_count);
         self.operation_count += 1;
@@ -143,8 +146,8 @@ impl DiskState {
             ..
         } = self.options;
         let span = u64::try_from((latency_max - latency_min).as_nanos()).unwrap_or(u64::MAX - 1);
-        let slow = match fault {
-            Some(Fault::Slow(longer)) => longer,
+        let extra_latency = match fault {
+            Some(Fault::Slow(extra)) => extra,
             _ => Duration::ZERO,
         };
         let drawn = if span == 0 {
@@ -152,7 +155,7 @@ impl DiskState {
         } else {
             self.random.below(span + 1)
         };
-        self.now + latency_min + slow + Duration::from_nanos(drawn)
+        self.now + latency_min + extra_latency + Duration::from_nanos(drawn)
     }
 
     /// Adds a write to the file's pending writes, unless the disk is full or `fault` prevents it. Returns how the write
@@ -173,7 +176,7 @@ impl DiskState {
             Some(Fault::Full) => return WriteOutcome::Failed(io::ErrorKind::StorageFull),
             Some(Fault::Lost) => return WriteOutcome::Lost { reported },
             Some(Fault::Short(count)) => (offset, &bytes[..count.min(reported)]),
-            Some(Fault::Misdirected(further)) => (offset + to_usize(further), bytes),
+            Some(Fault::Misdirected(shift_bytes)) => (offset + to_usize(shift_bytes), bytes),
             Some(Fault::Crash | Fault::Error | Fault::Slow(_)) | None => (offset, bytes),
         };
         self.write_count += 1;
@@ -260,7 +263,7 @@ impl DiskState {
         Ok(id)
     }
 
-    pub(crate) fn grow(&mut self, file: FileId, size_bytes: u64) -> io::Result<()> {
+    pub(crate) fn allocate(&mut self, file: FileId, size_bytes: u64) -> io::Result<()> {
         if !self.options.can_allocate {
             return Err(io::ErrorKind::Unsupported.into());
         }
@@ -274,7 +277,7 @@ impl DiskState {
 
     /// Punches a hole, so that the range reads as zeros. Until the next sync, a power cut may bring some of the old
     /// bytes back.
-    pub(crate) fn punch(&mut self, file: FileId, offset: usize, size: usize) {
+    pub(crate) fn punch_hole(&mut self, file: FileId, offset: usize, size: usize) {
         self.write_count += 1;
         let contents = &mut self.files[file.0];
         contents.begin_write(self.write_count, offset, vec![0; size]);
@@ -368,7 +371,7 @@ impl Future for DiskTimer {
 }
 
 /// Returns the error with which operations fail after a power failure, or after their process has ended.
-pub(crate) fn power_is_off() -> io::Error {
+pub(crate) fn power_off_error() -> io::Error {
     io::Error::other("the power is off")
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct WakeFlag(AtomicBool);
 
 impl WakeFlag {
     /// Returns a flag that is already set, because a new task needs a first poll.
-    pub(crate) fn raised() -> Arc<Self> {
+    pub(crate) fn new_set() -> Arc<Self> {
         Arc::new(Self(AtomicBool::new(true)))
     }
 
@@ -64,7 +64,7 @@ impl Tasks {
     pub fn push(&mut self, task: Task) {
         self.slots.push(TaskSlot {
             task,
-            flag: WakeFlag::raised(),
+            flag: WakeFlag::new_set(),
         });
     }
 
@@ -113,7 +113,7 @@ mod tests {
     use std::cell::RefCell;
     use std::rc::Rc;
 
-    fn order_of(seed: u64) -> Vec<u32> {
+    fn poll_order(seed: u64) -> Vec<u32> {
         let seen = Rc::new(RefCell::new(Vec::new()));
         let mut tasks = Tasks::new(seed);
         for number in 0..6 {
@@ -126,16 +126,16 @@ mod tests {
     }
 
     #[test]
-    fn the_seed_decides_the_order_and_everyone_is_polled() {
-        assert_eq!(order_of(1), order_of(1));
-        assert!((2..10).any(|seed| order_of(seed) != order_of(1)));
-        let mut all = order_of(5);
+    fn all_tasks_are_polled_in_an_order_set_by_the_seed() {
+        assert_eq!(poll_order(1), poll_order(1));
+        assert!((2..10).any(|seed| poll_order(seed) != poll_order(1)));
+        let mut all = poll_order(5);
         all.sort_unstable();
         assert_eq!(all, vec![0, 1, 2, 3, 4, 5]);
     }
 
     #[test]
-    fn a_task_without_news_is_left_alone() {
+    fn a_task_that_was_not_woken_is_not_polled_again() {
         let mut tasks = Tasks::new(1);
         tasks.push(Box::pin(std::future::pending()));
         assert!(tasks.turn());

@@ -23,7 +23,7 @@ use crate::disk::fault::{CrashLoss, Fault, FaultPlan};
 use crate::disk::in_flight_write::{Completion, InFlightWrite};
 use crate::disk::namespace::FileId;
 use crate::disk::options::DiskOptions;
-use crate::disk::state::{DiskState, DiskTimer, power_is_off, to_usize};
+use crate::disk::state::{DiskState, DiskTimer, power_off_error, to_usize};
 use crate::disk::tasks::{Task, Tasks, WakeFlag};
 use margay_engine::limits::MemoryUse;
 use margay_engine::storage::BackgroundIo;
@@ -60,10 +60,10 @@ impl VirtualDisk {
     /// Creates an empty disk, and returns the handle for its first process.
     #[must_use]
     pub fn new(options: DiskOptions) -> Self {
-        Self::of(DiskState::new(options))
+        Self::from_state(DiskState::new(options))
     }
 
-    fn of(state: DiskState) -> Self {
+    fn from_state(state: DiskState) -> Self {
         let process_epoch = state.process_epoch;
         let tasks = Rc::new(RefCell::new(Tasks::new(state.options.seed ^ process_epoch)));
         Self {
@@ -76,7 +76,7 @@ impl VirtualDisk {
 
     /// Returns a handle for one of the shards that share the disk. The completions of its durable writes carry `shard`.
     #[must_use]
-    pub fn of_shard(&self, shard: ShardId) -> Self {
+    pub fn for_shard(&self, shard: ShardId) -> Self {
         Self {
             shard,
             ..self.clone()
@@ -174,7 +174,7 @@ impl VirtualDisk {
     /// continue from this point in several ways. Tasks and waiting futures are not copied.
     #[must_use]
     pub fn fork(&self) -> Self {
-        Self::of(self.state.borrow().fork())
+        Self::from_state(self.state.borrow().fork())
     }
 
     /// Returns the disk's virtual time, which the last [`Self::advance`] has set.
@@ -197,15 +197,15 @@ impl VirtualDisk {
 
     /// Polls the tasks until none can make progress. Returns whether any task was polled.
     pub fn turn(&self) -> bool {
-        let mut worked = false;
+        let mut has_polled = false;
         loop {
             let spawned: Vec<Task> = std::mem::take(&mut self.state.borrow_mut().spawned);
             let mut tasks = self.tasks.borrow_mut();
             spawned.into_iter().for_each(|task| tasks.push(task));
             if !tasks.turn() {
-                return worked;
+                return has_polled;
             }
-            worked = true;
+            has_polled = true;
         }
     }
 
@@ -222,7 +222,7 @@ impl VirtualDisk {
     /// Panics if the future waits although no operation or pause that could wake it is in progress.
     pub fn run<F: Future>(&self, future: F) -> F::Output {
         let mut future = pin!(future);
-        let flag = WakeFlag::raised();
+        let flag = WakeFlag::new_set();
         let waker = Waker::from(flag.clone());
         loop {
             if flag.take()
@@ -310,7 +310,7 @@ impl VirtualDisk {
     async fn run_operation(&self) -> io::Result<Option<Fault>> {
         let (due, fault) = {
             let mut state = self.state.borrow_mut();
-            let fault = state.begin(self.process_epoch)?;
+            let fault = state.begin_operation(self.process_epoch)?;
             (state.due(fault), fault)
         };
         self.wait_until(due).await?;
@@ -330,7 +330,7 @@ impl VirtualDisk {
         .await;
         let state = self.state.borrow();
         if state.is_power_off || state.process_epoch != self.process_epoch {
-            Err(power_is_off())
+            Err(power_off_error())
         } else {
             Ok(())
         }
@@ -353,7 +353,7 @@ impl Disk for VirtualDisk {
     ) {
         let mut state = self.state.borrow_mut();
         // Ignore the write if the process has ended or the power is off. No completion is reported for it.
-        let Ok(fault) = state.begin_write(self.process_epoch) else {
+        let Ok(fault) = state.begin_write_operation(self.process_epoch) else {
             return;
         };
         let outcome = state.start_write(file.0, offset_bytes, &bytes, fault);
@@ -385,7 +385,7 @@ impl Disk for VirtualDisk {
 
     async fn allocate(&self, file: &VirtualFile, size_bytes: u64) -> io::Result<()> {
         self.run_operation().await?;
-        self.state.borrow_mut().grow(file.0, size_bytes)
+        self.state.borrow_mut().allocate(file.0, size_bytes)
     }
 
     async fn punch_hole(
@@ -396,7 +396,7 @@ impl Disk for VirtualDisk {
     ) -> io::Result<()> {
         self.run_operation().await?;
         let mut state = self.state.borrow_mut();
-        state.punch(file.0, to_usize(offset_bytes), to_usize(size_bytes));
+        state.punch_hole(file.0, to_usize(offset_bytes), to_usize(size_bytes));
         Ok(())
     }
 
@@ -420,22 +420,22 @@ impl Disk for VirtualDisk {
         offset_bytes: u64,
         bytes: Slice,
     ) -> io::Result<usize> {
-        let (due, ending) = {
+        let (due, outcome) = {
             let mut state = self.state.borrow_mut();
-            let fault = state.begin_write(self.process_epoch)?;
+            let fault = state.begin_write_operation(self.process_epoch)?;
             (
                 state.due(fault),
                 state.start_write(file.0, offset_bytes, &bytes, fault),
             )
         };
         self.wait_until(due).await?;
-        self.state.borrow_mut().finish_write(ending)
+        self.state.borrow_mut().finish_write(outcome)
     }
 
     async fn sync(&self, file: &VirtualFile) -> io::Result<()> {
         let outcome = self.run_operation().await;
         let mut state = self.state.borrow_mut();
-        let is_over = state.is_power_off || state.process_epoch != self.process_epoch;
+        let has_crashed = state.is_power_off || state.process_epoch != self.process_epoch;
         let contents = &mut state.files[file.0.0];
         match outcome {
             Ok(Some(Fault::Lost)) => Ok(()),
@@ -446,7 +446,7 @@ impl Disk for VirtualDisk {
             Err(error) => {
                 // If the power failed during the sync, `crash` decides later which sectors stay. If the sync reported
                 // an error instead, the written bytes never become durable.
-                if !is_over {
+                if !has_crashed {
                     contents.fail_sync();
                 }
                 Err(error)

@@ -27,7 +27,7 @@ use std::panic::resume_unwind;
 pub const PLANNED_PANIC: &str = "panics, as its chart says";
 
 /// The name under which `FaultyMachine` is registered.
-pub const MISTAKEN: &str = "mistaken";
+pub const FAULTY_MACHINE: &str = "mistaken";
 /// The number of commands that the machine must have counted before a mistake shows.
 const COMMANDS_BEFORE_MISTAKE: u64 = 20;
 /// The encoded node number that stands for all nodes.
@@ -93,7 +93,7 @@ impl MistakePlan {
     /// Returns whether the bug may stop the machine on the node at `slot`. A panic in a query does not stop a machine.
     #[must_use]
     pub fn may_stop(&self, slot: NetworkSlot) -> bool {
-        let stops = |mistake| mistake != Mistake::Answer && self.is_at(mistake, slot);
+        let stops = |mistake| mistake != Mistake::Answer && self.applies_to(mistake, slot);
         self.mistake.is_some_and(stops)
     }
 
@@ -106,14 +106,14 @@ impl MistakePlan {
 
     /// Returns whether the machine on the node at `slot` has the bug `mistake`.
     #[must_use]
-    pub fn is_at(&self, mistake: Mistake, slot: NetworkSlot) -> bool {
+    pub fn applies_to(&self, mistake: Mistake, slot: NetworkSlot) -> bool {
         self.mistake == Some(mistake) && self.only_node.is_none_or(|only| only == slot)
     }
 
     /// Returns whether `mistake` takes effect on the node that is running now, in a machine that has counted `commands`
     /// commands.
     fn is_active(&self, mistake: Mistake, commands: u64) -> bool {
-        commands >= COMMANDS_BEFORE_MISTAKE && self.is_at(mistake, CURRENT_NODE.get())
+        commands >= COMMANDS_BEFORE_MISTAKE && self.applies_to(mistake, CURRENT_NODE.get())
     }
 
     fn panic_if_active(&self, mistake: Mistake, commands: u64) {
@@ -132,8 +132,8 @@ impl Encode for MistakePlan {
             .unwrap_or(Mistake::ALL.len());
         let slot = self.only_node.unwrap_or(usize::from(EVERYWHERE));
         let [low, high] = self.padding_kib.to_le_bytes();
-        let small = |number: usize| u8::try_from(number).expect("nodes and mistakes are few");
-        out.extend_from_slice(&[small(mistake), small(slot), low, high]);
+        let to_byte = |number: usize| u8::try_from(number).expect("nodes and mistakes are few");
+        out.extend_from_slice(&[to_byte(mistake), to_byte(slot), low, high]);
     }
 }
 
@@ -205,11 +205,11 @@ impl Apply<Append<'_>> for FaultyMachine {
             *hash = next_hash(*hash, commit.command.payload);
             (*count, *hash)
         });
-        let error = u64::from(self.mistake_plan.is_active(Mistake::Differs, self.total));
+        let excess = u64::from(self.mistake_plan.is_active(Mistake::Differs, self.total));
         Appended {
             count: count.into(),
             hash: hash.into(),
-            total: (self.total + error).into(),
+            total: (self.total + excess).into(),
         }
     }
 }
@@ -268,8 +268,8 @@ impl Encode for FrozenFaultyMachine {
         for (session, (count, hash)) in &self.sessions {
             [*session, *count, *hash].into_iter().for_each(&mut put);
         }
-        let error = usize::from(self.mistake_plan.is_active(Mistake::Unreadable, self.total));
-        out.resize(out.len() + self.padding_bytes() + error, 7);
+        let excess = usize::from(self.mistake_plan.is_active(Mistake::Unreadable, self.total));
+        out.resize(out.len() + self.padding_bytes() + excess, 7);
     }
 }
 
@@ -281,8 +281,8 @@ impl FrozenFaultyMachine {
     fn read(bytes: &[u8]) -> Option<Self> {
         let (mistake_plan, mut rest) = bytes.split_at_checked(4)?;
         let mut take = || {
-            let (number, behind) = rest.split_first_chunk()?;
-            rest = behind;
+            let (number, tail) = rest.split_first_chunk()?;
+            rest = tail;
             Some(u64::from_le_bytes(*number))
         };
         let mut frozen = Self {
@@ -332,7 +332,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_chart_comes_back_as_it_was_written() {
+    fn a_mistake_plan_round_trips() {
         let slots = [None, Some(0), Some(4)];
         let mistakes = Mistake::ALL.map(Some).into_iter().chain([None]);
         for (mistake, slot) in mistakes.flat_map(|it| slots.map(|slot| (it, slot))) {
@@ -349,8 +349,8 @@ mod tests {
 
     /// A padded state decodes, unless the machine has the mistake `Unreadable`.
     #[test]
-    fn only_an_unreadable_state_is_not_read() {
-        for (mistake, is_read) in [(None, true), (Some(Mistake::Unreadable), false)] {
+    fn only_the_unreadable_mistake_breaks_decoding() {
+        for (mistake, is_decodable) in [(None, true), (Some(Mistake::Unreadable), false)] {
             let frozen = FrozenFaultyMachine {
                 mistake_plan: MistakePlan {
                     mistake,
@@ -364,8 +364,8 @@ mod tests {
             frozen.encode(&mut bytes);
             assert!(bytes.len() > 3 << 10);
             let read = FrozenFaultyMachine::decode(&bytes);
-            assert_eq!(read.is_ok(), is_read);
-            assert!(read.is_ok_and(|it| it.sessions == frozen.sessions) == is_read);
+            assert_eq!(read.is_ok(), is_decodable);
+            assert!(read.is_ok_and(|it| it.sessions == frozen.sessions) == is_decodable);
         }
     }
 }

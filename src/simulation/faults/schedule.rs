@@ -97,8 +97,8 @@ impl FaultSchedule {
         let is_calm = random.chance(1, 12);
         for (kind, mean_ms) in KINDS {
             let is_on = random.chance(2, 5);
-            let scale = between(random, 50, 300);
-            let mean_ns = mean_ms * MS * scale / 100;
+            let scale_percent = between(random, 50, 300);
+            let mean_ns = mean_ms * MS * scale_percent / 100;
             let first_ns = random.below(2 * mean_ns);
             if is_on && !is_calm {
                 kinds.push((kind, mean_ns, first_ns));
@@ -157,12 +157,16 @@ impl FaultSchedule {
 #[must_use]
 pub fn draw_network(random: &mut Random) -> NetworkOptions {
     let delay_ns_min = between(random, MS / 50, MS);
-    let is_late = random.chance(1, 2);
+    let has_late_packets = random.chance(1, 2);
     let is_lossy = random.chance(1, 2);
     NetworkOptions {
         delay_ns_min,
         delay_ns_max: delay_ns_min + between(random, MS / 50, 10 * MS),
-        late_permille: if is_late { random.below(50) } else { 0 },
+        late_permille: if has_late_packets {
+            random.below(50)
+        } else {
+            0
+        },
         late_ns: between(random, MS, 300 * MS),
         loss_permille: if is_lossy { random.below(200) } else { 0 },
         double_permille: if is_lossy { random.below(200) } else { 0 },

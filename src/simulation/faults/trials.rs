@@ -256,8 +256,8 @@ impl Trials {
     /// Returns the deliberate bugs of state machines that the set enables.
     #[must_use]
     pub fn mistakes(self) -> Vec<Mistake> {
-        let is_tried = |mistake: &Mistake| self.has(Trial::Mistake(*mistake));
-        Mistake::ALL.into_iter().filter(is_tried).collect()
+        let is_enabled = |mistake: &Mistake| self.has(Trial::Mistake(*mistake));
+        Mistake::ALL.into_iter().filter(is_enabled).collect()
     }
 }
 
@@ -276,17 +276,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_has_a_name_and_a_place_of_its_own() {
+    fn each_trial_has_its_own_name_and_bit() {
         for trial in Trial::ALL {
             assert_eq!(Trial::named(trial.name()), Some(trial));
             let alone = Trials::default().with(trial);
-            let held = Trial::ALL.into_iter().filter(|it| alone.has(*it));
-            assert!(held.eq([trial]));
+            let members = Trial::ALL.into_iter().filter(|it| alone.has(*it));
+            assert!(members.eq([trial]));
         }
     }
 
     #[test]
-    fn a_thousand_seeds_draw_each_trial_and_all_have_the_standing_ones() {
+    fn every_trial_is_drawn_and_always_on_trials_are_in_every_seed() {
         for trial in Trial::ALL {
             let seeds = (trial.first_seed()..)
                 .take(1_000)

@@ -16,7 +16,7 @@ fn data_directory() -> PathBuf {
 
 /// Boots a node: first reads and updates its manifest (the file with the node's identity and the list of its logs), and
 /// then recovers the log of each shard.
-pub(crate) async fn boot_all(
+pub(crate) async fn boot_node(
     disk: &VirtualDisk,
     process: Process,
     options: LogOptions,
@@ -24,14 +24,14 @@ pub(crate) async fn boot_all(
     let data = data_directory();
     let node = prepare(disk, &data, process, options).await?;
     let (manifest, mut files) = (node.manifest, Some(node.files));
-    let mut restored = Vec::new();
+    let mut recovered = Vec::new();
     for shard in (0..process.shard_count).map(ShardId::new) {
         let location = BootTarget { data: &data, shard };
-        let disk = disk.of_shard(shard);
+        let disk = disk.for_shard(shard);
         let manifest = (manifest.clone(), files.take());
-        restored.push(boot(&disk, location, manifest, options).await?);
+        recovered.push(boot(&disk, location, manifest, options).await?);
     }
-    Ok(restored)
+    Ok(recovered)
 }
 
 /// Formats a data directory on `disk`, for a node that belongs to no cluster yet. Writes both copies of the manifest,
@@ -39,7 +39,7 @@ pub(crate) async fn boot_all(
 ///
 /// # Errors
 /// Fails if an operation of the disk fails.
-pub async fn write_blank<D: Disk>(disk: D, incarnation: Incarnation) -> io::Result<()> {
+pub async fn format_data_directory<D: Disk>(disk: D, incarnation: Incarnation) -> io::Result<()> {
     let copy = ManifestCopy {
         counter: 1,
         body: NodeManifest::blank(incarnation).encode(),

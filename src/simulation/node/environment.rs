@@ -119,12 +119,12 @@ impl Outbox for VirtualOutbox {
 
     fn peer_backlog_bytes(&self, peer: PeerId) -> u64 {
         let state = self.0.borrow();
-        let waiting = state
+        let unsent_bytes = state
             .outgoing
             .peers
             .get(&peer)
             .map_or(0, |bytes| bytes.len() as u64);
-        waiting + state.backlog_bytes.get(&peer).copied().unwrap_or(0)
+        unsent_bytes + state.backlog_bytes.get(&peer).copied().unwrap_or(0)
     }
 
     fn close(&mut self, connection: ConnectionId) {

@@ -26,7 +26,7 @@ impl Node {
                 .map_or(ClusterId::ZERO, |(cluster, _)| cluster),
             incarnation: self.incarnation,
             boot_id: self.current_boot_id(),
-            wanted: self.wanted(),
+            wanted: self.wanted_peers(),
         }
     }
 
@@ -54,16 +54,16 @@ impl Node {
             }
             Phase::Running(_) | Phase::Booting(_) | Phase::Down => true,
         };
-        let mut reaction = self
+        let mut effects = self
             .sockets
             .on_bytes(connection, bytes, identity, &mut admits);
-        if reaction.is_introduced
-            && let Some(first) = self.shards().next()
+        if effects.is_introduced
+            && let Some(first_shard) = self.shards().next()
         {
-            let mut table = first.introduction();
+            let mut table = first_shard.introduction();
             Checksums::default().add(&mut table);
-            reaction.answer.extend(table);
+            effects.answer.extend(table);
         }
-        reaction
+        effects
     }
 }

@@ -41,7 +41,7 @@ pub struct OwnedFrame {
 }
 
 impl OwnedFrame {
-    pub(crate) fn of(frame: &AnyFrame<'_>) -> Self {
+    pub(crate) fn copy_of(frame: &AnyFrame<'_>) -> Self {
         Self {
             kind: frame.kind,
             request: frame.request,

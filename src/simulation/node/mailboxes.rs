@@ -36,21 +36,21 @@ impl Mailboxes {
 
     /// Sends a message from the first shard of `pair` to the second. One message in four gets a random delay.
     pub(crate) fn post(&mut self, now_ns: u64, pair: Pair, message: SiblingMessage) {
-        let late_ns = match self.random.chance(1, 4) {
+        let delay_ns = match self.random.chance(1, 4) {
             true => self.random.below(DELAY_NS_MAX),
             false => 0,
         };
         let waiting = self.waiting.entry(pair).or_default();
-        let behind_ns = waiting.back().map_or(0, |(due_ns, _)| *due_ns);
-        waiting.push_back(((now_ns + late_ns).max(behind_ns), message));
+        let previous_due_ns = waiting.back().map_or(0, |(due_ns, _)| *due_ns);
+        waiting.push_back(((now_ns + delay_ns).max(previous_due_ns), message));
     }
 
     /// Removes a message that has arrived for the shard `to`, and returns it with its sender.
     pub(crate) fn take(&mut self, to: ShardId, now_ns: u64) -> Option<(ShardId, SiblingMessage)> {
-        let mut boxes = self.waiting.iter_mut();
-        let (from, message) = boxes.find_map(|((from, receiver), waiting)| {
-            let is_there = |(due_ns, _): &mut (u64, SiblingMessage)| *due_ns <= now_ns;
-            let taken = (*receiver == to).then(|| waiting.pop_front_if(is_there))??;
+        let mut queues = self.waiting.iter_mut();
+        let (from, message) = queues.find_map(|((from, receiver), waiting)| {
+            let has_arrived = |(due_ns, _): &mut (u64, SiblingMessage)| *due_ns <= now_ns;
+            let taken = (*receiver == to).then(|| waiting.pop_front_if(has_arrived))??;
             Some((*from, taken.1))
         })?;
         // Remove the queue if it is empty. That keeps the search above short, which runs very often.

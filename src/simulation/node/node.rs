@@ -14,7 +14,7 @@ use crate::disk::options::DiskOptions;
 use crate::disk::virtual_disk::VirtualDisk;
 use crate::faults::faulty_machine;
 use crate::network::{CloseMode, ConnectionNumber, Network, NetworkSlot};
-use crate::node::booting::{boot_all, write_blank};
+use crate::node::booting::{boot_node, format_data_directory};
 use crate::node::environment::{Outgoing, VirtualClock, VirtualEnvironment, VirtualOutbox};
 use crate::node::input::{Input, deliver};
 use crate::node::mailboxes::Mailboxes;
@@ -177,7 +177,7 @@ impl Node {
         );
         high.copy_from_slice(&(slot as u64 + 1).to_be_bytes());
         let incarnation = Incarnation::new(bytes);
-        disk.run(write_blank(disk.clone(), incarnation))
+        disk.run(format_data_directory(disk.clone(), incarnation))
             .expect("a blank disk takes a manifest");
         Self {
             slot,
@@ -234,8 +234,8 @@ impl Node {
         self.next_tick_ns = now_ns + TICK_NS;
         self.disk
             .advance(Duration::from_nanos(now_ns).max(self.disk.now()));
-        let booted: BootResult = Rc::default();
-        let (disk, result) = (self.disk.clone(), Rc::clone(&booted));
+        let boot_result: BootResult = Rc::default();
+        let (disk, result) = (self.disk.clone(), Rc::clone(&boot_result));
         let log_options = self.log_options;
         let boot_id = self.current_boot_id();
         let process = Process {
@@ -244,10 +244,10 @@ impl Node {
             secret: boot_id.number(),
         };
         self.disk.spawn(Box::pin(async move {
-            let restored = boot_all(&disk, process, log_options).await;
-            *result.borrow_mut() = Some(restored);
+            let recovered = boot_node(&disk, process, log_options).await;
+            *result.borrow_mut() = Some(recovered);
         }));
-        self.phase = Phase::Booting(booted);
+        self.phase = Phase::Booting(boot_result);
     }
 
     /// Ends the process, and closes all its connections. `loss` decides what happens to the writes that were not yet
@@ -305,7 +305,7 @@ impl Node {
 
     /// Returns, for each local shard, the shards of other nodes that it wants to be connected to.
     #[must_use]
-    pub fn wanted(&self) -> Vec<Rc<[margay_engine::shard::PeerAddress]>> {
+    pub fn wanted_peers(&self) -> Vec<Rc<[margay_engine::shard::PeerAddress]>> {
         self.outboxes.iter().map(VirtualOutbox::wanted).collect()
     }
 
@@ -314,11 +314,13 @@ impl Node {
     #[must_use]
     pub fn next_event_ns(&self) -> Option<u64> {
         let disk_ns = self.disk.next_event().map(nanoseconds);
-        let own_ns = match &self.phase {
+        let next_ns = match &self.phase {
             Phase::Down => return None,
             // Run a new process at once. Do the same if the log recovery has finished: a fault that inspects the disk
             // also runs the disk's tasks, so the recovery can finish while the node is not being run.
-            Phase::Booting(booted) if self.is_fresh || booted.borrow().is_some() => Some(0),
+            Phase::Booting(boot_result) if self.is_fresh || boot_result.borrow().is_some() => {
+                Some(0)
+            }
             Phase::Booting(_) => disk_ns,
             Phase::Running(_) => [
                 disk_ns,
@@ -329,7 +331,7 @@ impl Node {
             .flatten()
             .min(),
         };
-        own_ns.map(|at_ns| at_ns.max(self.paused_until_ns))
+        next_ns.map(|at_ns| at_ns.max(self.paused_until_ns))
     }
 
     /// Runs turns of the node's shards at the virtual time `now_ns`, until they have no work left for that time.
@@ -340,7 +342,7 @@ impl Node {
     ///
     /// # Errors
     /// Fails if the process ends by itself: it cannot boot, a shard stops, or a planned power failure occurs.
-    pub fn turn(
+    pub fn run_turns(
         &mut self,
         now_ns: u64,
         registry: fn() -> Registry,
@@ -361,25 +363,25 @@ impl Node {
         if self.disk.is_crashed() {
             return Err(self.process_exit("the power went off".to_owned()));
         }
-        let mut gathered = Vec::new();
+        let mut outputs = Vec::new();
         let mut completions = std::mem::take(&mut self.early_completions);
         let mut is_tick = now_ns >= self.next_tick_ns;
         loop {
             completions.extend(self.disk.take_completions());
             if !self.is_listening() {
                 self.early_completions = completions;
-                return Ok(gathered);
+                return Ok(outputs);
             }
             if is_tick {
                 let tick_ns = TICK_NS * 1_000_000 / (1_000_000 - self.clock_slow_ppm);
                 self.next_tick_ns = (self.next_tick_ns + tick_ns).max(now_ns);
             }
-            let returned = std::mem::take(&mut completions);
-            let has_more = self.turn_all_shards(now_ns, is_tick, returned, &mut gathered)?;
+            let finished_writes = std::mem::take(&mut completions);
+            let has_more = self.turn_all_shards(now_ns, is_tick, finished_writes, &mut outputs)?;
             is_tick = false;
-            let ran = self.disk.turn();
-            if !ran && !has_more {
-                return Ok(gathered);
+            let has_disk_run = self.disk.turn();
+            if !has_disk_run && !has_more {
+                return Ok(outputs);
             }
         }
     }
@@ -390,7 +392,7 @@ impl Node {
         now_ns: u64,
         is_tick: bool,
         mut completions: Vec<Completion>,
-        gathered: &mut Vec<(ShardId, Outgoing)>,
+        outputs: &mut Vec<(ShardId, Outgoing)>,
     ) -> Result<bool, ProcessExit> {
         let Phase::Running(cores) = &mut self.phase else {
             return Ok(false);
@@ -440,7 +442,7 @@ impl Node {
                 self.mailboxes.post(now_ns, (number, to), message);
             }
             outgoing.notices = shard.take_notices();
-            gathered.push((number, outgoing));
+            outputs.push((number, outgoing));
         }
         if self.disk.is_crashed() {
             return Err(self.process_exit("the power went off".to_owned()));
@@ -468,17 +470,17 @@ impl Node {
     /// Creates the shards and enters `Phase::Running`, if the log recovery has finished. Fails if the recovery has
     /// failed, or has found damage although no bits were flipped.
     fn finish_boot(&mut self, registry: fn() -> Registry) -> Result<(), ProcessExit> {
-        let Phase::Booting(booted) = &self.phase else {
+        let Phase::Booting(boot_result) = &self.phase else {
             return Ok(());
         };
-        let Some(result) = booted.borrow_mut().take() else {
+        let Some(result) = boot_result.borrow_mut().take() else {
             return Ok(());
         };
-        let restored =
+        let recovered =
             result.map_err(|error| self.process_exit(format!("cannot boot: {error}")))?;
         let mut cores = Vec::new();
-        for (number, restored) in self.shard_ids().zip(restored) {
-            if let Some(damaged) = restored.replicas.damaged.first()
+        for (number, recovered) in self.shard_ids().zip(recovered) {
+            if let Some(damaged) = recovered.replicas.damaged.first()
                 && !self.is_flipped
             {
                 let reason = format!("group {} is damaged: {}", damaged.group, damaged.reason);
@@ -487,7 +489,7 @@ impl Node {
             let shard = Shard::<VirtualEnvironment>::new(
                 self.facts(number),
                 registry(),
-                restored,
+                recovered,
                 Box::new(self.outboxes[usize::from(number.number())].clone()),
                 Box::new(self.clock.clone()),
             );

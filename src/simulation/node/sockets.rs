@@ -196,10 +196,10 @@ impl Sockets {
         };
         let mut rest = bytes;
         if matches!(socket.remote, RemoteEnd::Unknown | RemoteEnd::Dialed(_)) {
-            let missing = (HELLO_BYTES - socket.hello.len()).min(rest.len());
-            let (head, behind) = rest.split_at(missing);
+            let head_bytes = (HELLO_BYTES - socket.hello.len()).min(rest.len());
+            let (head, tail) = rest.split_at(head_bytes);
             socket.hello.extend_from_slice(head);
-            rest = behind;
+            rest = tail;
             let Ok(hello) = <[u8; HELLO_BYTES]>::try_from(socket.hello.as_slice()) else {
                 return effects;
             };
@@ -214,12 +214,12 @@ impl Sockets {
                 effects.close.push(connection);
                 break;
             };
-            let whole = OwnedFrame::of(&frame);
+            let owned = OwnedFrame::copy_of(&frame);
             let shard = socket.shard;
             let input = match socket.remote {
-                RemoteEnd::Client => Input::ClientFrame(connection_id(shard, connection), whole),
-                RemoteEnd::Peer(peer) => Input::PeerFrame(peer, whole),
-                RemoteEnd::Introduced => Input::Introduction(whole),
+                RemoteEnd::Client => Input::ClientFrame(connection_id(shard, connection), owned),
+                RemoteEnd::Peer(peer) => Input::PeerFrame(peer, owned),
+                RemoteEnd::Introduced => Input::Introduction(owned),
                 RemoteEnd::Unknown | RemoteEnd::Dialed(_) => continue,
             };
             effects.inputs.push((shard, input));
@@ -253,7 +253,7 @@ impl Sockets {
             socket.shard = hello.to_shard;
         }
         let shard = socket.shard;
-        let arrived = decoded.and_then(|hello| {
+        let validated = decoded.and_then(|hello| {
             Ok((
                 hello,
                 validate_hello(&hello, shard, dialed, identity, admits)?,
@@ -264,12 +264,12 @@ impl Sockets {
         {
             let answer = hello.answer(
                 identity.hello(hello.kind, shard),
-                arrived.as_ref().err().copied(),
+                validated.as_ref().err().copied(),
             );
             effects.answer = answer.encode().to_vec();
         }
-        let (hello, peer) = match arrived {
-            Ok(arrived) => arrived,
+        let (hello, peer) = match validated {
+            Ok(validated) => validated,
             Err(code) => {
                 let is_introduced =
                     decoded.is_ok_and(|it| it.is_introduced(identity.cluster, code));
@@ -289,10 +289,10 @@ impl Sockets {
         };
         let Some(peer) = peer else {
             socket.remote = RemoteEnd::Client;
-            let name = connection_id(shard, connection);
+            let id = connection_id(shard, connection);
             let open = match hello.kind {
-                HelloKind::Admin => Input::OperatorOpen(name),
-                HelloKind::Client | HelloKind::Peer => Input::ClientOpen(name),
+                HelloKind::Admin => Input::OperatorOpen(id),
+                HelloKind::Client | HelloKind::Peer => Input::ClientOpen(id),
             };
             effects.inputs.push((shard, open));
             return;
@@ -378,8 +378,8 @@ fn validate_answer(
     }
     let mut wanted = identity.wanted_by(shard).iter();
     let wanted = wanted.find(|address| address.peer == dialed);
-    let is_it = wanted.is_some_and(|address| address.incarnation == hello.sender)
+    let is_expected = wanted.is_some_and(|address| address.incarnation == hello.sender)
         && hello.cluster == identity.cluster
         && hello.from_shard == dialed.shard;
-    is_it.then_some(Some(dialed)).ok_or(Code::OtherNode)
+    is_expected.then_some(Some(dialed)).ok_or(Code::OtherNode)
 }

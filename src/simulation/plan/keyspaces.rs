@@ -13,7 +13,7 @@
 //! The optional keyspaces are drawn with their own random generators, so they do not shift the run's other random
 //! choices.
 
-use crate::faults::faulty_machine::{MISTAKEN, Mistake, MistakePlan};
+use crate::faults::faulty_machine::{FAULTY_MACHINE, Mistake, MistakePlan};
 use crate::faults::trials::Trial;
 use crate::network::between;
 use crate::plan::keepers::keepers_of;
@@ -35,7 +35,7 @@ const MISTAKEN_NS_MAX: u64 = 10_000_000_000;
 
 /// Plans the keyspaces that every run has: two that are created at the beginning, and one that is created at a random
 /// time.
-pub(crate) fn plan_usual(
+pub(crate) fn plan_standard(
     operator: &mut Operator,
     random: &mut Random,
     options: &RunOptions,
@@ -48,14 +48,14 @@ pub(crate) fn plan_usual(
             0
         };
         let groups = between(random, 1, 2);
-        let is_everywhere = name == "first" && node_count == 5 && options.seed.is_multiple_of(2);
+        let is_on_all_nodes = name == "first" && node_count == 5 && options.seed.is_multiple_of(2);
         let create = KeyspaceCreate {
             name: name.to_owned(),
             machine: machine.to_owned(),
             machine_version: 1,
             options: Vec::new(),
             groups: u32::try_from(groups).unwrap_or(1),
-            replicas: if is_everywhere { 5 } else { 0 },
+            replicas: if is_on_all_nodes { 5 } else { 0 },
         };
         operator.add(at_ns, Job::Keyspace(create));
     }
@@ -112,9 +112,9 @@ impl OptionalKeyspaces {
 
     pub(crate) fn plan(&self, operator: &mut Operator) {
         for keeper in &self.keepers {
-            plan_plain(operator, keeper.name(), Vec::new());
+            plan_single_group(operator, keeper.name(), Vec::new());
         }
-        for (name, mistake_plan) in [(IDLE, self.idle), (MISTAKEN, self.mistaken)] {
+        for (name, mistake_plan) in [(IDLE, self.idle), (FAULTY_MACHINE, self.mistaken)] {
             let Some(mistake_plan) = mistake_plan else {
                 continue;
             };
@@ -122,7 +122,7 @@ impl OptionalKeyspaces {
             mistake_plan.encode(&mut options);
             let create = KeyspaceCreate {
                 name: name.to_owned(),
-                machine: MISTAKEN.to_owned(),
+                machine: FAULTY_MACHINE.to_owned(),
                 machine_version: 1,
                 options,
                 groups: 1,
@@ -146,23 +146,23 @@ fn draw_mistaken(
 ) -> Option<MistakePlan> {
     let mistake = *random.pick(mistakes);
     let slot = usize::try_from(random.below(node_count as u64)).unwrap_or(0);
-    let is_of_one = matches!(mistake, Mistake::New | Mistake::Differs);
+    let needs_one_node = matches!(mistake, Mistake::New | Mistake::Differs);
     let mistake_plan = MistakePlan {
         mistake: Some(mistake),
-        only_node: (is_of_one || random.chance(1, 2)).then_some(slot),
+        only_node: (needs_one_node || random.chance(1, 2)).then_some(slot),
         padding_kib: 0,
     };
-    (node_count > 1 || !is_of_one).then_some(mistake_plan)
+    (node_count > 1 || !needs_one_node).then_some(mistake_plan)
 }
 
 /// Plans the keyspace of the `Publisher` machine. If `does_pause` is set, the machine stops partway through some
 /// entries, and resumes them in a later call.
 pub(crate) fn plan_publisher(operator: &mut Operator, does_pause: bool) {
-    plan_plain(operator, PUBLISHER, Vec::from_iter(does_pause.then_some(1)));
+    plan_single_group(operator, PUBLISHER, Vec::from_iter(does_pause.then_some(1)));
 }
 
 /// Plans a keyspace that has one group, and the same name as its machine.
-fn plan_plain(operator: &mut Operator, machine: &str, options: Vec<u8>) {
+fn plan_single_group(operator: &mut Operator, machine: &str, options: Vec<u8>) {
     let create = KeyspaceCreate {
         name: machine.to_owned(),
         machine: machine.to_owned(),

@@ -21,9 +21,9 @@ pub(crate) fn plan_moves(operator: &mut Operator, options: &RunOptions, node_cou
     }
     let mut random = Random::new(options.seed ^ 0x6D6F_7665);
     let node_count = u32::try_from(node_count).expect("few nodes");
-    let short = |number: u32| u16::try_from(number).expect("few nodes");
+    let to_u16 = |number: u32| u16::try_from(number).expect("few nodes");
     for _ in 0..=random.between(4, 10) {
-        let (order, cause) = match random.below(8) {
+        let (order, cancel_target) = match random.below(8) {
             0 => (Order::Rebalance, Cause::Rebalance),
             1..=3 => {
                 let name = *random.pick(&["first", "second"]);
@@ -31,20 +31,20 @@ pub(crate) fn plan_moves(operator: &mut Operator, options: &RunOptions, node_cou
                 let passive = random.between(0, 2).min(node_count - replicas);
                 let order = Order::Alter {
                     keyspace: name.to_owned(),
-                    replicas: Some(short(replicas)),
-                    passive: Some(short(passive)),
+                    replicas: Some(to_u16(replicas)),
+                    passive: Some(to_u16(passive)),
                 };
                 (order, Cause::Alter(name.to_owned()))
             }
             _ => {
                 let group = GroupId::new(random.between(1, 4));
                 let [from, to] = [(); 2].map(|()| random.between(1, node_count + 1));
-                let [from, to] = [from, to].map(|it| NodeId::new(short(it)));
+                let [from, to] = [from, to].map(|it| NodeId::new(to_u16(it)));
                 (Order::Move { group, from, to }, Cause::Move(group))
             }
         };
-        let moving = MoveJob::new(order, random.chance(1, 3).then_some(cause));
+        let job = MoveJob::new(order, random.chance(1, 3).then_some(cancel_target));
         let at_ns = random.below(options.faulty_ns.max(1));
-        operator.add(at_ns, Job::Move(moving));
+        operator.add(at_ns, Job::Move(job));
     }
 }

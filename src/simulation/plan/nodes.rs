@@ -16,8 +16,8 @@ use margay_wire::genesis::GenesisNode;
 
 /// Returns the number of *spare* nodes, which join the cluster later. The cluster's initial nodes are its *founders*.
 pub(crate) fn spare_count(options: &RunOptions) -> usize {
-    let has_table = RulesPlan::draw(options).eventual() >= Rules::MEMBERS;
-    2 * usize::from(has_table && options.trials.has(Trial::Nodes))
+    let can_change_nodes = RulesPlan::draw(options).eventual() >= Rules::MEMBERS;
+    2 * usize::from(can_change_nodes && options.trials.has(Trial::Nodes))
 }
 
 /// Plans one job that changes the cluster's nodes, if the run has spare nodes. `nodes` lists the founders and then the
@@ -59,13 +59,13 @@ pub(crate) fn plan_nodes(operator: &mut Operator, options: &RunOptions, nodes: &
         steps.push(Step::Remove(slot, removed.incarnation));
     }
     let at_ns = random.below(options.faulty_ns / 2 + 1);
-    let reshaping = NodeChangeJob::new(steps).expect("nodes join");
-    operator.add(at_ns, Job::ChangeNodes(reshaping));
+    let job = NodeChangeJob::new(steps).expect("nodes join");
+    operator.add(at_ns, Job::ChangeNodes(job));
 }
 
 /// Returns the steps that give a new address either to one random node or to all nodes.
 fn new_addresses(random: &mut Random, nodes: &[GenesisNode]) -> Vec<Step> {
-    let next = |(slot, node): (NetworkSlot, &GenesisNode)| {
+    let new_address = |(slot, node): (NetworkSlot, &GenesisNode)| {
         let row = NodeRow::from(&MapNode {
             node: NodeId::new(0),
             incarnation: node.incarnation,
@@ -76,10 +76,10 @@ fn new_addresses(random: &mut Random, nodes: &[GenesisNode]) -> Vec<Step> {
         NodeAddress::next(&row, format!("node-{slot}:7500"))
     };
     if random.chance(1, 2) {
-        let one = vec![next(draw_node(random, nodes))];
+        let one = vec![new_address(draw_node(random, nodes))];
         return vec![Step::Change(NodeChange::Move(one))];
     }
-    let all: Vec<NodeAddress> = nodes.iter().enumerate().map(next).collect();
+    let all: Vec<NodeAddress> = nodes.iter().enumerate().map(new_address).collect();
     let notify = |slot: NetworkSlot| Step::Addresses(slot, AddressesSet(all.clone()));
     let commit = Step::Change(NodeChange::Move(all.clone()));
     (0..nodes.len()).map(notify).chain([commit]).collect()

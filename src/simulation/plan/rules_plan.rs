@@ -9,7 +9,7 @@
 //!
 //! The draw uses its own random generator, so it does not shift the run's other random choices.
 
-use crate::faults::faulty_machine::MISTAKEN;
+use crate::faults::faulty_machine::FAULTY_MACHINE;
 use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
 use crate::users::job::Job;
@@ -19,7 +19,7 @@ use margay_wire::admin::Raise;
 
 /// The state machines that a cluster with the first rules may run. The upgrade must list them, because a Raft group
 /// adopts the new rules only if its machine is part of the upgrade.
-const MACHINES: [&str; 3] = ["bench", "map", MISTAKEN];
+const MACHINES: [&str; 3] = ["bench", "map", FAULTY_MACHINE];
 
 /// The rules (cluster version) of a simulated cluster over its whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

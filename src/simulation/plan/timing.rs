@@ -32,12 +32,12 @@ pub(crate) fn plan_timing(
     if RulesPlan::draw(options).eventual() < Rules::READERS || random.chance(1, 2) {
         return Vec::new();
     }
-    let slow = (0..node_count).map(|_| *random.pick(&[0, SLOW_PPM_MAX / 10, SLOW_PPM_MAX]));
-    let slow = slow.collect();
+    let slow_ppm = (0..node_count).map(|_| *random.pick(&[0, SLOW_PPM_MAX / 10, SLOW_PPM_MAX]));
+    let slow_ppm = slow_ppm.collect();
     // Do not change the timeout in a run with a forced recovery. There, the Raft group that stores the settings loses
     // its quorum, so a change could not be committed.
     if options.trials.has(Trial::Recovery) || random.chance(1, 2) {
-        return slow;
+        return slow_ppm;
     }
     let mut at_ns = 0;
     for timeout_ms in [Some(400 + random.below(400)), None] {
@@ -47,5 +47,5 @@ pub(crate) fn plan_timing(
             Job::Set(ClusterSetting::ELECTION_TIMEOUT, timeout_ms),
         );
     }
-    slow
+    slow_ppm
 }

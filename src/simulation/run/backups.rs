@@ -62,16 +62,16 @@ pub(crate) fn run_with_backups(
     time_ns: u64,
 ) -> Result<(World, u64), String> {
     let end_ns = world.now_ns + time_ns;
-    let (world, moments) = (RefCell::new(world), RefCell::new(CommitTimeline::default()));
+    let (world, timeline) = (RefCell::new(world), RefCell::new(CommitTimeline::default()));
     let script = async {
         let (terminal, mut random) = (Terminal::new(&world, 0), Random::new(seed ^ 0x68_6F6C_6473));
-        let mut claims = 0;
+        let mut consistent = 0;
         while terminal.now_ns() < end_ns {
             let backup = Backup::draw(terminal, &mut random);
             if let Some(pins) = backup.hold_and_release(&mut random).await {
                 terminal.note(&format!("a backup is of one moment: {pins:?}"));
-                moments.borrow().check_pins(&pins)?;
-                claims += u64::from(pins.len() > 1);
+                timeline.borrow().check_pins(&pins)?;
+                consistent += u64::from(pins.len() > 1);
                 backup.check_pinned_states(&pins).await?;
             }
             if !random.chance(1, 8) {
@@ -79,14 +79,14 @@ pub(crate) fn run_with_backups(
             }
             terminal.pause(1 + random.below(PAUSE_NS_MAX)).await;
         }
-        Ok(claims)
+        Ok(consistent)
     };
-    let claims = run_script(&world, script, |world| {
+    let consistent = run_script(&world, script, |world| {
         world.step(world.now_ns + REPEAT_PAUSE_NS)?;
-        moments.borrow_mut().sample(&world.agreement);
+        timeline.borrow_mut().sample(&world.agreement);
         Ok(())
     })?;
-    Ok((world.into_inner(), claims))
+    Ok((world.into_inner(), consistent))
 }
 
 impl<'a> Backup<'a> {
@@ -94,16 +94,16 @@ impl<'a> Backup<'a> {
     fn draw(terminal: Terminal<'a>, random: &mut Random) -> Self {
         let world = terminal.world.borrow();
         let is_used = |group| world.offered.iter().any(|(it, _)| *it == group);
-        let mut led = Vec::new();
+        let mut candidates = Vec::new();
         for node in &world.nodes {
-            let own = node
+            let leading = node
                 .replicas()
                 .filter(|it| it.replica.is_leader() && is_used(it.group));
-            led.extend(own.map(|it| (it.group, node.slot)));
+            candidates.extend(leading.map(|it| (it.group, node.slot)));
         }
         let mut draw = || {
-            let at = usize::try_from(random.below(led.len().max(1) as u64)).ok()?;
-            led.get(at).copied()
+            let at = usize::try_from(random.below(candidates.len().max(1) as u64)).ok()?;
+            candidates.get(at).copied()
         };
         let leaders = (0..GROUPS_MAX).filter_map(|_| draw()).collect();
         Self {
@@ -147,10 +147,10 @@ impl<'a> Backup<'a> {
             else {
                 continue;
             };
-            let arrived = self.read_state(*group, state.chunks).await;
-            if state.index != *index || arrived.is_some_and(|it| it != (state.bytes, state.hash)) {
+            let received = self.read_state(*group, state.chunks).await;
+            if state.index != *index || received.is_some_and(|it| it != (state.bytes, state.hash)) {
                 return Err(format!(
-                    "group {group} was held at {index}, has pinned {state:?}, and sent {arrived:?}"
+                    "group {group} was held at {index}, has pinned {state:?}, and sent {received:?}"
                 ));
             }
         }

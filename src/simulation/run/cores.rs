@@ -8,7 +8,7 @@
 use crate::disk::options::DiskOptions;
 use crate::node::node::{Node, small_log_options};
 use crate::node::work::WorkCounters;
-use crate::run::scale::{keyspaces, make_calm};
+use crate::run::scale::{keyspace_jobs, make_faultless_world};
 use crate::run::setup::draw_workload;
 use crate::run::terminal::{Terminal, run_script};
 use crate::trace::Trace;
@@ -62,8 +62,8 @@ pub struct WorkCounts {
     pub first: Row,
 }
 
-/// Measures the work with 1, 2, 4 and so on up to `most` shards per node, and returns it as a Markdown table. Three
-/// more rows show:
+/// Measures the work with 1, 2, 4 and so on up to `shards_max` shards per node, and returns it as a Markdown table.
+/// Three more rows show:
 ///
 /// * the work of shard 0 alone;
 /// * a cluster in which one node has one shard fewer;
@@ -71,10 +71,10 @@ pub struct WorkCounts {
 ///
 /// # Errors
 /// Fails if a call of [`measure`] fails.
-pub fn table(seed: u64, most: u16, trace: &Trace) -> Result<String, String> {
-    let rule = " --- |".repeat(COLUMNS.len() + 1);
+pub fn table(seed: u64, shards_max: u16, trace: &Trace) -> Result<String, String> {
+    let separator = " --- |".repeat(COLUMNS.len() + 1);
     let mut text = format!(
-        "for 1,000 commands\n| shards | {} |\n|{rule}",
+        "for 1,000 commands\n| shards | {} |\n|{separator}",
         COLUMNS.join(" | ")
     );
     let mut add = |name: &str, row: Row| {
@@ -84,23 +84,23 @@ pub fn table(seed: u64, most: u16, trace: &Trace) -> Result<String, String> {
             row.map(|it| it.to_string()).join(" | ")
         );
     };
-    for count in (1..most).filter(|it| it.is_power_of_two()) {
+    for count in (1..shards_max).filter(|it| it.is_power_of_two()) {
         add(
             &count.to_string(),
             measure(seed, [count; NODES], true, trace)?.all,
         );
     }
-    let counts = measure(seed, [most; NODES], true, trace)?;
-    add(&most.to_string(), counts.all);
-    add(&format!("{most}, shard 0 alone"), counts.first);
-    let unequal = measure(seed, [most, most, most - 1], true, trace)?;
+    let counts = measure(seed, [shards_max; NODES], true, trace)?;
+    add(&shards_max.to_string(), counts.all);
+    add(&format!("{shards_max}, shard 0 alone"), counts.first);
+    let unequal = measure(seed, [shards_max, shards_max, shards_max - 1], true, trace)?;
     add(
-        &format!("{most}, but {} on one node", most - 1),
+        &format!("{shards_max}, but {} on one node", shards_max - 1),
         unequal.all,
     );
-    let forwarding = measure(seed, [most; NODES], false, trace)?;
+    let forwarding = measure(seed, [shards_max; NODES], false, trace)?;
     add(
-        &format!("{most}, the client names no shard"),
+        &format!("{shards_max}, the client names no shard"),
         forwarding.all,
     );
     Ok(text)
@@ -119,7 +119,7 @@ pub fn measure(
     trace: &Trace,
 ) -> Result<WorkCounts, String> {
     let mut random = Random::new(seed);
-    let make = |(slot, shard_count)| {
+    let make_node = |(slot, shard_count)| {
         let mut node = Node::format(
             slot,
             random.next_number(),
@@ -129,7 +129,11 @@ pub fn measure(
         (node.log_options, node.is_checked) = (small_log_options(), false);
         node
     };
-    let nodes: Vec<Node> = shard_counts.into_iter().enumerate().map(make).collect();
+    let nodes: Vec<Node> = shard_counts
+        .into_iter()
+        .enumerate()
+        .map(make_node)
+        .collect();
     let workload = WorkloadOptions {
         in_flight_max: ROUNDS,
         filler_bytes_max: 0,
@@ -139,8 +143,8 @@ pub fn measure(
     };
     let endpoints = nodes.iter().map(|it| it.address.clone()).collect();
     let client = Client::new(NODES, seed, workload, endpoints, trace.clone());
-    let mut world = make_calm(nodes, NODES, 1, random, trace.clone());
-    for job in keyspaces(GROUPS_PER_SHARD * u32::from(shard_counts[0])) {
+    let mut world = make_faultless_world(nodes, NODES, 1, random, trace.clone());
+    for job in keyspace_jobs(GROUPS_PER_SHARD * u32::from(shard_counts[0])) {
         world.operator.add(0, job);
     }
     let world = RefCell::new(world);
@@ -150,7 +154,7 @@ pub fn measure(
             |world: &World| Some(format!("{:?}", world.operator.unfinished_jobs().first()?));
         terminal.wait_for(TIMEOUT_NS, forming).await?;
         terminal.pause(ELECTION_WAIT_NS).await;
-        let client = client.with_steady_sessions(&world.borrow().offered, names_shards);
+        let client = client.with_scripted_sessions(&world.borrow().offered, names_shards);
         world.borrow_mut().clients.push(client);
         // Warm up, so that the client has found all leaders before the measurement.
         run_load(terminal, ROUNDS / 10).await?;
@@ -167,15 +171,18 @@ async fn run_load(terminal: Terminal<'_>, rounds: usize) -> Result<(), String> {
     for _ in 0..rounds {
         {
             let world = &mut *terminal.world.borrow_mut();
-            world.clients[0].submit_last(world.now_ns, usize::MAX, &world.history);
+            world.clients[0].submit_in_newest(world.now_ns, usize::MAX, &world.history);
         }
         terminal.pause(COMMAND_INTERVAL_NS).await;
     }
-    let system = |world: &World| Some(world.replica(0, GroupId::SYSTEM)?.replica.commit_index());
-    let system = system(&terminal.world.borrow());
-    terminal.note(&format!("{rounds} rounds end, group 0 is at {system:?}"));
-    let left = |world: &World| world.clients[0].unfinished(|_| false).pop();
-    terminal.wait_for(TIMEOUT_NS, left).await
+    let system_commit =
+        |world: &World| Some(world.replica(0, GroupId::SYSTEM)?.replica.commit_index());
+    let system_commit = system_commit(&terminal.world.borrow());
+    terminal.note(&format!(
+        "{rounds} rounds end, group 0 is at {system_commit:?}"
+    ));
+    let unfinished = |world: &World| world.clients[0].unfinished(|_| false).pop();
+    terminal.wait_for(TIMEOUT_NS, unfinished).await
 }
 
 /// Runs `ROUNDS` rounds of the load, and returns the work that they caused.
@@ -188,7 +195,7 @@ async fn count_work(terminal: Terminal<'_>) -> Result<WorkCounts, String> {
     run_load(terminal, ROUNDS).await?;
     let commands = terminal.world.borrow().history.done_count - done_before;
     // Copy the counters first, because the status requests of `fetch_forwarded` cause work too.
-    let works: Vec<_> = terminal
+    let counters: Vec<_> = terminal
         .world
         .borrow()
         .nodes
@@ -197,7 +204,7 @@ async fn count_work(terminal: Terminal<'_>) -> Result<WorkCounts, String> {
         .collect();
     let forwarded_after = fetch_forwarded(terminal).await?;
     let (mut all, mut first) = (Row::default(), Row::default());
-    for (at, (shard, work)) in works.into_iter().enumerate() {
+    for (at, (shard, work)) in counters.into_iter().enumerate() {
         let row = row_of(work, forwarded_after[at] - forwarded_before[at]);
         for (column, count) in row.into_iter().enumerate() {
             all[column] += count;

@@ -52,9 +52,10 @@ impl World {
     /// Fails if a checker finds a violation, or if some work waits for the broken node.
     pub fn run_degraded(&mut self, seed: u64) -> Result<(), String> {
         let mut random = Random::new(seed ^ 0x6C69_6D70);
-        let has_spare = self.nodes.len() > 2 && self.operator.is_idle() && !self.offered.is_empty();
+        let can_lose_node =
+            self.nodes.len() > 2 && self.operator.is_idle() && !self.offered.is_empty();
         // If a node has left or was removed (`dismissed`), the cluster may not tolerate the loss of another.
-        if !has_spare || !self.dismissed.is_empty() || random.chance(1, 2) {
+        if !can_lose_node || !self.dismissed.is_empty() || random.chance(1, 2) {
             return Ok(());
         }
         self.heal();
@@ -64,7 +65,7 @@ impl World {
             return Ok(());
         }
         let fault = *random.pick(&LASTING_FAULTS);
-        let is_full = match fault {
+        let is_blocked_by_space = match fault {
             LastingFault::AllFull | LastingFault::AllFullAndRestarted => true,
             // One full disk can block a group only in the oldest cluster version (`Rules::FIRST`). There, a leader with
             // a full disk does not hand over to a member that has free space.
@@ -74,7 +75,7 @@ impl World {
             | LastingFault::CutOff
             | LastingFault::OneWayCut => false,
         };
-        if is_full && self.agreement.may_stay_full() {
+        if is_blocked_by_space && self.agreement.may_stay_full() {
             return Ok(());
         }
         let slot = usize::try_from(random.below(self.nodes.len() as u64)).unwrap_or(0);
@@ -87,7 +88,7 @@ impl World {
             // node 0. If one of the two nodes leads, the other never catches up. So wait for neither.
             self.degraded.push(usize::from(slot == 0));
         }
-        let served = self.serve_all();
+        let served = self.require_progress();
         self.degraded.clear();
         served
     }

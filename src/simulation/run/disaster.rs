@@ -64,9 +64,9 @@ enum SurvivorLinks {
 pub(crate) fn adapt_options(options: &RunOptions) -> RunOptions {
     let trials = [Trial::Recovery, Trial::Moving, Trial::Replacing].into_iter();
     let trials = trials.filter(|it| options.trials.has(*it));
-    let drawn = if options.seed.is_multiple_of(5) { 3 } else { 5 };
+    let default_count = if options.seed.is_multiple_of(5) { 3 } else { 5 };
     RunOptions {
-        node_count: Some(options.node_count.unwrap_or(drawn).max(3)),
+        node_count: Some(options.node_count.unwrap_or(default_count).max(3)),
         trials: trials.fold(Trials::default(), Trials::with),
         ..*options
     }
@@ -85,7 +85,7 @@ struct Disaster<'a> {
 }
 
 /// Runs the scenario that the module header describes, and returns the final world.
-pub(crate) fn recover(world: World, options: &RunOptions) -> Result<World, String> {
+pub(crate) fn run_disaster(world: World, options: &RunOptions) -> Result<World, String> {
     let mut random = Random::new(options.seed ^ 0x7265_636F_7665);
     let mut survivors: Vec<NetworkSlot> = (0..world.nodes.len()).collect();
     random.shuffle(&mut survivors);
@@ -121,21 +121,21 @@ pub(crate) fn recover(world: World, options: &RunOptions) -> Result<World, Strin
 
 impl<'a> Disaster<'a> {
     async fn run(&mut self, has_faults: bool) -> Result<(), String> {
-        let unformed = |world: &World| {
-            let mut left = world.operator.unfinished_jobs().into_iter();
-            let is_forming = left.any(|it| matches!(it, Job::Bootstrap(_)));
+        let why_not_serving = |world: &World| {
+            let mut unfinished = world.operator.unfinished_jobs().into_iter();
+            let is_forming = unfinished.any(|it| matches!(it, Job::Bootstrap(_)));
             (is_forming || world.history.done_count < COMMANDS_MIN)
                 .then(|| "the cluster does not serve".to_owned())
         };
         // Some fault schedules never leave the cluster enough time to form. End the faults in that case.
         if self
             .terminal
-            .wait_for(TIMEOUT_NS / 2, unformed)
+            .wait_for(TIMEOUT_NS / 2, why_not_serving)
             .await
             .is_err()
         {
             self.terminal.world.borrow_mut().heal();
-            self.terminal.wait_for(TIMEOUT_NS, unformed).await?;
+            self.terminal.wait_for(TIMEOUT_NS, why_not_serving).await?;
         }
         if self.random.chance(1, 2) {
             self.leave_one_behind().await;
@@ -227,8 +227,8 @@ impl<'a> Disaster<'a> {
         let (sides, mut partitions) = ([self.side(0), self.side(1)], self.partitions.borrow_mut());
         partitions.extend(sides[1].iter().map(|other| (sides[0][0], *other)));
         for client in &world.clients {
-            let hidden = sides[client.slot % 2].iter();
-            partitions.extend(hidden.map(|node| (client.slot, *node)));
+            let unreachable = sides[client.slot % 2].iter();
+            partitions.extend(unreachable.map(|node| (client.slot, *node)));
         }
         for (one, other) in partitions.iter() {
             for connection in world.network.between(*one, *other) {
@@ -273,11 +273,11 @@ impl<'a> Disaster<'a> {
         for slot in slots {
             world.crash_and_restart(*slot, &CrashLoss::All(CrashOutcome::Kept), 0);
         }
-        let starts = |repair: &ScheduledAction| {
+        let is_restart = |repair: &ScheduledAction| {
             matches!(repair, ScheduledAction::Start(it)
                 if slots.contains(it))
         };
-        world.scheduled.retain(|_, repair| !starts(repair));
+        world.scheduled.retain(|_, repair| !is_restart(repair));
     }
 
     /// Restarts the lost nodes, and waits until their processes have exited. They must find out that the recovery has
@@ -333,11 +333,11 @@ impl<'a> Disaster<'a> {
         .await?;
         self.run_work(|world| {
             let offered = world.offered.iter();
-            offered.for_each(|it| world.clients[0].open_one(*it));
+            offered.for_each(|it| world.clients[0].open_session(*it));
         })
         .await?;
         self.run_work(|world| {
-            world.clients[0].submit_last(world.now_ns, world.offered.len(), &world.history);
+            world.clients[0].submit_in_newest(world.now_ns, world.offered.len(), &world.history);
         })
         .await?;
         let world = self.terminal.world.borrow();
@@ -351,16 +351,16 @@ impl<'a> Disaster<'a> {
     /// Calls `begin`, which gives work to the operator or the client, and waits until that work is done.
     async fn run_work(&self, begin: impl FnOnce(&mut World)) -> Result<(), String> {
         begin(&mut self.terminal.world.borrow_mut());
-        let left = |world: &World| {
+        let unfinished = |world: &World| {
             let job = world
                 .operator
                 .unfinished_jobs()
                 .pop()
                 .map(|it| format!("{it:?}"));
-            let left = job.or_else(|| world.clients[0].unfinished(|_| false).pop())?;
-            Some(format!("not finished in the recovered world: {left}"))
+            let unfinished = job.or_else(|| world.clients[0].unfinished(|_| false).pop())?;
+            Some(format!("not finished in the recovered world: {unfinished}"))
         };
-        self.terminal.wait_for(TIMEOUT_NS, left).await
+        self.terminal.wait_for(TIMEOUT_NS, unfinished).await
     }
 }
 
@@ -399,7 +399,7 @@ async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<Gro
     loop {
         let (decisions, groups) = operator.cluster_snapshot().await?;
         let run = Run::new(decisions.cluster(), Ballot::default());
-        let mut lack = None;
+        let mut problem = None;
         for group in groups.iter().copied() {
             let replicas = operator
                 .find_survivors(&decisions, group, run.ballot)
@@ -411,15 +411,15 @@ async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<Gro
                 }
             }
             if !is_converged(&replicas, &operator.reachable) {
-                lack = Some(format!("group {group} does not heal: {replicas:?}"));
+                problem = Some(format!("group {group} does not heal: {replicas:?}"));
             }
         }
         // Require convergence twice in a row, because a node may be about to set more replicas aside. After it gets a
         // new replica of group 0, it takes until the next tick to notice which of its groups group 0 does not know.
-        let is_confirmed = std::mem::replace(&mut was_converged, lack.is_none());
-        match lack {
+        let is_confirmed = std::mem::replace(&mut was_converged, problem.is_none());
+        match problem {
             None if is_confirmed => return Ok(groups.into_iter().collect()),
-            Some(lack) if operator.terminal.now_ns() >= end_ns => return Err(lack),
+            Some(problem) if operator.terminal.now_ns() >= end_ns => return Err(problem),
             Some(_) | None => operator.terminal.pause(300 * MS).await,
         }
     }
@@ -428,8 +428,8 @@ async fn choose_histories(operator: &mut RecoveryOperator<'_>) -> Result<Vec<Gro
 /// Returns the number of the history to keep. The candidates are the histories of the replicas that know a leader, and
 /// the one with the most recoveries wins.
 fn chosen_history(replicas: &[Survivor]) -> Option<u32> {
-    let led = replicas.iter().filter(|it| it.remains.leader.is_some());
-    let ranks = led.map(|it| (it.history.recoveries().len(), it.history.number()));
+    let with_leader = replicas.iter().filter(|it| it.remains.leader.is_some());
+    let ranks = with_leader.map(|it| (it.history.recoveries().len(), it.history.number()));
     ranks.max().map(|(_, number)| number)
 }
 
@@ -437,14 +437,14 @@ fn chosen_history(replicas: &[Survivor]) -> Option<u32> {
 ///
 /// * They agree on their history, on what is committed, and on a leader.
 /// * None of them is set aside.
-/// * They are at least as many as the group's voters on the `reached` nodes.
-fn is_converged(replicas: &[Survivor], reached: &[NetworkSlot]) -> bool {
+/// * They are at least as many as the group's voters on the `reachable_nodes` nodes.
+fn is_converged(replicas: &[Survivor], reachable_nodes: &[NetworkSlot]) -> bool {
     let Some(first) = replicas.first() else {
         return false;
     };
     let state = |it: &Survivor| (it.history.number(), it.remains.leader, it.committed);
     let voters = first.remains.voters.iter();
-    let voters = voters.filter(|(_, node)| reached.contains(&slot_of(*node)));
+    let voters = voters.filter(|(_, node)| reachable_nodes.contains(&slot_of(*node)));
     first.remains.leader.is_some()
         && voters.count() <= replicas.len()
         && replicas

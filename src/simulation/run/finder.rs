@@ -78,28 +78,28 @@ impl Detection {
     }
 }
 
-/// Runs a seed, with the mutant `broken` switched on if one is given. Returns the error of the run, or `None` if the
+/// Runs a seed, with the mutant `enabled` switched on if one is given. Returns the error of the run, or `None` if the
 /// run passes.
 #[must_use]
-pub fn complaint(broken: Option<Mutant>, seed: u64, faulty_ms: u64) -> Option<String> {
+pub fn complaint(enabled: Option<Mutant>, seed: u64, faulty_ms: u64) -> Option<String> {
     let options = RunOptions::of_seed(seed, faulty_ms);
     let trace = Trace::new(options.echo);
-    mutant::choose(broken);
+    mutant::choose(enabled);
     let outcome = run_caught(&options, &trace);
     mutant::choose(None);
     outcome.err()
 }
 
-/// Returns the first run that detects the mutant `broken`. Each item of `lengths` is a pair: for how many milliseconds
-/// to inject faults, and which seeds to try with that duration.
+/// Returns the first run that detects the mutant `enabled`. Each item of `searches` is a pair: for how many
+/// milliseconds to inject faults, and which seeds to try with that duration.
 #[must_use]
-pub fn find(broken: Mutant, lengths: &[(u64, RangeInclusive<u64>)]) -> Option<Detection> {
-    let runs = lengths
+pub fn find(enabled: Mutant, searches: &[(u64, RangeInclusive<u64>)]) -> Option<Detection> {
+    let runs = searches
         .iter()
         .flat_map(|(faulty_ms, seeds)| seeds.clone().map(|seed| (seed, *faulty_ms)));
     runs.into_iter().find_map(|(seed, faulty_ms)| {
-        complaint(Some(broken), seed, faulty_ms).map(|complaint| Detection {
-            mutant: broken,
+        complaint(Some(enabled), seed, faulty_ms).map(|complaint| Detection {
+            mutant: enabled,
             seed,
             faulty_ms,
             complaint,

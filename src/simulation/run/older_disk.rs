@@ -38,7 +38,7 @@ const POLL_INTERVAL_NS: u64 = 500 * MS;
 impl World {
     /// Runs the scenario that the module header describes. Steps 1 and 4 each last `faulty_ns`. Returns the number of
     /// replicas that were fenced. The rollback is skipped if the cluster might not be able to recover from it.
-    pub(crate) fn put_older_disk_back(&mut self, faulty_ns: u64) -> Result<u64, String> {
+    pub(crate) fn run_disk_rollback(&mut self, faulty_ns: u64) -> Result<u64, String> {
         let slot = self.draw_node();
         if self.nodes.len() < 3 || self.nodes[slot].membership().is_none() {
             return Ok(0);
@@ -62,8 +62,10 @@ impl World {
         {
             return Ok(0);
         }
-        let had = self.nodes[slot].replicas();
-        let had = had.map(|it| (it.group, it.replica.number())).collect();
+        let old_replicas = self.nodes[slot].replicas();
+        let old_replicas = old_replicas
+            .map(|it| (it.group, it.replica.number()))
+            .collect();
         self.crash(slot, &CrashLoss::All(CrashOutcome::Kept));
         self.durability.forget(slot);
         self.nodes[slot].disk.drop_tasks();
@@ -75,7 +77,7 @@ impl World {
         self.nodes[slot].start(self.now_ns);
         let text = format!("node {slot} starts with an older copy of its disk");
         self.trace.note(self.now_ns, &text);
-        if self.replace_lost_replicas(slot, &had)? {
+        if self.replace_lost_replicas(slot, &old_replicas)? {
             self.schedule = faults;
         }
         let replicas = self.nodes[slot].replicas();
@@ -110,12 +112,12 @@ impl World {
         replicas.all(|view| Some(&view.replica.commit_index()) >= commits.get(&view.group))
     }
 
-    /// Lets the operator replace the replicas that the node reports as lost, until `has_checked_rollback` is true.
-    /// `had` lists the node's replicas before the rollback. Returns `false` on a timeout.
+    /// Lets the operator replace the replicas that the node reports as lost, until `is_rollback_handled` is true.
+    /// `old_replicas` lists the node's replicas before the rollback. Returns `false` on a timeout.
     fn replace_lost_replicas(
         &mut self,
         slot: NetworkSlot,
-        had: &BTreeMap<GroupId, ReplicaNumber>,
+        old_replicas: &BTreeMap<GroupId, ReplicaNumber>,
     ) -> Result<bool, String> {
         let end_ns = self.now_ns + 3 * TIMEOUT_NS;
         while self.now_ns < end_ns {
@@ -123,7 +125,7 @@ impl World {
             if !self.operator.is_idle() {
                 continue;
             }
-            if self.has_checked_rollback(slot, had) {
+            if self.is_rollback_handled(slot, old_replicas) {
                 return Ok(true);
             }
             if let Some((_, node)) = self.nodes[slot].membership() {
@@ -147,13 +149,13 @@ impl World {
 
     /// Returns whether the node has dealt with the rollback:
     ///
-    /// * It has each replica in `had` again, or a replacement for it.
+    /// * It has each replica in `old_replicas` again, or a replacement for it.
     /// * Its shards are able to repair replicas.
     /// * Each of its replicas has finished asking the other members, or is fenced.
-    fn has_checked_rollback(
+    fn is_rollback_handled(
         &self,
         slot: NetworkSlot,
-        had: &BTreeMap<GroupId, ReplicaNumber>,
+        old_replicas: &BTreeMap<GroupId, ReplicaNumber>,
     ) -> bool {
         let node = &self.nodes[slot];
         let mut replicas = node.replicas().map(|view| view.replica);
@@ -161,7 +163,7 @@ impl World {
             let view = self.replica(slot, *group);
             view.is_some_and(|it| it.replica.number() >= *number)
         };
-        had.iter().all(is_back)
+        old_replicas.iter().all(is_back)
             && node.shards().all(Shard::can_repair)
             && replicas.all(|it| it.is_recall_complete() || it.standing() == Standing::Fenced)
     }

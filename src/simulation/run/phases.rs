@@ -79,7 +79,7 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
         let options = disaster::adapt_options(options);
         let mut world = make_world(&options, trace.clone());
         world.run_for(options.faulty_ns)?;
-        return Ok(report_of(&disaster::recover(world, &options)?, 0, 0));
+        return Ok(report_of(&disaster::run_disaster(world, &options)?, 0, 0));
     }
     let mut world = make_world(options, trace.clone());
     if options.trials.has(Trial::DamagedFrames) {
@@ -95,7 +95,7 @@ pub fn run(options: &RunOptions, trace: &Trace) -> Result<Report, String> {
     }
     world.network.flip_bits_below(0);
     let mut fences = match options.trials.has(Trial::OlderDisk) {
-        true => world.put_older_disk_back(options.faulty_ns)?,
+        true => world.run_disk_rollback(options.faulty_ns)?,
         false => 0,
     };
     if options.trials.has(Trial::Twins) {

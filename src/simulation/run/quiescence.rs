@@ -15,13 +15,13 @@ use margay_machine::LiveSet;
 const MS: u64 = 1_000_000;
 /// How long to wait before the measurement, so that earlier work stops causing writes. Such writes come from
 /// checkpoints, new segments, and transfers of leadership back to the preferred nodes.
-const CALM_NS: u64 = 5_000 * MS;
+const SETTLE_NS: u64 = 5_000 * MS;
 /// How long the idle cluster is measured.
 const QUIESCENCE_NS: u64 = 10_000 * MS;
 
 /// How long the check waits for logs to free their spare segments. A log does that after ten quiet seconds, counted
 /// anew after each checkpoint.
-const GIVE_BACK_NS: u64 = 15_000 * MS;
+const FREE_SPARES_NS: u64 = 15_000 * MS;
 
 /// How many bytes may be written for each new log entry. An idle cluster still appends entries that refresh or end
 /// sessions. Such an entry may need two writes: the entry itself, and a later record that confirms it as durable.
@@ -68,7 +68,7 @@ impl World {
     /// # Errors
     /// Fails if a node writes or stores too much, or if a checker finds another violation.
     pub fn check_quiescence(&mut self) -> Result<(), String> {
-        self.advance_time(CALM_NS)?;
+        self.advance_time(SETTLE_NS)?;
         let before = self.measure();
         self.advance_time(QUIESCENCE_NS)?;
         let after = self.measure();
@@ -95,25 +95,24 @@ impl World {
             let reserved_bytes = u64::from(node.log_options.reserves_checkpoints)
                 * (STATES_RESERVED * self.large_states_bytes()
                     + SEGMENTS_RESERVED * segments_bytes);
-            let kept_bytes = SEGMENTS_STORED * segments_bytes
+            let stored_limit = SEGMENTS_STORED * segments_bytes
                 + reserved_bytes
                 + STATES_STORED * self.large_states_bytes()
                 + after.keeping_bytes;
-            if after.used_bytes > kept_bytes && !self.agreement.may_machine_stop() {
+            if after.used_bytes > stored_limit && !self.agreement.may_machine_stop() {
                 // Tolerate a temporary excess: a checkpoint in progress, and one more segment per shard. A segment that
                 // was just freed may still exist beside the spare that replaces it.
-                let under_way_bytes =
-                    segments_bytes + STATES_IN_PROGRESS * self.large_states_bytes();
-                self.check_used_bytes(slot, kept_bytes + under_way_bytes)?;
-                oversized.push((slot, kept_bytes));
+                let excess_bytes = segments_bytes + STATES_IN_PROGRESS * self.large_states_bytes();
+                self.check_used_bytes(slot, stored_limit + excess_bytes)?;
+                oversized.push((slot, stored_limit));
             }
         }
         // The temporary excess must disappear. Wait, and check these nodes again without it.
         if !oversized.is_empty() {
-            self.advance_time(GIVE_BACK_NS)?;
+            self.advance_time(FREE_SPARES_NS)?;
         }
         let mut oversized = oversized.into_iter();
-        oversized.try_for_each(|(slot, kept_bytes)| self.check_used_bytes(slot, kept_bytes))
+        oversized.try_for_each(|(slot, stored_limit)| self.check_used_bytes(slot, stored_limit))
     }
 
     fn check_used_bytes(&self, slot: usize, allowed_bytes: u64) -> Result<(), String> {

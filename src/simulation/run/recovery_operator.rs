@@ -74,8 +74,8 @@ impl RecoveryOperator<'_> {
         let mut chosen = Vec::new();
         for group in groups.iter().copied() {
             let replicas = self.find_filled_replicas(&decisions, group).await?;
-            let is_meant = self.recovers_all || group != GroupId::SYSTEM && !replicas.is_empty();
-            if is_meant && decisions.is_stuck(group, &replicas) {
+            let is_in_scope = self.recovers_all || group != GroupId::SYSTEM && !replicas.is_empty();
+            if is_in_scope && decisions.is_stuck(group, &replicas) {
                 match decisions.decide(group, replicas) {
                     // With `--keep`, the operator recovers only the groups that the named node can continue.
                     Err(_) if self.keep.is_some() => {}
@@ -86,8 +86,8 @@ impl RecoveryOperator<'_> {
         let run = self.obtain_promises(&decisions).await?;
         for (group, decision) in &mut chosen {
             let replicas = self.find_survivors(&decisions, *group, run.ballot).await?;
-            let now = decisions.decide(*group, replicas)?;
-            if now != *decision {
+            let current = decisions.decide(*group, replicas)?;
+            if current != *decision {
                 return Err(format!("the replicas of group {group} have changed"));
             }
         }
@@ -99,8 +99,8 @@ impl RecoveryOperator<'_> {
             .find_survivors(&decisions, GroupId::SYSTEM, run.ballot)
             .await?;
         if !decisions.is_stuck(GroupId::SYSTEM, &system) {
-            let last = groups.last().copied().unwrap_or_default();
-            self.update_system_group(&decisions, last).await?;
+            let highest_group = groups.last().copied().unwrap_or_default();
+            self.update_system_group(&decisions, highest_group).await?;
         }
         for (group, decision) in chosen {
             self.carry_out(&decisions, run, group, decision).await?;
@@ -209,11 +209,11 @@ impl RecoveryOperator<'_> {
         decisions: &RecoveryPlanner,
         run: Run,
         group: GroupId,
-        what: Decision,
+        decision: Decision,
     ) -> Result<(), String> {
-        let line = format!("ballot {}, group {group}: {what:?}", run.ballot);
+        let line = format!("ballot {}, group {group}: {decision:?}", run.ballot);
         self.terminal.note(&line);
-        match what {
+        match decision {
             Decision::Empty(node) => {
                 let (node, request) = ([slot_of(node)], RecoveryRestart(run, group));
                 let mut answer = self.send_change(&node, &request).await?;
@@ -251,18 +251,18 @@ impl RecoveryOperator<'_> {
         (answer == DONE).then_some(()).ok_or(format!("{answer:?}"))
     }
 
-    /// Brings group 0 up to date after a recovery. Marks the group ids up to `last` as taken, restores missing rows in
-    /// its table of nodes, and records which nodes are lost.
+    /// Brings group 0 up to date after a recovery. Marks the group ids up to `highest_group` as taken, restores missing
+    /// rows in its table of nodes, and records which nodes are lost.
     async fn update_system_group(
         &mut self,
         decisions: &RecoveryPlanner,
-        last: GroupId,
+        highest_group: GroupId,
     ) -> Result<(), String> {
         let up: Vec<NetworkSlot> = decisions.reachable_nodes().map(slot_of).collect();
-        let count_on = GroupsCountOn(decisions.cluster(), last);
-        self.send_change(&up, &count_on).await?;
-        let nothing = NodeChangeRequest::Plan(NodeChange::Move(Vec::new()));
-        let planned = self.terminal.ask(&up, &nothing).await?;
+        let skip_ids = GroupsCountOn(decisions.cluster(), highest_group);
+        self.send_change(&up, &skip_ids).await?;
+        let empty_change = NodeChangeRequest::Plan(NodeChange::Move(Vec::new()));
+        let planned = self.terminal.ask(&up, &empty_change).await?;
         let table = planned.map_err(|refusal| format!("{refusal:?}"))?.table;
         let merge = NodeChangeRequest::Make(decisions.merge_change(&table));
         let merged = self.send_change(&up, &merge).await?;

@@ -31,15 +31,15 @@ const MS: u64 = 1_000_000;
 const STEP_NS: u64 = 5 * MS;
 /// The invariant checks after an iteration of a node's event loop visit all its replicas, which is slow. They therefore
 /// run only during the first 10 ms of each period of this length.
-const CHECK_NS: u64 = 500 * MS;
+const CHECK_PERIOD_NS: u64 = 500 * MS;
 /// The number of nodes that found the cluster.
-const FOUNDERS: usize = 5;
+const FOUNDER_COUNT: usize = 5;
 /// The timeout of each wait for the cluster, such as the wait for all groups to elect leaders.
-const PHASE_NS: u64 = 120_000 * MS;
+const WAIT_TIMEOUT_NS: u64 = 120_000 * MS;
 /// The time that idle groups are given to quiesce, which means that they stop sending their own heartbeats.
-const CALM_NS: u64 = 3_000 * MS;
+const QUIESCE_WAIT_NS: u64 = 3_000 * MS;
 /// How long the idle cluster is measured. This is a whole number of heartbeat intervals.
-const QUIESCENCE_NS: u64 = 3_000 * MS;
+const IDLE_NS: u64 = 3_000 * MS;
 
 /// Grows a cluster to `size`, which is `(number of nodes, number of groups)`. Returns a text report with the duration
 /// and traffic of each phase.
@@ -49,10 +49,12 @@ const QUIESCENCE_NS: u64 = 3_000 * MS;
 /// not end in time.
 pub fn measure(seed: u64, size: (usize, u32), trace: &Trace) -> Result<String, String> {
     let (node_count, group_count) = size;
-    if node_count < FOUNDERS {
-        return Err(format!("a large cluster has at least {FOUNDERS} nodes"));
+    if node_count < FOUNDER_COUNT {
+        return Err(format!(
+            "a large cluster has at least {FOUNDER_COUNT} nodes"
+        ));
     }
-    let world = RefCell::new(make_blank(seed, node_count, trace));
+    let world = RefCell::new(make_large_world(seed, node_count, trace));
     let mut scale_run = ScaleRun {
         terminal: Terminal::new(&world, 0),
         report: format!("{node_count} nodes, {group_count} groups\n"),
@@ -60,7 +62,7 @@ pub fn measure(seed: u64, size: (usize, u32), trace: &Trace) -> Result<String, S
     };
     run_script(&world, scale_run.run(group_count), |world| {
         world.now_ns += STEP_NS;
-        let is_checked = world.now_ns % CHECK_NS < 2 * STEP_NS;
+        let is_checked = world.now_ns % CHECK_PERIOD_NS < 2 * STEP_NS;
         world
             .nodes
             .iter_mut()
@@ -71,7 +73,7 @@ pub fn measure(seed: u64, size: (usize, u32), trace: &Trace) -> Result<String, S
 }
 
 /// Builds a world of `node_count` nodes with empty disks, without faults or clients.
-fn make_blank(seed: u64, node_count: usize, trace: &Trace) -> World {
+fn make_large_world(seed: u64, node_count: usize, trace: &Trace) -> World {
     let mut random = Random::new(seed);
     let make = |slot| {
         let mut node = Node::format(slot, random.next_number(), 1, DiskOptions::default());
@@ -80,12 +82,12 @@ fn make_blank(seed: u64, node_count: usize, trace: &Trace) -> World {
         node
     };
     let nodes: Vec<Node> = (0..node_count).map(make).collect();
-    make_calm(nodes, FOUNDERS, 0, random, trace.clone())
+    make_faultless_world(nodes, FOUNDER_COUNT, 0, random, trace.clone())
 }
 
 /// Builds a world without faults, in which the first `founder_count` nodes form a cluster. Network slots are reserved
 /// for `client_count` clients, which the caller adds.
-pub(super) fn make_calm(
+pub(super) fn make_faultless_world(
     nodes: Vec<Node>,
     founder_count: usize,
     client_count: usize,
@@ -119,11 +121,11 @@ impl ScaleRun<'_> {
         self.end_phase("founding");
         self.join_all().await?;
         self.end_phase("joining");
-        self.run_jobs(keyspaces(group_count)).await?;
+        self.run_jobs(keyspace_jobs(group_count)).await?;
         self.await_leaders(group_count).await?;
-        self.terminal.pause(CALM_NS).await;
+        self.terminal.pause(QUIESCE_WAIT_NS).await;
         self.end_phase("creating");
-        self.terminal.pause(QUIESCENCE_NS).await;
+        self.terminal.pause(IDLE_NS).await;
         self.end_phase("resting");
         self.report_sizes().await?;
         self.leave().await?;
@@ -137,29 +139,30 @@ impl ScaleRun<'_> {
         for job in jobs {
             self.terminal.world.borrow_mut().operator.add(0, job);
         }
-        let left = |world: &World| {
+        let pending_job = |world: &World| {
             Some(format!(
                 "{:.200}",
                 format!("{:?}", world.operator.unfinished_jobs().first()?)
             ))
         };
-        self.terminal.wait_for(PHASE_NS, left).await
+        self.terminal.wait_for(WAIT_TIMEOUT_NS, pending_job).await
     }
 
     async fn await_leaders(&self, group_count: u32) -> Result<(), String> {
-        let lack = |world: &World| {
+        let still_missing = |world: &World| {
             let replicas = world.nodes.iter().flat_map(Node::replicas);
-            let led = replicas.filter(|it| it.replica.is_leader() && it.group != GroupId::SYSTEM);
-            let led = led.count();
-            (led != group_count as usize).then(|| format!("{led} groups have a leader"))
+            let leaders =
+                replicas.filter(|it| it.replica.is_leader() && it.group != GroupId::SYSTEM);
+            let leaders = leaders.count();
+            (leaders != group_count as usize).then(|| format!("{leaders} groups have a leader"))
         };
-        self.terminal.wait_for(PHASE_NS, lack).await
+        self.terminal.wait_for(WAIT_TIMEOUT_NS, still_missing).await
     }
 
     /// Requests a change of the cluster's node table. The request goes to the founding nodes. If one of them leads
     /// group 0, it is asked first.
     async fn change(&self, change: NodeChange) -> Result<NodeChanged, String> {
-        let mut founders: Vec<NetworkSlot> = (0..FOUNDERS).collect();
+        let mut founders: Vec<NetworkSlot> = (0..FOUNDER_COUNT).collect();
         founders.sort_by_key(|slot| {
             let world = self.terminal.world.borrow();
             let system = world.replica(*slot, GroupId::SYSTEM);
@@ -173,7 +176,7 @@ impl ScaleRun<'_> {
     /// Adds the remaining nodes to the cluster one after another, and waits until all are active.
     async fn join_all(&self) -> Result<(), String> {
         let nodes = genesis_nodes(&self.terminal.world.borrow().nodes);
-        for (slot, node) in nodes.into_iter().enumerate().skip(FOUNDERS) {
+        for (slot, node) in nodes.into_iter().enumerate().skip(FOUNDER_COUNT) {
             let join = NodeChange::Join {
                 incarnation: node.incarnation,
                 address: node.address,
@@ -185,7 +188,7 @@ impl ScaleRun<'_> {
                 .ask(&[slot], &NodeReplace::Join(welcome))
                 .await?;
         }
-        let end_ns = self.terminal.now_ns() + PHASE_NS;
+        let end_ns = self.terminal.now_ns() + WAIT_TIMEOUT_NS;
         while self.terminal.now_ns() < end_ns {
             let table = self.terminal.ask(&[0], &KnownNodesRequest).await?.table;
             if table.rows.iter().all(|row| row.state == NodeState::Active) {
@@ -205,12 +208,12 @@ impl ScaleRun<'_> {
             (node.slot, node.incarnation)
         };
         self.change(NodeChange::Leave(leaving)).await?;
-        let lack = |world: &World| {
+        let still_missing = |world: &World| {
             let (node, count) = (&world.nodes[slot], world.nodes[slot].replicas().count());
             node.is_listening()
                 .then(|| format!("the leaving node has {count} replicas"))
         };
-        self.terminal.wait_for(PHASE_NS, lack).await
+        self.terminal.wait_for(WAIT_TIMEOUT_NS, still_missing).await
     }
 
     /// Adds a line to the report with the numbers of connections and replicas, and the sizes of the cluster's metadata.
@@ -225,13 +228,13 @@ impl ScaleRun<'_> {
         let mut state = Vec::new();
         let frozen = system.host.freeze().map_err(|it| format!("{it:?}"))?;
         frozen.encode(&mut state);
-        let ends: usize = world.nodes.iter().map(|it| it.sockets.peers().len()).sum();
+        let socket_count: usize = world.nodes.iter().map(|it| it.sockets.peers().len()).sum();
         let counts = || world.nodes.iter().map(|it| it.replicas().count());
         let (least, most) = (counts().min().unwrap_or(0), counts().max().unwrap_or(0));
         let line = format!(
             "{} connections; {least} to {most} replicas on a node; bytes of the map {}, of the table of nodes {}, \
              of the state of group 0 {}",
-            ends / 2,
+            socket_count / 2,
             map.len(),
             table.len(),
             state.len()
@@ -246,14 +249,14 @@ impl ScaleRun<'_> {
         let world = self.terminal.world.borrow();
         let system = world.replica(0, GroupId::SYSTEM);
         let entries = system.map_or(0, |it| it.replica.commit_index().number());
-        let now = [
+        let totals = [
             world.now_ns / MS,
             world.peer_sends,
             world.peer_bytes,
             entries,
         ];
-        let [ms, sends, bytes, entries] = [0, 1, 2, 3].map(|at| now[at] - self.before[at]);
-        self.before = now;
+        let [ms, sends, bytes, entries] = [0, 1, 2, 3].map(|at| totals[at] - self.before[at]);
+        self.before = totals;
         let line = format!(
             "{name}: {ms} ms, {sends} sends between nodes with {bytes} bytes, {entries} entries of group 0"
         );
@@ -264,9 +267,9 @@ impl ScaleRun<'_> {
 
 /// Returns the jobs that create `group_count` groups in as few keyspaces as possible. A keyspace is a named set of
 /// groups that run the same state machine.
-pub(super) fn keyspaces(group_count: u32) -> impl Iterator<Item = Job> {
-    let firsts = (0..group_count).step_by(GROUPS_PER_KEYSPACE_MAX as usize);
-    firsts.map(move |first| {
+pub(super) fn keyspace_jobs(group_count: u32) -> impl Iterator<Item = Job> {
+    let first_groups = (0..group_count).step_by(GROUPS_PER_KEYSPACE_MAX as usize);
+    first_groups.map(move |first| {
         Job::Keyspace(KeyspaceCreate {
             name: format!("from-{first}"),
             machine: "bench".to_owned(),

@@ -37,12 +37,12 @@ impl World {
     /// Returns a description of the first check that fails.
     pub fn settle(&mut self) -> Result<(), String> {
         self.heal();
-        self.serve_all()?;
+        self.require_progress()?;
         self.check_answers()
     }
 
     /// Completes all pending work, and then checks that every group accepts one more command.
-    pub(crate) fn serve_all(&mut self) -> Result<(), String> {
+    pub(crate) fn require_progress(&mut self) -> Result<(), String> {
         for client in &mut self.clients {
             client.is_finishing = true;
         }
@@ -57,16 +57,16 @@ impl World {
     /// each group's commit index in `due`, and only requires the replicas to reach that index.
     fn run_until_done(&mut self) -> Result<(), String> {
         let end_ns = self.now_ns + COMPLETION_TIMEOUT_NS;
-        let (mut done_ns, mut due) = (None, BTreeMap::new());
+        let (mut work_done_ns, mut due) = (None, BTreeMap::new());
         loop {
-            let left = self.unfinished(|group| due.get(&group).copied());
-            if left.is_empty() {
+            let pending = self.pending_work(|group| due.get(&group).copied());
+            if pending.is_empty() {
                 return Ok(());
             }
-            if done_ns.is_none() && self.unfinished(|_| Some(Index::ZERO)).is_empty() {
-                done_ns = Some(self.now_ns);
+            if work_done_ns.is_none() && self.pending_work(|_| Some(Index::ZERO)).is_empty() {
+                work_done_ns = Some(self.now_ns);
             }
-            if due.is_empty() && done_ns.is_some_and(|it| self.now_ns >= it + CONVERGENCE_NS) {
+            if due.is_empty() && work_done_ns.is_some_and(|it| self.now_ns >= it + CONVERGENCE_NS) {
                 let groups = self.agreement.groups.iter();
                 due.extend(groups.map(|(group, observed)| (*group, observed.commit_index())));
             }
@@ -74,7 +74,7 @@ impl World {
                 self.give_up_replacing();
             }
             if self.now_ns >= end_ns {
-                return Err(format!("not finished in the healed world: {left:?}"));
+                return Err(format!("not finished in the healed world: {pending:?}"));
             }
             self.run_for(20 * MS)?;
         }
@@ -101,23 +101,23 @@ impl World {
     ///
     /// A successful command shows as a rise of the group's `floor`, the highest log index in any answer to a client.
     fn require_command_in_each_group(&mut self) -> Result<(), String> {
-        let all = self.offered.iter().chain(&self.idle);
-        let all: Vec<OfferedGroup> = all
+        let tested = self.offered.iter().chain(&self.idle);
+        let tested: Vec<OfferedGroup> = tested
             .filter(|(group, _)| !self.is_given_up(*group))
             .copied()
             .collect();
-        let before: Vec<_> = all
+        let floors_before: Vec<_> = tested
             .iter()
             .map(|(group, _)| (*group, self.history.floor(*group)))
             .collect();
-        for offered in &all {
-            self.clients[0].open_one(*offered);
+        for offered in &tested {
+            self.clients[0].open_session(*offered);
         }
         self.run_until_done()?;
-        let count = all.len();
-        self.clients[0].submit_last(self.now_ns, count, &self.history);
+        let count = tested.len();
+        self.clients[0].submit_in_newest(self.now_ns, count, &self.history);
         self.run_until_done()?;
-        match before.into_iter().find(|(group, floor)| {
+        match floors_before.into_iter().find(|(group, floor)| {
             self.history.floor(*group) <= *floor && !self.is_given_up(*group)
         }) {
             Some((group, _)) => Err(format!("the healed group {group} takes no command")),
@@ -127,57 +127,57 @@ impl World {
 
     /// Returns a description of each piece of work that is still pending. `due` gives the index that a group's replicas
     /// must have applied. If `due` returns `None`, they must have applied all committed entries.
-    fn unfinished(&self, due: impl Fn(GroupId) -> Option<Index>) -> Vec<String> {
+    fn pending_work(&self, due: impl Fn(GroupId) -> Option<Index>) -> Vec<String> {
         let is_given_up = |group| self.is_given_up(group);
         let clients = self.clients.iter();
-        let mut left: Vec<String> = clients.flat_map(|it| it.unfinished(is_given_up)).collect();
+        let mut pending: Vec<String> = clients.flat_map(|it| it.unfinished(is_given_up)).collect();
         if !self.operator.is_idle() {
-            left.push(format!(
+            pending.push(format!(
                 "the operator has to {:?}",
                 self.operator.unfinished_jobs()
             ));
         }
         // Only a one-way network cut degrades two nodes. One of them misses messages, and may never learn of an upgrade
         // of the rules. It may also lead groups, so the rules are not checked during such a cut.
-        let hears_all = self.degraded.len() < 2;
+        let checks_rules = self.degraded.len() < 2;
         let groups = self.agreement.groups.iter();
         for (group, observed) in groups.filter(|(group, _)| !self.is_given_up(**group)) {
             let mistake_plan = self.agreement.mistake_plans.get(group);
-            let is_waited_for = |slot: &NetworkSlot| {
+            let must_catch_up = |slot: &NetworkSlot| {
                 let may_stop = mistake_plan.is_some_and(|it| it.may_stop(*slot));
-                !self.degraded.contains(slot) && !may_stop && !self.is_full_for_good(*slot)
+                !self.degraded.contains(slot) && !may_stop && !self.may_stay_full(*slot)
             };
             let members = self.member_slots(*group);
             if *group != GroupId::SYSTEM && self.degraded.is_empty() {
                 let others = (0..self.nodes.len()).filter(|it| !members.contains(it));
                 let stale =
-                    others.filter(|it| is_waited_for(it) && self.replica(*it, *group).is_some());
-                left.extend(
+                    others.filter(|it| must_catch_up(it) && self.replica(*it, *group).is_some());
+                pending.extend(
                     stale.map(|it| {
                         format!("node {it} keeps a replica that group {group} has removed")
                     }),
                 );
             }
-            for slot in members.into_iter().filter(is_waited_for) {
+            for slot in members.into_iter().filter(must_catch_up) {
                 let view = self.replica(slot, *group);
                 let rules = view.as_ref().map(|view| view.host.rules());
-                if rules.is_some_and(|rules| rules != self.rules_plan.eventual()) && hears_all {
-                    left.push(format!("group {group} has {rules:?} on node {slot}"));
+                if rules.is_some_and(|rules| rules != self.rules_plan.eventual()) && checks_rules {
+                    pending.push(format!("group {group} has {rules:?} on node {slot}"));
                 }
                 if let Some(next) = view.as_ref().and_then(|it| it.host.next_to_reinstate()) {
-                    left.push(format!("node {slot} rebuilds group {group}: {next:?}"));
+                    pending.push(format!("node {slot} rebuilds group {group}: {next:?}"));
                 }
                 let stopped = view.as_ref().and_then(|it| it.stopped);
                 if stopped.is_some_and(|it| it.lacks_memory() || it.is_being_built()) {
-                    left.push(format!(
+                    pending.push(format!(
                         "node {slot} has no state of group {group} in memory"
                     ));
                 }
                 let applied = view.map(|view| view.host.applied_index());
-                let enough =
+                let accepted =
                     due(*group).unwrap_or(observed.commit_index())..=observed.commit_index();
-                if !applied.is_some_and(|it| enough.contains(&it)) {
-                    left.push(format!(
+                if !applied.is_some_and(|it| accepted.contains(&it)) {
+                    pending.push(format!(
                         "node {slot} has applied {applied:?} of {} of group {group}",
                         observed.commit_index()
                     ));
@@ -185,21 +185,21 @@ impl World {
             }
         }
         if self.degraded.is_empty() {
-            left.extend(self.nodes.iter().filter_map(describe_missing_entry));
+            pending.extend(self.nodes.iter().filter_map(describe_missing_entry));
         }
-        left.extend(self.pending_events());
+        pending.extend(self.pending_events());
         for client in &self.clients {
             let sessions = client.sessions().iter();
-            left.extend(sessions.filter_map(|it| self.session_problem(client, it)));
+            pending.extend(sessions.filter_map(|it| self.session_problem(client, it)));
         }
         let differing = self.agreement.groups.keys();
-        left.extend(differing.filter_map(|group| self.unstopped_divergence(*group)));
+        pending.extend(differing.filter_map(|group| self.unstopped_divergence(*group)));
         // If work is left, also report logs that are short of space, which are the likely cause.
-        if !left.is_empty() {
+        if !pending.is_empty() {
             let full = (0..self.nodes.len()).filter(|slot| self.nodes[*slot].is_short_of_space());
-            left.extend(full.map(|slot| format!("a log of node {slot} is short of room")));
+            pending.extend(full.map(|slot| format!("a log of node {slot} is short of room")));
         }
-        left
+        pending
     }
 
     /// Describes the problem if a session is still suspended, or reads at the wrong node for its `read_at` setting. A
@@ -214,12 +214,12 @@ impl World {
         }
         let mistake_plan = self.agreement.mistake_plans.get(&group);
         let may_stop = mistake_plan.is_some_and(|it| it.mistake.is_some());
-        if !self.degraded.is_empty() || may_stop || client.meets_older_nodes() {
+        if !self.degraded.is_empty() || may_stop || client.sees_older_nodes() {
             return None;
         }
         let is_follower = |slot: &NetworkSlot| {
             let view = self.replica(*slot, group);
-            !self.is_full_for_good(*slot) && view.is_some_and(|it| !it.replica.is_leader())
+            !self.may_stay_full(*slot) && view.is_some_and(|it| !it.replica.is_leader())
         };
         let followers = self.member_slots(group).into_iter().filter(is_follower);
         let mut wanted: Vec<_> = followers
@@ -245,7 +245,7 @@ impl World {
                 let (group, id) = (session.group, session.id?);
                 let replicas = (0..self.nodes.len()).filter_map(|slot| self.replica(slot, group));
                 let host = replicas.max_by_key(|it| it.host.applied_index())?.host;
-                let (heard, published) = (
+                let (delivered, published) = (
                     self.history
                         .groups
                         .get(&group)?
@@ -254,8 +254,8 @@ impl World {
                     host.session(id)?.event_counter,
                 );
                 let due = host.tick_due();
-                (heard < published || due.is_some()).then(|| {
-                    format!("session {group}.{id}: {heard} of {published} events, tick {due:?}")
+                (delivered < published || due.is_some()).then(|| {
+                    format!("session {group}.{id}: {delivered} of {published} events, tick {due:?}")
                 })
             })
     }
@@ -270,14 +270,14 @@ impl World {
     /// * Nodes exchange datagrams. A divergence is reported only once, and that report may be lost.
     fn unstopped_divergence(&self, group: GroupId) -> Option<String> {
         let slot = self.diverging_node(group)?;
-        let is_left_alone = self.degraded.contains(&slot)
+        let is_tolerated = self.degraded.contains(&slot)
             || self.rules_plan.eventual() == Rules::FIRST
             || self.peer_transport == Transport::Datagram;
-        let own = self.replica(slot, group).filter(|_| !is_left_alone)?;
+        let diverging = self.replica(slot, group).filter(|_| !is_tolerated)?;
         let mut members = self.member_slots(group).into_iter();
         let is_compared = members.any(|it| it != slot && self.replica(it, group).is_some());
-        let differs = is_compared && self.agreement.groups.get(&group)?.has_diverged();
-        (differs && own.stopped.is_none())
+        let diverged = is_compared && self.agreement.groups.get(&group)?.has_diverged();
+        (diverged && diverging.stopped.is_none())
             .then(|| format!("group {group} differs on node {slot}, and serves on there"))
     }
 
@@ -287,7 +287,7 @@ impl World {
     /// # Errors
     /// Returns a description of the first mismatch.
     pub fn check_answers(&self) -> Result<(), String> {
-        let none = GroupHistory::default();
+        let empty_history = GroupHistory::default();
         for (group, kind) in self.offered.iter().chain(&self.idle) {
             if self.diverging_node(*group).is_some() {
                 continue;
@@ -295,7 +295,7 @@ impl World {
             let Some(observed) = self.agreement.groups.get(group) else {
                 continue;
             };
-            let history = self.history.groups.get(group).unwrap_or(&none);
+            let history = self.history.groups.get(group).unwrap_or(&empty_history);
             replay(*kind, observed, history).map_err(|what| format!("group {group}: {what}"))?;
         }
         Ok(())
@@ -315,29 +315,29 @@ impl World {
         });
         // Even if some machines keep working, too many voters may be broken permanently or have a full log.
         let members = self.slots_of(group, Configuration::is_voter);
-        let has_full = members.iter().any(|slot| self.is_full_for_good(*slot));
+        let has_full_voter = members.iter().any(|slot| self.may_stay_full(*slot));
         let may_serve = |slot: &&NetworkSlot| {
             let may_stop = mistake_plan.is_some_and(|mistake_plan| mistake_plan.may_stop(**slot));
             // A replica that has forgotten entries is fenced: it cannot vote until the other voters have committed
             // without it. If a voter's log is full, that commit may never happen.
-            let stays_fenced = has_full
+            let stays_fenced = has_full_voter
                 && self
                     .replica(**slot, group)
                     .is_some_and(|it| it.replica.standing() != Standing::Intact);
             !self.degraded.contains(slot)
                 && !may_stop
-                && !self.is_full_for_good(**slot)
+                && !self.may_stay_full(**slot)
                 && !stays_fenced
         };
-        let is_short = self.agreement.may_machine_stop()
+        let lacks_quorum = self.agreement.may_machine_stop()
             && members.iter().filter(may_serve).count() <= members.len() / 2;
         // Under `Rules::FIRST`, a leader with a full log does not hand over to a member that has free space.
-        let is_led_by_full = self.rules_plan.eventual() == Rules::FIRST && has_full;
+        let leader_may_be_full = self.rules_plan.eventual() == Rules::FIRST && has_full_voter;
         may_all_stop
-            || is_short
-            || is_led_by_full
-            || self.diverging_node(group).is_some_and(|differs| {
-                let mut others = (0..self.nodes.len()).filter(|slot| *slot != differs);
+            || lacks_quorum
+            || leader_may_be_full
+            || self.diverging_node(group).is_some_and(|diverged| {
+                let mut others = (0..self.nodes.len()).filter(|slot| *slot != diverged);
                 others.any(|slot| {
                     self.replica(slot, group)
                         .is_some_and(|it| it.stopped.is_some())
@@ -347,7 +347,7 @@ impl World {
 
     /// Returns whether a log of this node may stay full forever. That is assumed if the node is short of space and some
     /// machine of the run may stop, because unapplied entries stay in the log.
-    fn is_full_for_good(&self, slot: NetworkSlot) -> bool {
+    fn may_stay_full(&self, slot: NetworkSlot) -> bool {
         self.agreement.may_machine_stop() && self.nodes[slot].is_short_of_space()
     }
 
@@ -355,7 +355,7 @@ impl World {
     fn diverging_node(&self, group: GroupId) -> Option<NetworkSlot> {
         let mistake_plan = self.agreement.mistake_plans.get(&group)?;
         let mut slots = 0..self.nodes.len();
-        slots.find(|slot| mistake_plan.is_at(Mistake::Differs, *slot))
+        slots.find(|slot| mistake_plan.applies_to(Mistake::Differs, *slot))
     }
 
     /// Returns the network slots of the nodes that have a member of this group.
@@ -363,24 +363,24 @@ impl World {
         self.slots_of(group, |_, _| true)
     }
 
-    /// Returns the network slots of the group's members that `is_meant` selects. The configuration is taken from the
+    /// Returns the network slots of the group's members that `is_selected` selects. The configuration is taken from the
     /// replica with the highest commit index, because other replicas may have been removed from the group.
     fn slots_of(
         &self,
         group: GroupId,
-        is_meant: fn(&Configuration, ReplicaNumber) -> bool,
+        is_selected: fn(&Configuration, ReplicaNumber) -> bool,
     ) -> Vec<NetworkSlot> {
         let slots = 0..self.nodes.len();
         // Skip degraded nodes: a node that is cut off does not learn that a group was deleted.
-        let informed = slots.clone().filter(|it| !self.degraded.contains(it));
-        let views = informed.filter_map(|slot| self.replica(slot, group));
+        let not_degraded = slots.clone().filter(|it| !self.degraded.contains(it));
+        let views = not_degraded.filter_map(|slot| self.replica(slot, group));
         let Some(view) = views.max_by_key(|it| it.replica.commit_index()) else {
             return Vec::new();
         };
         let configuration = view.replica.configuration();
         let members: Vec<_> = configuration
             .members()
-            .filter(|it| is_meant(configuration, it.number))
+            .filter(|it| is_selected(configuration, it.number))
             .collect();
         let is_member = |slot: &NetworkSlot| {
             let number = self.nodes[*slot].membership().map(|(_, number)| number);

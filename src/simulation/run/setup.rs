@@ -10,7 +10,7 @@ use crate::faults::schedule::{FaultKind, FaultSchedule, draw_network};
 use crate::faults::trials::Trial;
 use crate::network::{Network, Transport, between};
 use crate::node::node::{Node, small_log_options};
-use crate::plan::keyspaces::{OptionalKeyspaces, plan_publisher, plan_usual};
+use crate::plan::keyspaces::{OptionalKeyspaces, plan_publisher, plan_standard};
 use crate::plan::moves::plan_moves;
 use crate::plan::nodes::{plan_nodes, spare_count};
 use crate::plan::options::RunOptions;
@@ -36,14 +36,14 @@ const FLIP_INTERVAL_NS: u64 = 1_500 * MS;
 /// The mean interval between two memory shortages, and also between two fragmentations of memory (`FaultKind::Holes`).
 const MEMORY_FAULT_INTERVAL_NS: u64 = 1_200 * MS;
 /// The maximum size of the filler bytes in a command, in runs whose log segments must fill up.
-const LARGE_FILLER_BYTES: u64 = 16_000;
+const LARGE_FILLER_BYTES_MAX: u64 = 16_000;
 /// The number of additional shards that `Trial::BusyShards` simulates, all of which compete for background I/O.
 /// Together with one real shard, they stand for a node with 32 cores.
 const BUSY_SHARDS: u32 = 31;
 
 /// Applies the node settings that the trials require. For `Trial::Paced`, it draws each disk's limits on IOPS and
 /// bandwidth, and the interval between log writes.
-fn configure(nodes: &mut [Node], options: &RunOptions) {
+fn apply_trials(nodes: &mut [Node], options: &RunOptions) {
     let mut random = Random::new(options.seed ^ 0x7061_6365);
     for node in nodes {
         node.log_options.reserves_checkpoints = options.trials.has(Trial::Reserve);
@@ -73,43 +73,44 @@ pub fn make_world(options: &RunOptions, trace: Trace) -> World {
     let optional = OptionalKeyspaces::draw(options, node_count);
     let mut workload = draw_workload(&mut random, options.seed % 8 == 5);
     let network = draw_network(&mut random);
-    let peer_order = match random.chance(1, 4) {
+    let peer_transport = match random.chance(1, 4) {
         true => Transport::Datagram,
         false => Transport::Stream,
     };
-    let all_count = node_count + spare_count(options);
-    let mut nodes = make_nodes(&mut random, all_count, options.shard_count);
+    let count_with_spares = node_count + spare_count(options);
+    let mut nodes = make_nodes(&mut random, count_with_spares, options.shard_count);
     if options.seed % 3 == 1 || optional.wants_checkpoints() || optional.has_keepers() {
         let nodes = nodes.iter_mut();
         nodes.for_each(|node| node.log_options = small_log_options());
     }
-    configure(&mut nodes, options);
+    apply_trials(&mut nodes, options);
     if optional.wants_checkpoints() {
-        workload.filler_bytes_max = LARGE_FILLER_BYTES;
+        workload.filler_bytes_max = LARGE_FILLER_BYTES_MAX;
     }
     let endpoints: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     let clients = make_clients(&mut random, workload, &endpoints, &trace);
-    let slot = all_count + clients.len();
+    let slot = count_with_spares + clients.len();
     let rules_plan = RulesPlan::draw(options);
-    let genesis = first_genesis(&nodes[..node_count], options, rules_plan);
+    let genesis = make_genesis(&nodes[..node_count], options, rules_plan);
     let mut operator = Operator::new(slot, node_count, genesis.encode());
-    plan_usual(&mut operator, &mut random, options, node_count);
+    plan_standard(&mut operator, &mut random, options, node_count);
     optional.plan(&mut operator);
     plan_changes(&mut operator, options, rules_plan, node_count);
     plan_nodes(&mut operator, options, &genesis_nodes(&nodes));
-    let slow_ppm = plan_timing(&mut operator, options, all_count);
+    let slow_ppm = plan_timing(&mut operator, options, count_with_spares);
     for (node, slow_ppm) in nodes.iter_mut().zip(slow_ppm) {
         (node.is_bare_metal, node.clock_slow_ppm) = (true, slow_ppm);
     }
     let schedule = draw_schedule(&mut random, options, node_count);
     let (seed, kinds) = (options.seed, schedule.kinds());
-    let nodes_and_faults = format!("seed {seed}: {node_count} nodes, {peer_order:?}, {kinds:?}");
+    let nodes_and_faults =
+        format!("seed {seed}: {node_count} nodes, {peer_transport:?}, {kinds:?}");
     trace.note(0, &nodes_and_faults);
     trace.note(0, &format!("trials {:?}", options.trials));
     trace.note(0, &format!("{rules_plan:?} {network:?} {workload:?}"));
     let network = Network::new(network, random.next_number());
     let mut world = World::new(nodes, network, operator, random, trace);
-    (world.clients, world.peer_transport, world.schedule) = (clients, peer_order, schedule);
+    (world.clients, world.peer_transport, world.schedule) = (clients, peer_transport, schedule);
     (world.trials, world.rules_plan) = (options.trials, rules_plan);
     world.recovery_checker = options
         .trials
@@ -181,7 +182,7 @@ pub(crate) fn genesis_of(nodes: &[Node]) -> Genesis {
 ///
 /// In a run that tests the forced recovery of a lost quorum, node ids follow the order of the network slots. The
 /// scripts of that test name nodes by id.
-fn first_genesis(nodes: &[Node], options: &RunOptions, rules_plan: RulesPlan) -> Genesis {
+fn make_genesis(nodes: &[Node], options: &RunOptions, rules_plan: RulesPlan) -> Genesis {
     let rules = rules_plan.initial();
     match options.trials.has(Trial::Recovery) {
         true => Genesis::listed(CLUSTER_NAME.to_owned(), genesis_nodes(nodes), rules)
@@ -231,10 +232,14 @@ pub(crate) fn make_clients(
     (0..workload.client_count).map(make).collect()
 }
 
-/// Draws the sizes and rates of the clients' workload. With `is_storm`, clients may have many more sessions, and close
-/// them much sooner.
-pub(crate) fn draw_workload(random: &mut Random, is_storm: bool) -> WorkloadOptions {
-    let (sessions_max, closes_max) = if is_storm { (12, 400) } else { (4, 20) };
+/// Draws the sizes and rates of the clients' workload. With `has_session_churn`, clients may have many more sessions,
+/// and close them much sooner.
+pub(crate) fn draw_workload(random: &mut Random, has_session_churn: bool) -> WorkloadOptions {
+    let (sessions_max, close_permille_max) = if has_session_churn {
+        (12, 400)
+    } else {
+        (4, 20)
+    };
     let think_ns_min = between(random, MS, 20 * MS);
     WorkloadOptions {
         client_count: usize::try_from(between(random, 1, 4)).unwrap_or(1),
@@ -242,7 +247,7 @@ pub(crate) fn draw_workload(random: &mut Random, is_storm: bool) -> WorkloadOpti
         in_flight_max: usize::try_from(between(random, 1, 16)).unwrap_or(1),
         think_ns_min,
         think_ns_max: think_ns_min + between(random, MS, 100 * MS),
-        close_permille: random.below(closes_max),
+        close_permille: random.below(close_permille_max),
         repeat_permille: random.below(50),
         query_permille: random.below(600),
         key_count: between(random, 1, 10),

@@ -111,17 +111,17 @@ impl<'a> Terminal<'a> {
             .await;
     }
 
-    /// Waits for a condition. `lacks` describes what is still missing, and returns `None` once the condition holds.
-    /// Fails with the last description after `time_ns`.
+    /// Waits for a condition. `describe_missing` describes what is still missing, and returns `None` once the condition
+    /// holds. Fails with the last description after `time_ns`.
     pub(crate) async fn wait_for(
         self,
         time_ns: u64,
-        lacks: impl Fn(&World) -> Option<String>,
+        describe_missing: impl Fn(&World) -> Option<String>,
     ) -> Result<(), String> {
         let end_ns = self.now_ns() + time_ns;
         loop {
-            let lack = lacks(&self.world.borrow());
-            match lack {
+            let missing = describe_missing(&self.world.borrow());
+            match missing {
                 None => return Ok(()),
                 Some(what) if self.now_ns() >= end_ns => return Err(what),
                 Some(_) => self.pause(PAUSE_NS).await,
@@ -186,13 +186,13 @@ impl<'a> Terminal<'a> {
         request: &[u8],
         end_ns: u64,
     ) -> Result<Vec<u8>, RequestFailure> {
-        let next = |world: &mut World| {
+        let take_packet = |world: &mut World| {
             let at = world.at_terminals.iter().position(|it| it.0 == connection);
             Some(world.at_terminals.remove(at?).1)
         };
-        let (mut splitter, mut hello_left) = (Splitter::default(), HELLO_BYTES);
+        let (mut splitter, mut hello_bytes_left) = (Splitter::default(), HELLO_BYTES);
         loop {
-            let bytes = match self.poll_until(end_ns, next).await {
+            let bytes = match self.poll_until(end_ns, take_packet).await {
                 None | Some(Packet::End) => {
                     return Err(RequestFailure::Failed("no answer".to_owned()));
                 }
@@ -204,8 +204,8 @@ impl<'a> Terminal<'a> {
                     continue;
                 }
             };
-            let (hello, rest) = bytes.split_at(hello_left.min(bytes.len()));
-            hello_left -= hello.len();
+            let (hello, rest) = bytes.split_at(hello_bytes_left.min(bytes.len()));
+            hello_bytes_left -= hello.len();
             if let Some(frame) = splitter.split(rest).flatten().next() {
                 return match response(frame.body).map(|it| it.answer) {
                     Ok(Answer::Done(output)) => Ok(output.to_vec()),

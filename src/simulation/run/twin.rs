@@ -41,9 +41,9 @@ const TURN_NS: u64 = 2 * MS;
 const REDIAL_NS: u64 = 100 * MS;
 
 /// How long the twin runs beside the original node.
-const BESIDE_NS: u64 = 1_000 * MS;
+const RUN_BESIDE_NS: u64 = 1_000 * MS;
 /// How long the twin runs in place of the paused node.
-const INSTEAD_NS: u64 = 3_000 * MS;
+const RUN_INSTEAD_NS: u64 = 3_000 * MS;
 
 /// How long the resumed node may take to learn from the other members what the twin has acknowledged.
 const FENCE_TIMEOUT_NS: u64 = 2_000 * MS;
@@ -68,30 +68,32 @@ impl World {
         let slot = self.draw_node();
         let faults = std::mem::replace(&mut self.schedule, FaultSchedule::none());
         self.heal();
-        let has_links = |world: &Self| {
-            let is_linked =
-                |it: &Node| it.sockets.peers().len() == it.wanted().iter().map(|it| it.len()).sum();
+        let is_connected = |world: &Self| {
+            let is_linked = |it: &Node| {
+                it.sockets.peers().len() == it.wanted_peers().iter().map(|it| it.len()).sum()
+            };
             world
                 .nodes
                 .iter()
                 .all(|it| is_linked(it) && it.shards().all(Shard::can_repair))
         };
-        let is_calm = self.run_until(|it| it.are_all_healthy() && has_links(it))?;
+        let is_healthy = self.run_until(|it| it.are_all_healthy() && is_connected(it))?;
         // The check needs streams. When the original reconnects, each member tells it only once what was acknowledged
         // in its name. With datagrams, that message could be lost, and so could all heartbeats of an election timeout.
-        if !is_calm || self.peer_transport != Transport::Stream || !self.all_have_three_voters() {
+        if !is_healthy || self.peer_transport != Transport::Stream || !self.all_have_three_voters()
+        {
             return Ok(0);
         }
-        let mut twin = Twin::of(self, slot);
+        let mut twin = Twin::start_copy_of(self, slot);
         if twin.node.continued_boot_id.is_none() {
-            twin.run_for(self, BESIDE_NS)?;
+            twin.run_for(self, RUN_BESIDE_NS)?;
         }
         if !twin.node.sockets.peers().is_empty() {
             return Err(format!("a copy of node {slot} is let in beside it"));
         }
-        self.nodes[slot].paused_until_ns = self.now_ns + INSTEAD_NS + 50 * MS;
-        twin.run_for(self, INSTEAD_NS)?;
-        let promised = twin.groups_acked_ahead(self, slot);
+        self.nodes[slot].paused_until_ns = self.now_ns + RUN_INSTEAD_NS + 50 * MS;
+        twin.run_for(self, RUN_INSTEAD_NS)?;
+        let acked_groups = twin.groups_acked_ahead(self, slot);
         twin.node.crash(
             self.now_ns,
             &CrashLoss::All(CrashOutcome::Lost),
@@ -100,7 +102,7 @@ impl World {
         twin.node.disk.drop_tasks();
         self.drop_unread_bytes(slot);
         self.nodes[slot].is_rolled_back = true;
-        let fenced = self.require_fences(slot, promised)?;
+        let fenced = self.require_fences(slot, acked_groups)?;
         if self.run_until(Self::are_all_healthy)? {
             self.schedule = faults;
         }
@@ -112,13 +114,13 @@ impl World {
     /// These bytes could contain the entries that the twin has acknowledged. A node that read them would lack nothing,
     /// and would need no fencing.
     fn drop_unread_bytes(&mut self, slot: NetworkSlot) {
-        let held = &mut self.unread_packets[slot];
-        let ends = held
+        let unread = &mut self.unread_packets[slot];
+        let ends = unread
             .iter()
-            .filter(|(_, parcel)| matches!(parcel, Packet::End));
+            .filter(|(_, packet)| matches!(packet, Packet::End));
         let ended: BTreeSet<ConnectionNumber> = ends.map(|(connection, _)| *connection).collect();
-        held.retain(|(connection, parcel)| {
-            !(matches!(parcel, Packet::Bytes(_)) && ended.contains(connection))
+        unread.retain(|(connection, packet)| {
+            !(matches!(packet, Packet::Bytes(_)) && ended.contains(connection))
         });
     }
 
@@ -149,7 +151,7 @@ impl World {
 
 impl Twin {
     /// Copies the disk of the node in `slot`, without its unsynced writes, and starts a twin on the copy.
-    fn of(world: &mut World, slot: NetworkSlot) -> Self {
+    fn start_copy_of(world: &mut World, slot: NetworkSlot) -> Self {
         let (original, own) = (
             &world.nodes[slot],
             world.operator.slot() + SLOTS_AFTER_OPERATOR,
@@ -187,17 +189,17 @@ impl Twin {
             .filter(|it| it.replica.standing() == Standing::Intact);
         let intact: BTreeMap<_, _> = intact.map(|it| (it.group, it.replica.number())).collect();
         let others = world.nodes.iter().filter(|it| it.slot != slot);
-        let counted = others.flat_map(Node::replicas).filter(|leader| {
+        let leaders_ahead = others.flat_map(Node::replicas).filter(|leader| {
             let own = world.replica(slot, leader.group);
-            let last = own.map_or(Index::new(u64::MAX), |it| it.replica.last_index());
+            let original_last = own.map_or(Index::new(u64::MAX), |it| it.replica.last_index());
             let mut members = leader.replica.progress();
-            let copy = members.find(|it| intact.get(&leader.group) == Some(&it.number));
-            copy.is_some_and(|it| {
+            let twin_progress = members.find(|it| intact.get(&leader.group) == Some(&it.number));
+            twin_progress.is_some_and(|it| {
                 leader.replica.configuration().is_voter(it.number)
-                    && it.match_index.min(leader.replica.commit_index()) > last
+                    && it.match_index.min(leader.replica.commit_index()) > original_last
             })
         });
-        counted.map(|it| it.group).collect()
+        leaders_ahead.map(|it| it.group).collect()
     }
 
     /// Runs the world and the twin for `time_ns`. The twin is not in `world.nodes`, so its I/O is done here.
@@ -205,9 +207,9 @@ impl Twin {
         for _ in 0..time_ns / TURN_NS {
             world.run_for(TURN_NS)?;
             self.receive(world);
-            let turned = self.node.turn(world.now_ns, registry);
+            let turn_result = self.node.run_turns(world.now_ns, registry);
             let outgoing =
-                turned.map_err(|it| format!("the copy ends by itself: {}", it.reason))?;
+                turn_result.map_err(|it| format!("the copy ends by itself: {}", it.reason))?;
             for (shard, outgoing) in outgoing {
                 for (peer, mut bytes) in outgoing.peers {
                     Checksums::default().add(&mut bytes);
@@ -230,8 +232,8 @@ impl Twin {
             .at_terminals
             .extract_if(.., |(it, _)| own.contains(it))
             .collect();
-        for (connection, parcel) in arrived {
-            let (inputs, closed) = match parcel {
+        for (connection, packet) in arrived {
+            let (inputs, closed) = match packet {
                 Packet::Connected => continue,
                 Packet::Bytes(bytes) => {
                     let reaction = node.on_bytes(connection, &bytes, &node.identity(), true);
@@ -256,7 +258,7 @@ impl Twin {
         }
         self.next_dial_ns = world.now_ns + REDIAL_NS;
         let (own, from) = (self.node.identity(), self.node.slot);
-        for (shard, wanted) in self.node.shard_ids().zip(self.node.wanted()) {
+        for (shard, wanted) in self.node.shard_ids().zip(self.node.wanted_peers()) {
             for wanted in wanted.iter() {
                 let sockets = &mut self.node.sockets;
                 let is_linked = sockets.peer(shard, wanted.peer).is_some()

@@ -14,7 +14,7 @@ use margay_wire::admin::UpgradeRequest;
 use std::cell::RefCell;
 
 /// The virtual time by which the upgrade must be complete.
-const END_NS: u64 = 20_000_000_000;
+const DEADLINE_NS: u64 = 20_000_000_000;
 
 /// Upgrades the simulated cluster that `seed` determines. Returns how many replicas still have older rules (an older
 /// cluster version) when the node first reports that no group is behind. The correct number is 0.
@@ -23,7 +23,7 @@ const END_NS: u64 = 20_000_000_000;
 ///
 /// # Errors
 /// Fails if a checker finds a violation, if a request fails, or if the upgrade does not finish in time.
-pub fn behind_when_done(seed: u64) -> Result<Option<usize>, String> {
+pub fn count_stale_replicas_after_upgrade(seed: u64) -> Result<Option<usize>, String> {
     let options = RunOptions {
         node_count: Some(1),
         shard_count: Some(4),
@@ -43,7 +43,7 @@ pub fn behind_when_done(seed: u64) -> Result<Option<usize>, String> {
     let world = RefCell::new(world);
     let terminal = Terminal::new(&world, 0);
     let polling = async {
-        while terminal.now_ns() < END_NS {
+        while terminal.now_ns() < DEADLINE_NS {
             let answer = terminal.ask(&[0], &UpgradeRequest::default()).await?;
             let is_raised = answer.machines.iter().any(|it| it.in_force.is_some());
             if is_raised && answer.groups_behind == 0 {

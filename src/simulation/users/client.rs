@@ -91,8 +91,8 @@ impl Client {
             ..Options::default()
         };
         let node_count = endpoints.len();
-        let meets_older = random.chance(1, 6);
-        let older_nodes = (0..node_count).filter(|_| meets_older && random.chance(2, 3));
+        let has_older_nodes = random.chance(1, 6);
+        let older_nodes = (0..node_count).filter(|_| has_older_nodes && random.chance(2, 3));
         let older_nodes = older_nodes.collect();
         let protocol = new_protocol(settings, endpoints, ClientId::new(id), random.next_number());
         Self {
@@ -119,8 +119,8 @@ impl Client {
 
     /// Prepares the client for a script: opens one session with the default strategy in each group of `offered`, and
     /// switches off random actions and the rewriting of nodes' hellos. The client then submits commands only through
-    /// [`Self::submit_last`].
-    pub(crate) fn with_steady_sessions(
+    /// [`Self::submit_in_newest`].
+    pub(crate) fn with_scripted_sessions(
         mut self,
         offered: &[OfferedGroup],
         names_shards: bool,
@@ -148,23 +148,23 @@ impl Client {
     }
 
     /// Handles a packet that arrived on one of the client's connections.
-    pub fn on_arrival(&mut self, now_ns: u64, number: ConnectionNumber, parcel: &Packet) {
+    pub fn on_arrival(&mut self, now_ns: u64, number: ConnectionNumber, packet: &Packet) {
         let Some(connection) = self.sockets.get(&number).copied() else {
             return;
         };
         let now_ns = self.clock.at(now_ns);
-        match parcel {
+        match packet {
             Packet::Connected => self.protocol.on_connected(connection, now_ns),
             Packet::Bytes(bytes) => {
-                let aged = self
+                let downgraded = self
                     .partial_hellos
                     .get_mut(&number)
                     .map(|head| downgrade_hello(head, bytes));
-                if aged.as_ref().is_some_and(|it| !it.is_empty()) {
+                if downgraded.as_ref().is_some_and(|it| !it.is_empty()) {
                     self.partial_hellos.remove(&number);
                 }
                 self.protocol
-                    .on_received(connection, aged.as_ref().unwrap_or(bytes), now_ns);
+                    .on_received(connection, downgraded.as_ref().unwrap_or(bytes), now_ns);
             }
             Packet::End => {
                 self.sockets.remove(&number);
@@ -210,17 +210,17 @@ impl Client {
                 .insert(attach.session, attach.events_received);
         }
         while let Some(completion) = self.protocol.next_completion() {
-            let client_event = ClientEvent::of(completion);
+            let client_event = ClientEvent::from_completion(completion);
             self.on_event(now_ns, client_event, history)?;
         }
         let (protocol, sessions) = (&mut self.protocol, &mut self.sessions);
         session_status::sync_session_status(protocol, sessions, now_ns, self.clock, history)?;
-        Ok(self.exchange(now_ns, network))
+        Ok(self.perform_io(now_ns, network))
     }
 
     /// Performs the I/O that the protocol asks for: closes connections, opens connections, and sends bytes. Returns the
     /// new connections, each with the slot of its node.
-    fn exchange(
+    fn perform_io(
         &mut self,
         now_ns: u64,
         network: &mut Network,
@@ -266,9 +266,10 @@ impl Client {
         // A *keeper* is a machine that keeps log entries as part of its state. It is best tested with full log
         // segments, so each keeper's group gets an additional session to write more.
         let keepers = || offered.iter().filter(|it| it.1.keeper().is_some());
-        if let Some(unused) = keepers().find(|it| self.sessions.iter().all(|own| own.group != it.0))
+        if let Some(unvisited) =
+            keepers().find(|it| self.sessions.iter().all(|own| own.group != it.0))
         {
-            return self.open_one(*unused);
+            return self.open_session(*unvisited);
         }
         if self.sessions.len() < self.options.sessions_per_client + keepers().count() {
             let choice = self.random.below(offered.len() as u64);
@@ -277,7 +278,7 @@ impl Client {
             let publisher = offered
                 .iter()
                 .find(|it| it.1 == MachineKind::Publisher && self.random.chance(1, 2));
-            self.open_one(*publisher.unwrap_or(&offered[usize::try_from(choice).unwrap_or(0)]));
+            self.open_session(*publisher.unwrap_or(&offered[usize::try_from(choice).unwrap_or(0)]));
             return;
         }
         let choice = self.random.below(self.sessions.len() as u64);
@@ -313,8 +314,9 @@ impl Client {
             &self.options,
             self.command_counter,
         );
-        let unknown = unknown_command(self.command_counter).filter(|_| !self.is_finishing);
-        let (operation, command) = unknown.unwrap_or(drawn);
+        let unknown_operation =
+            unknown_command(self.command_counter).filter(|_| !self.is_finishing);
+        let (operation, command) = unknown_operation.unwrap_or(drawn);
         let bytes = match &command {
             ClientCommand::Append(bytes) | ClientCommand::Map(_, bytes) => bytes,
         };
@@ -354,12 +356,12 @@ impl Client {
                     .take_token(protocol, session.group, strategy.read_at, history);
             }
             self.queries
-                .ask(protocol, session, strategy, now_ns, history);
+                .send_query(protocol, session, strategy, now_ns, history);
         }
     }
 
-    /// Opens one more session, in the given group. [`Self::submit_last`] can then submit a command in it.
-    pub fn open_one(&mut self, offered: OfferedGroup) {
+    /// Opens one more session, in the given group. [`Self::submit_in_newest`] can then submit a command in it.
+    pub fn open_session(&mut self, offered: OfferedGroup) {
         let strategy = draw_strategy(&mut self.random, self.node_count);
         let key = self.protocol.open_session_as(offered.0, strategy);
         self.sessions
@@ -367,7 +369,7 @@ impl Client {
     }
 
     /// Submits a command in each of the `count` sessions that were opened last.
-    pub fn submit_last(&mut self, now_ns: u64, count: usize, history: &History) {
+    pub fn submit_in_newest(&mut self, now_ns: u64, count: usize, history: &History) {
         for at in self.sessions.len().saturating_sub(count)..self.sessions.len() {
             self.submit(now_ns, at, history);
         }
@@ -447,7 +449,7 @@ impl Client {
         history: &mut History,
     ) -> Result<(), String> {
         let (slot, trace) = (self.slot, self.trace.clone());
-        let is_unreceived = self.protocol.take_unreceived(key, sequence);
+        let has_unreceived_events = self.protocol.take_unreceived(key, sequence);
         let Some(session) = self.sessions.iter_mut().find(|it| it.key == key) else {
             return Err(format!("command {sequence} of no session completes"));
         };
@@ -465,7 +467,7 @@ impl Client {
         };
         session.on_done(&submitted, index, &output)?;
         session.note_delivery(history, Delivery::Answer(index));
-        if submitted.is_linearizable && !is_unreceived {
+        if submitted.is_linearizable && !has_unreceived_events {
             history.deliveries(session.group).note_receipt(index);
         }
         if session.submitted.is_empty() {
@@ -482,7 +484,7 @@ impl Client {
 
     /// Returns whether some nodes appear to this client to run an older release. Such nodes do not offer reads at
     /// followers.
-    pub(crate) const fn meets_older_nodes(&self) -> bool {
+    pub(crate) const fn sees_older_nodes(&self) -> bool {
         !self.older_nodes.is_empty()
     }
 
@@ -505,22 +507,22 @@ impl Client {
     /// Returns a description of each request that is still pending. Groups for which `is_given_up` is true are skipped.
     #[must_use]
     pub fn unfinished(&self, is_given_up: impl Fn(GroupId) -> bool) -> Vec<String> {
-        let mut left = Vec::new();
+        let mut pending = Vec::new();
         for session in self.sessions.iter().filter(|it| !is_given_up(it.group)) {
             if session.id.is_none() {
-                left.push(format!(
+                pending.push(format!(
                     "client {}: a session of group {} opens",
                     self.slot, session.group
                 ));
             }
             if session.is_closing {
-                left.push(format!(
+                pending.push(format!(
                     "client {}: session {:?} closes",
                     self.slot, session.id
                 ));
             }
             if let Some(first) = session.submitted.front() {
-                left.push(format!(
+                pending.push(format!(
                     "client {}: command {} of session {:?} of group {} is under way since {} ms",
                     self.slot,
                     first.sequence,
@@ -531,8 +533,8 @@ impl Client {
             }
         }
         for (_, query) in self.queries.unanswered().filter(|it| !is_given_up(it.0)) {
-            left.push(format!("client {}: {query}", self.slot));
+            pending.push(format!("client {}: {query}", self.slot));
         }
-        left
+        pending
     }
 }

@@ -33,7 +33,7 @@ pub(crate) enum ClientEvent {
 }
 
 impl ClientEvent {
-    pub(crate) fn of(completion: Completion<'_>) -> Self {
+    pub(crate) fn from_completion(completion: Completion<'_>) -> Self {
         match completion {
             Completion::Opened { session, id } => Self::Opened(session, id),
             Completion::NotOpened { session, refusal } => {
@@ -63,12 +63,12 @@ impl ClientEvent {
                 sequence,
                 index,
                 outcome,
-            } => Self::Command(session, sequence, index, owned(outcome)),
+            } => Self::Command(session, sequence, index, to_owned_result(outcome)),
             Completion::Query {
                 query,
                 index,
                 outcome,
-            } => Self::Query(query, index, owned(outcome)),
+            } => Self::Query(query, index, to_owned_result(outcome)),
             Completion::QueryTimedOut { query } => Self::TimedOut(query),
             Completion::Event {
                 session,
@@ -84,7 +84,7 @@ impl ClientEvent {
     }
 }
 
-fn owned(outcome: Outcome<'_>) -> Result<Vec<u8>, String> {
+fn to_owned_result(outcome: Outcome<'_>) -> Result<Vec<u8>, String> {
     match outcome {
         Outcome::Done(output) => Ok(output.to_vec()),
         Outcome::Refused(refusal) => Err(format!("refused: {refusal}")),

@@ -43,12 +43,12 @@ impl DriftingClock {
 /// the group, or may not have joined the cluster yet.
 pub(crate) fn draw_strategy(random: &mut Random, node_count: usize) -> Strategy {
     let node = 1 + random.below(node_count as u64);
-    let named = ReadAt::Node(NodeId::new(node.try_into().expect("nodes are few")));
+    let at_node = ReadAt::Node(NodeId::new(node.try_into().expect("nodes are few")));
     let mut strategy = Strategy::default();
     strategy.read_at = match random.below(8) {
         0 | 1 => ReadAt::Follower,
         2 => ReadAt::Nearest,
-        3 => named,
+        3 => at_node,
         _ => ReadAt::Leader,
     };
     strategy.renewal = match random.below(8) {
@@ -69,7 +69,7 @@ mod tests {
 
     /// If `virtual_ns_at` returned too early a time, a client would be woken repeatedly before its timer is due.
     #[test]
-    fn a_clock_shows_a_time_when_it_says_that_it_will() {
+    fn virtual_ns_at_is_the_first_time_that_shows_a_value() {
         for pace in [MILLION - DRIFT_PPM_MAX, MILLION, MILLION + DRIFT_PPM_MAX] {
             let clock = DriftingClock { pace };
             for shown_ns in (1..100).chain([600_000_000_007]) {

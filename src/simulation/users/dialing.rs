@@ -18,33 +18,33 @@ pub(crate) fn node_at(address: &str) -> Option<NetworkSlot> {
 pub(crate) fn clear_hello_shard(bytes: &mut [u8]) {
     let hello = bytes.first_chunk::<HELLO_BYTES>();
     if let Some(Ok(hello)) = hello.map(Hello::decode) {
-        let any = Hello {
+        let for_any_shard = Hello {
             to_shard: ShardId::ANY,
             ..hello
         };
-        bytes[..HELLO_BYTES].copy_from_slice(&any.encode());
+        bytes[..HELLO_BYTES].copy_from_slice(&for_any_shard.encode());
     }
 }
 
 /// Rewrites a node's hello so that the node appears to run an older release. That release supports neither session
 /// renewals nor reads at followers.
 ///
-/// `bytes` are newly received, and are collected in `head`. Returns an empty vector while the hello is incomplete. Once
-/// it is complete, returns all collected bytes for the client.
-pub(crate) fn downgrade_hello(head: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
-    head.extend_from_slice(bytes);
-    let Some(hello) = head.first_chunk_mut::<HELLO_BYTES>() else {
+/// `bytes` are newly received, and are collected in `buffer`. Returns an empty vector while the hello is incomplete.
+/// Once it is complete, returns all collected bytes for the client.
+pub(crate) fn downgrade_hello(buffer: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
+    buffer.extend_from_slice(bytes);
+    let Some(hello) = buffer.first_chunk_mut::<HELLO_BYTES>() else {
         return Vec::new();
     };
-    if let Ok(own) = Hello::decode(hello) {
+    if let Ok(original) = Hello::decode(hello) {
         let protocol_max = Rules::READERS.number() - 1;
         *hello = Hello {
             protocol_max,
-            ..own
+            ..original
         }
         .encode();
     }
-    std::mem::take(head)
+    std::mem::take(buffer)
 }
 
 /// Creates the protocol state of a simulated client. Unlike a real client, it does not compare its first cluster map

@@ -133,7 +133,7 @@ impl History {
     /// so far.
     pub(crate) fn advance(&mut self, now_ns: u64, jumped_ns: u64) {
         self.now_ns = now_ns;
-        raise(&mut self.jumps, now_ns, jumped_ns);
+        push_if_higher(&mut self.jumps, now_ns, jumped_ns);
     }
 
     /// Returns the highest index that any answer of this group has shown. A linearizable operation that starts now must
@@ -145,8 +145,8 @@ impl History {
 
     /// Returns the highest index that any answer of this group had shown by the virtual time `at_ns`.
     pub(crate) fn floor_at(&self, group: GroupId, at_ns: u64) -> Index {
-        let known = self.groups.get(&group);
-        known.map_or(Index::ZERO, |it| value_at(&it.floors, at_ns))
+        let record = self.groups.get(&group);
+        record.map_or(Index::ZERO, |it| value_at(&it.floors, at_ns))
     }
 
     /// Records that a group has confirmed a request of this session. The client then relies on the session being open
@@ -155,8 +155,8 @@ impl History {
     /// The clock jumps up to the start of `open` are added to its end, because the nodes' clocks include them.
     pub(crate) fn on_confirmed(&mut self, group: GroupId, session: SessionId, open: Range<u64>) {
         let until_ns = open.end + value_at(&self.jumps, open.start);
-        let known = self.groups.entry(group).or_default();
-        known.open_until_ns.insert(session, until_ns);
+        let record = self.groups.entry(group).or_default();
+        record.open_until_ns.insert(session, until_ns);
     }
 
     /// Records an answered command, and checks its `index`. `floor` is the highest index that any answer had shown when
@@ -171,7 +171,7 @@ impl History {
         done: DoneCommand,
     ) -> Result<(), String> {
         self.done_count += 1;
-        let known = self.groups.entry(group).or_default();
+        let record = self.groups.entry(group).or_default();
         if index <= floor {
             return Err(format!(
                 "command {} of session {} of group {group} stands at {index}, though an answer told of {floor} before \
@@ -179,8 +179,8 @@ impl History {
                 done.sequence, done.session
             ));
         }
-        raise(&mut known.floors, self.now_ns, index);
-        if let Some(other) = known.commands.insert(index, done.clone()) {
+        push_if_higher(&mut record.floors, self.now_ns, index);
+        if let Some(other) = record.commands.insert(index, done.clone()) {
             return Err(format!(
                 "two commands at index {index} of group {group}: {other:?}, {done:?}"
             ));
@@ -188,24 +188,24 @@ impl History {
         Ok(())
     }
 
-    /// Checks that a query saw the earlier commands of its own session, as the levels above `Causal` require. `saw` is
-    /// the index of the state that the query saw. `issued` is the number of the last command that it must reflect.
-    /// Commands that are still unanswered are not checked.
+    /// Checks that a query saw the earlier commands of its own session, as the levels above `Causal` require.
+    /// `seen_index` is the index of the state that the query saw. `last_sequence` is the number of the last command
+    /// that it must reflect. Commands that are still unanswered are not checked.
     ///
     /// # Errors
-    /// Fails if one of these commands has an index above `saw`.
-    pub(crate) fn require_seen(
+    /// Fails if one of these commands has an index above `seen_index`.
+    pub(crate) fn require_own_writes(
         &self,
         group: GroupId,
         session: SessionId,
-        issued: SequenceNumber,
-        saw: Index,
+        last_sequence: SequenceNumber,
+        seen_index: Index,
     ) -> Result<(), String> {
-        let known = self.groups.get(&group).into_iter();
-        let mut later = known.flat_map(|known| known.commands.range(saw.next()..));
-        match later.find(|(_, it)| it.session == session && it.sequence <= issued) {
+        let record = self.groups.get(&group).into_iter();
+        let mut later = record.flat_map(|record| record.commands.range(seen_index.next()..));
+        match later.find(|(_, it)| it.session == session && it.sequence <= last_sequence) {
             Some((index, missed)) => Err(format!(
-                "a sequential query of session {session} saw {saw}, but its earlier command {} stands at {index}",
+                "a sequential query of session {session} saw {seen_index}, but its earlier command {} stands at {index}",
                 missed.sequence
             )),
             None => Ok(()),
@@ -216,14 +216,14 @@ impl History {
     /// because queries see only committed state.
     pub(crate) fn on_query(&mut self, group: GroupId, answered: AnsweredQuery) {
         self.answered_count += 1;
-        let known = self.groups.entry(group).or_default();
-        raise(&mut known.floors, self.now_ns, answered.index);
-        known.queries.push(answered);
+        let record = self.groups.entry(group).or_default();
+        push_if_higher(&mut record.floors, self.now_ns, answered.index);
+        record.queries.push(answered);
     }
 }
 
 /// Appends `value` to a rising time series, unless it is at most the last value.
-fn raise<T: Copy + Default + Ord>(series: &mut Vec<(u64, T)>, now_ns: u64, value: T) {
+fn push_if_higher<T: Copy + Default + Ord>(series: &mut Vec<(u64, T)>, now_ns: u64, value: T) {
     if value > series.last().map_or_else(T::default, |it| it.1) {
         series.push((now_ns, value));
     }

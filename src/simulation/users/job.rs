@@ -3,10 +3,10 @@
 //! A job may be added at any time of a run ([`crate::users::operator::Operator::add`]). A job that is refused for a
 //! transient reason is retried later, and does not delay the other jobs.
 //!
-//! To add a kind of job, add a variant to `Job`. Then define which node is asked (`slot`), the pause before a retry
-//! (`pause_ns`), how the request is encoded (`write`), and how each answer is handled (`evaluate`).
+//! To add a kind of job, add a variant to `Job`. Then define which node is asked (`target_slot`), the pause before a
+//! retry (`pause_ns`), how the request is encoded (`write`), and how each answer is handled (`evaluate`).
 
-use crate::faults::faulty_machine::MISTAKEN;
+use crate::faults::faulty_machine::FAULTY_MACHINE;
 use crate::network::NetworkSlot;
 use crate::users::limit_job::LimitJob;
 use crate::users::move_job::MoveJob;
@@ -91,10 +91,10 @@ pub enum Verdict {
 
 impl Job {
     /// Returns the network slot of the node that must be asked, or `None` if any node can be asked.
-    pub(crate) fn slot(&self) -> Option<NetworkSlot> {
+    pub(crate) fn target_slot(&self) -> Option<NetworkSlot> {
         match self {
             Self::Bootstrap(node) | Self::ReplaceLost(node, _) => Some(*node),
-            Self::ChangeNodes(nodes_job) => nodes_job.slot(),
+            Self::ChangeNodes(nodes_job) => nodes_job.target_slot(),
             Self::Keyspace(_)
             | Self::ConfirmKeyspace(_)
             | Self::Raise(_)
@@ -182,7 +182,7 @@ impl Job {
         };
         let wanted = match create.replicas {
             0 => REPLICAS_DEFAULT,
-            named => named,
+            requested => requested,
         };
         matches!(
             answer_of::<KeyspaceCreate>(output),
@@ -216,9 +216,9 @@ impl Job {
                 Some(KeyspaceCreated::Refused(KeyspaceRefusal::Exists)) => {
                     Verdict::Then(Self::ConfirmKeyspace(create.clone()))
                 }
-                // The machine `MISTAKEN` has a deliberate bug, so the leader's node may fail to create it. An earlier
-                // attempt may still have succeeded.
-                Some(KeyspaceCreated::Refused(_)) if create.machine == MISTAKEN => {
+                // The machine `FAULTY_MACHINE` has a deliberate bug, so the leader's node may fail to create it. An
+                // earlier attempt may still have succeeded.
+                Some(KeyspaceCreated::Refused(_)) if create.machine == FAULTY_MACHINE => {
                     Verdict::Then(Self::ConfirmKeyspace(create.clone()))
                 }
                 other => Verdict::Wrong(format!("keyspace {} is answered {other:?}", create.name)),
@@ -246,15 +246,15 @@ impl Job {
                 other => Verdict::Wrong(format!("a replacement is answered {other:?}")),
             },
             Self::ReplaceLost(_, node) => evaluate_health(*node, output),
-            Self::Move(move_job) => match move_job.after(output) {
+            Self::Move(move_job) => match move_job.next_job(output) {
                 Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::Move(it))),
                 Err(what) => Verdict::Wrong(what),
             },
-            Self::ChangeLimits(limit_job) => match limit_job.after(output) {
+            Self::ChangeLimits(limit_job) => match limit_job.next_job(output) {
                 Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::ChangeLimits(it))),
                 Err(what) => Verdict::Wrong(what),
             },
-            Self::ChangeNodes(nodes_job) => match nodes_job.after(output) {
+            Self::ChangeNodes(nodes_job) => match nodes_job.next_job(output) {
                 Ok(next) => next.map_or(Verdict::Done, |it| Verdict::Then(Self::ChangeNodes(it))),
                 Err(what) => Verdict::Wrong(what),
             },

@@ -50,7 +50,7 @@ impl Keeper {
         }
     }
 
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|it| it.name() == name)
     }
 
@@ -186,9 +186,9 @@ impl ApplyKept<Put<'_>> for Shelf {
     type Output = u64;
 
     fn apply(&mut self, commit: Commit<Put<'_>>, keep: Keep<'_>, _: &mut Context<Self>) -> u64 {
-        let found = self.0.index_of(commit.command.key[0]);
+        let old_index = self.0.index_of(commit.command.key[0]);
         self.0.put(commit.command, commit.session, keep);
-        found
+        old_index
     }
 
     fn reinstate(&mut self, live: Live<'_, Put<'_>>, keep: Keep<'_>) {
@@ -206,11 +206,11 @@ impl ApplyKept<CompareAndSet<'_>> for Shelf {
         _: &mut Context<Self>,
     ) -> u64 {
         let CompareAndSet { key, value, .. } = commit.command;
-        let found = self.0.index_of(key[0]);
-        if found == commit.command.expected.unwrap_or(0) {
+        let old_index = self.0.index_of(key[0]);
+        if old_index == commit.command.expected.unwrap_or(0) {
             self.0.put(Put { key, value }, commit.session, keep);
         }
-        found
+        old_index
     }
 
     fn reinstate(&mut self, live: Live<'_, CompareAndSet<'_>>, keep: Keep<'_>) {
@@ -329,9 +329,9 @@ impl Machine for Rental {
 
     fn on_session(&mut self, session: SessionId, _: SessionChange, context: &mut Context<Self>) {
         let values = self.values.0.iter();
-        let own =
+        let expiring =
             values.filter(|(key, it)| ends_with_session(**key) && it.session == Some(session));
-        for key in own.map(|(key, _)| *key).collect::<Vec<u8>>() {
+        for key in expiring.map(|(key, _)| *key).collect::<Vec<u8>>() {
             self.remove(key, context);
             self.ended_count += 1;
         }

@@ -51,18 +51,18 @@ impl LimitJob {
         let change = self
             .seen
             .clone()
-            .map(|from| OptionsChange::new(from, self.wanted(), false));
+            .map(|from| OptionsChange::new(from, self.next_options(), false));
         write_request(out, 1, &OptionsRequest::new(self.group, change))
     }
 
     /// Returns whether the answer in `output` shows that the next limit is in force.
     pub(crate) fn is_met_by(&self, output: &[u8]) -> bool {
-        matches!(read_answer::<OptionsRequest>(output), Ok(Ok(it)) if it.bytes == self.wanted())
+        matches!(read_answer::<OptionsRequest>(output), Ok(Ok(it)) if it.bytes == self.next_options())
     }
 
     /// Handles the answer in `output`. Returns the updated job, or `None` if the job has ended. An error describes what
     /// is wrong with the answer.
-    pub(crate) fn after(&self, output: &[u8]) -> Result<Option<Self>, String> {
+    pub(crate) fn next_job(&self, output: &[u8]) -> Result<Option<Self>, String> {
         let in_force = read_answer::<OptionsRequest>(output).map_err(|it| it.to_string())??;
         let mut next = Self {
             seen: Some(in_force),
@@ -76,7 +76,7 @@ impl LimitJob {
     }
 
     /// Returns the encoded options that contain the next limit.
-    fn wanted(&self) -> Vec<u8> {
+    fn next_options(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         Limits {
             state_bytes_max: *self.limits.last().expect("there is at least one"),

@@ -25,10 +25,10 @@ pub struct MoveJob {
 }
 
 impl MoveJob {
-    /// Creates a job that sends `order`. If `cancelled` is given, the job then sends `Order::Cancel` with that `Cause`,
-    /// which identifies the change to cancel.
-    pub(crate) fn new(order: Order, cancelled: Option<Cause>) -> Self {
-        let orders = cancelled.map(Order::Cancel).into_iter().chain([order]);
+    /// Creates a job that sends `order`. If `cancel_cause` is given, the job then sends `Order::Cancel` with that
+    /// `Cause`, which identifies the change to cancel.
+    pub(crate) fn new(order: Order, cancel_cause: Option<Cause>) -> Self {
+        let orders = cancel_cause.map(Order::Cancel).into_iter().chain([order]);
         Self {
             orders: orders.collect(),
             try_count: 0,
@@ -52,7 +52,7 @@ impl MoveJob {
 
     /// Handles the answer in `output`. Returns the updated job, or `None` if the job is done. An error describes what
     /// is wrong with the answer.
-    pub(crate) fn after(&self, output: &[u8]) -> Result<Option<Self>, String> {
+    pub(crate) fn next_job(&self, output: &[u8]) -> Result<Option<Self>, String> {
         use ChangeRefusal::{
             Busy, Down, NoNode, NoQuorum, NoSuchGroup, NoSuchKeyspace, RulesNeeded,
         };
@@ -69,7 +69,7 @@ impl MoveJob {
             Ok(_) | Err(_) => 0,
         };
         // A successful answer lists the replica moves that the cluster has not recorded yet.
-        if answer.as_ref().is_ok_and(|left| !left.is_empty()) {
+        if answer.as_ref().is_ok_and(|not_begun| !not_begun.is_empty()) {
             return Err(format!("a change has begun only in part: {answer:?}"));
         }
         if next.try_count >= tries_max {

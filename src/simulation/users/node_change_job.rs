@@ -55,7 +55,7 @@ impl NodeChangeJob {
 
     /// Returns the network slot of the node that must be asked. Returns `None` if the request is for the leader of
     /// group 0 (the metadata group).
-    pub(crate) fn slot(&self) -> Option<NetworkSlot> {
+    pub(crate) fn target_slot(&self) -> Option<NetworkSlot> {
         match self.step() {
             Step::Welcome(slot, _) | Step::Addresses(slot, _) => Some(*slot),
             Step::Join(..) | Step::Await(..) | Step::Remove(..) | Step::Change(_) => None,
@@ -77,24 +77,24 @@ impl NodeChangeJob {
 
     /// Handles the answer in `output`. Returns the updated job, or `None` if the job is done. An error describes what
     /// is wrong with the answer.
-    pub(crate) fn after(&self, output: &[u8]) -> Result<Option<Self>, String> {
+    pub(crate) fn next_job(&self, output: &[u8]) -> Result<Option<Self>, String> {
         let mut next = self.clone();
         let step = next.steps.pop().expect("there is at least one");
-        let then = self.evaluate(&step, output);
-        let then = then.map_err(|answer| format!("{step:?} is answered {answer}"))?;
-        next.try_count = if then.is_some() {
+        let follow_up = self.evaluate(&step, output);
+        let follow_up = follow_up.map_err(|answer| format!("{step:?} is answered {answer}"))?;
+        next.try_count = if follow_up.is_some() {
             self.try_count + 1
         } else {
             0
         };
-        next.steps.extend(then);
+        next.steps.extend(follow_up);
         Ok((!next.steps.is_empty()).then_some(next))
     }
 
     /// Decides what follows the answer to `step`. Returns the same step for a retry, a `Welcome` after a successful
     /// `Join`, or `None` if the job moves on.
     fn evaluate(&self, step: &Step, output: &[u8]) -> Result<Option<Step>, String> {
-        let again = Ok(Some(step.clone()));
+        let retry = Ok(Some(step.clone()));
         if let Step::Welcome(..) = step {
             return match read_answer::<NodeReplace>(output) {
                 Ok(NodeReplaced::Joined) => Ok(None),
@@ -111,8 +111,8 @@ impl NodeChangeJob {
         }
         let answer = read_answer::<NodeChangeRequest>(output).map_err(|it| it.to_string())?;
         match (step, answer) {
-            (_, Err(NodeRefusal::RulesNeeded | NodeRefusal::Connected)) => again,
-            (_, Err(NodeRefusal::Groups(_))) if self.try_count < LEAVE_TRIES_MAX => again,
+            (_, Err(NodeRefusal::RulesNeeded | NodeRefusal::Connected)) => retry,
+            (_, Err(NodeRefusal::Groups(_))) if self.try_count < LEAVE_TRIES_MAX => retry,
             (_, Err(NodeRefusal::Groups(_))) => Ok(None),
             (_, Err(refusal)) => Err(format!("{refusal:?}")),
             (Step::Join(slot, _), Ok(changed)) => {
@@ -120,7 +120,7 @@ impl NodeChangeJob {
                 Ok(Some(Step::Welcome(*slot, welcome)))
             }
             (Step::Await(node, state), Ok(changed)) => match changed.table.row_of(*node) {
-                Some(row) if row.state == *state => again,
+                Some(row) if row.state == *state => retry,
                 Some(_) | None => Ok(None),
             },
             (_, Ok(_)) => Ok(None),

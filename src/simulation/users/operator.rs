@@ -115,16 +115,16 @@ impl Operator {
     /// `Replace` and `ChangeLimits` jobs. All `Move` and `ChangeNodes` jobs are dropped too, because they may involve
     /// any group.
     pub fn give_up_replacing(&mut self, group: GroupId) {
-        let is_meant = |job: &Job| {
+        let may_block = |job: &Job| {
             matches!(job, Job::Replace(it) if it.group == group)
                 || matches!(job, Job::ChangeLimits(it) if it.group == group)
                 || matches!(job, Job::Move(_) | Job::ChangeNodes(_))
         };
-        self.jobs.retain(|_, job| !is_meant(job));
+        self.jobs.retain(|_, job| !may_block(job));
     }
 
     /// Drops the job for which `act` has just opened a connection, and closes that connection.
-    pub fn withdraw(&mut self, now_ns: u64, network: &mut Network) {
+    pub fn drop_current_job(&mut self, now_ns: u64, network: &mut Network) {
         self.hang_up(now_ns, network);
     }
 
@@ -160,14 +160,14 @@ impl Operator {
             if now_ns < call.until_ns {
                 return None;
             }
-            self.try_later(now_ns, network);
+            self.requeue(now_ns, network);
         }
         let next = self.jobs.first_entry()?;
         if now_ns < next.key().0 {
             return None;
         }
         let job = next.remove();
-        let node = job.slot().unwrap_or(self.next_node);
+        let node = job.target_slot().unwrap_or(self.next_node);
         let connection = network.open(Transport::Stream, self.slot, node);
         self.call = Some(Call {
             job,
@@ -188,7 +188,7 @@ impl Operator {
     }
 
     /// Closes the current connection after a failure, and queues its job again.
-    fn try_later(&mut self, now_ns: u64, network: &mut Network) {
+    fn requeue(&mut self, now_ns: u64, network: &mut Network) {
         if let Some(job) = self.hang_up(now_ns, network) {
             self.failures_in_a_row += 1;
             if self.failures_in_a_row.is_multiple_of(FAILURES_PER_SKIP) {
@@ -209,14 +209,14 @@ impl Operator {
         &mut self,
         now_ns: u64,
         connection: ConnectionNumber,
-        parcel: &Packet,
+        packet: &Packet,
         network: &mut Network,
     ) {
         let Some(call) = &mut self.call else { return };
         if call.connection != connection {
             return;
         }
-        match parcel {
+        match packet {
             Packet::Connected => {
                 let hello = Hello::of_client(HelloKind::Admin, ClusterId::ZERO);
                 let mut bytes = hello.encode().to_vec();
@@ -225,11 +225,11 @@ impl Operator {
                 network.send(now_ns, connection, self.slot, &bytes);
             }
             Packet::Bytes(bytes) => {
-                let missing = (HELLO_BYTES - call.hello.len()).min(bytes.len());
-                let (head, rest) = bytes.split_at(missing);
+                let hello_part_len = (HELLO_BYTES - call.hello.len()).min(bytes.len());
+                let (head, rest) = bytes.split_at(hello_part_len);
                 call.hello.extend_from_slice(head);
                 // `output` is `None` while there is no answer, and `Some(None)` if the request must be retried.
-                let (mut output, mut is_void) = (None, false);
+                let (mut output, mut is_group_gone) = (None, false);
                 for frame in call.splitter.split(rest).flatten() {
                     let answer = response(frame.body).map(|response| response.answer);
                     output = match answer {
@@ -238,20 +238,20 @@ impl Operator {
                         Ok(Answer::Refused(Refusal::NotFound))
                             if matches!(call.job, Job::Replace(_)) =>
                         {
-                            is_void = true;
+                            is_group_gone = true;
                             None
                         }
                         Ok(Answer::Refused(_)) | Err(_) => Some(None),
                     };
                 }
                 match output {
-                    None if is_void => drop(self.hang_up(now_ns, network)),
+                    None if is_group_gone => drop(self.hang_up(now_ns, network)),
                     None => {}
-                    Some(None) => self.try_later(now_ns, network),
+                    Some(None) => self.requeue(now_ns, network),
                     Some(Some(output)) => self.on_output(now_ns, &output, network),
                 }
             }
-            Packet::End => self.try_later(now_ns, network),
+            Packet::End => self.requeue(now_ns, network),
         }
     }
 

@@ -35,7 +35,7 @@ pub(crate) enum SideEffect {
 }
 
 impl SideEffect {
-    pub(crate) fn of(payload: &[u8]) -> Self {
+    pub(crate) fn from_payload(payload: &[u8]) -> Self {
         let mut random = Random::new(bench::next_hash(0, payload));
         let (timer, after_ms, period_ms) = (random.below(24), random.below(900), random.below(200));
         match random.below(300) {
@@ -84,7 +84,7 @@ struct PauseState {
 
 /// A marker bit that is set in the command total while a callback is paused. No query or checkpoint may see the machine
 /// during a pause. If one does, the marker makes its total visibly wrong.
-const HALF_DONE: u64 = 1 << 40;
+const PAUSED_MARKER: u64 = 1 << 40;
 
 /// The test machine with events and timers. Its fields are:
 ///
@@ -96,22 +96,22 @@ pub struct Publisher(u64, shared::Map<u64, (u64, u64)>, PauseState);
 operations! { Publisher { command 1 Append<'_>; query 1 Mine; query 2 Total; residual } }
 
 /// The `expect` message for publishing and scheduling, which fail if a limit is exceeded.
-const FITS: &str = "events are small, and timers are few";
+const WITHIN_LIMITS: &str = "events are small, and timers are few";
 
 impl Publisher {
     /// Decides whether the current callback pauses now. If so, requests the pause and returns `true`.
     ///
     /// With the option on, about one log entry in eight pauses, between 1 and 19 times. The entry's index seeds that
     /// choice.
-    fn try_pause(&mut self, context: &mut Context<Self>) -> bool {
+    fn maybe_pause(&mut self, context: &mut Context<Self>) -> bool {
         let Self(total, _, PauseState { is_on, count }) = self;
-        let wanted = Random::new(context.index().number())
+        let pauses_wanted = Random::new(context.index().number())
             .below(160)
             .saturating_sub(140);
-        let is_paused = *is_on && *count < wanted && context.pause();
+        let is_paused = *is_on && *count < pauses_wanted && context.pause();
         (*total, *count) = match is_paused {
-            true => (*total | HALF_DONE, *count + 1),
-            false => (*total & !HALF_DONE, 0),
+            true => (*total | PAUSED_MARKER, *count + 1),
+            false => (*total & !PAUSED_MARKER, 0),
         };
         is_paused
     }
@@ -130,22 +130,24 @@ impl Machine for Publisher {
         self.1.remove(&session.number());
         context
             .publish_all(&('s', session.number(), 0))
-            .expect(FITS);
+            .expect(WITHIN_LIMITS);
     }
 
     fn on_timer(&mut self, key: TimerKey, context: &mut Context<Self>) {
-        if self.try_pause(context) {
+        if self.maybe_pause(context) {
             return;
         }
         context
             .publish_all(&('t', key.1, context.periods()))
-            .expect(FITS);
+            .expect(WITHIN_LIMITS);
         if is_last_repeat(context.index().number()) {
             context.cancel(key);
         }
         // Timer 0 starts timer 1, which tests a timer that is set by another timer's callback.
         if key.1 == 0 {
-            context.schedule((0, 1), Duration::ZERO, None).expect(FITS);
+            context
+                .schedule((0, 1), Duration::ZERO, None)
+                .expect(WITHIN_LIMITS);
         }
     }
 }
@@ -159,34 +161,36 @@ impl Apply<Append<'_>> for Publisher {
             commit.session.expect("it takes no others"),
             commit.command.payload,
         );
-        if self.try_pause(context) {
+        if self.maybe_pause(context) {
             return Appended {
                 count: 0.into(),
                 hash: 0.into(),
                 total: 0.into(),
             };
         }
-        match SideEffect::of(payload) {
-            SideEffect::PublishToSession(count) => {
-                (0..count).for_each(|it| context.publish(session, &('o', it, 0)).expect(FITS))
-            }
+        match SideEffect::from_payload(payload) {
+            SideEffect::PublishToSession(count) => (0..count).for_each(|it| {
+                context
+                    .publish(session, &('o', it, 0))
+                    .expect(WITHIN_LIMITS)
+            }),
             SideEffect::PublishToAll => context
                 .publish_all(&('a', session.number(), 0))
-                .expect(FITS),
+                .expect(WITHIN_LIMITS),
             SideEffect::SetTimer(timer, after_ms, period_ms) => {
                 let ms = Duration::from_millis;
                 context
                     .schedule((0, timer), ms(after_ms), period_ms.map(ms))
-                    .expect(FITS);
+                    .expect(WITHIN_LIMITS);
             }
             SideEffect::CancelTimer(timer) => drop(context.cancel((0, timer))),
         }
         self.0 += 1;
-        let own = self.1.get_or_insert_with(&session.number(), || (0, 0));
-        *own = (own.0 + 1, bench::next_hash(own.1, payload));
+        let tally = self.1.get_or_insert_with(&session.number(), || (0, 0));
+        *tally = (tally.0 + 1, bench::next_hash(tally.1, payload));
         Appended {
-            count: own.0.into(),
-            hash: own.1.into(),
+            count: tally.0.into(),
+            hash: tally.1.into(),
             total: self.0.into(),
         }
     }
@@ -196,10 +200,10 @@ impl Answer<Mine> for Publisher {
     type Output<'a> = Tally;
 
     fn answer(&self, _: Mine, view: &View) -> Tally {
-        let own = view
+        let tally = view
             .session
             .and_then(|it| self.1.get(&it.number()).copied());
-        let (count, hash) = own.unwrap_or_default();
+        let (count, hash) = tally.unwrap_or_default();
         Tally {
             count: count.into(),
             hash: hash.into(),

@@ -90,7 +90,7 @@ impl QueryTracker {
     }
 
     /// Sends a random query to the group of `session`, either in that session or without a session.
-    pub(crate) fn ask(
+    pub(crate) fn send_query(
         &mut self,
         protocol: &mut Protocol,
         session: &ClientSession,
@@ -114,14 +114,14 @@ impl QueryTracker {
                 .and_then(|it| it.as_nanos().try_into().ok())
                 .unwrap_or(u64::MAX),
         };
-        let then_ns = now_ns.saturating_sub(staleness_ns);
+        let cutoff_ns = now_ns.saturating_sub(staleness_ns);
         let taken_tokens = self.taken_tokens.get(&group).copied().unwrap_or_default();
         let seen = if has_session {
             session.seen
         } else {
             Index::ZERO
         };
-        let at_least = (history.floor_at(group, then_ns), "the answers to all")
+        let at_least = (history.floor_at(group, cutoff_ns), "the answers to all")
             .max((taken_tokens, "a token"))
             .max((seen, "its session"));
         let asking = Asking {
@@ -177,7 +177,7 @@ impl QueryTracker {
             session.note_delivery(history, Delivery::QueryAnswer(index));
             if query.level != QueryLevel::Causal {
                 session.query_bounds.push((query.issued, index));
-                history.require_seen(query.group, id, query.issued, index)?;
+                history.require_own_writes(query.group, id, query.issued, index)?;
             }
             if query.is_at_follower && session.reads_at.is_some() {
                 history.read_counters.follower_reads += 1;

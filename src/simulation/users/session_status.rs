@@ -24,32 +24,32 @@ pub(crate) fn sync_session_status(
     clock: DriftingClock,
     history: &mut History,
 ) -> Result<(), String> {
-    let shown_ns = clock.at(now_ns);
+    let client_ns = clock.at(now_ns);
     while let Some(key) = protocol.next_changed() {
         let session = sessions.iter_mut().find(|it| it.key == key);
-        if let (Some(session), Some(due_ns)) = (session, protocol.suspension_ns(key)) {
-            let is_suspended = due_ns <= shown_ns;
+        if let (Some(session), Some(suspend_ns)) = (session, protocol.suspension_ns(key)) {
+            let is_suspended = suspend_ns <= client_ns;
             history.read_counters.suspensions += u64::from(is_suspended && !session.is_suspended);
             session.is_suspended = is_suspended;
         }
     }
     for session in sessions.iter_mut().filter(|it| it.is_renewed()) {
         let key = session.key;
-        let (Some(id), Some(confirmed_ns), Some(due_ns)) = (
+        let (Some(id), Some(confirmed_ns), Some(suspend_ns)) = (
             session.id,
             protocol.confirmed_ns(key),
             protocol.suspension_ns(key),
         ) else {
             continue;
         };
-        if session.is_suspended != (due_ns <= shown_ns) {
+        if session.is_suspended != (suspend_ns <= client_ns) {
             return Err(format!(
-                "session {id} is suspended from {due_ns} on, and at {shown_ns} its application believes otherwise"
+                "session {id} is suspended from {suspend_ns} on, and at {client_ns} its application believes otherwise"
             ));
         }
-        if session.suspension_ns != due_ns {
-            session.suspension_ns = due_ns;
-            let open = clock.virtual_ns_at(confirmed_ns)..clock.virtual_ns_at(due_ns);
+        if session.suspension_ns != suspend_ns {
+            session.suspension_ns = suspend_ns;
+            let open = clock.virtual_ns_at(confirmed_ns)..clock.virtual_ns_at(suspend_ns);
             history.on_confirmed(session.group, id, open);
         }
         let reads_at = protocol.reads_at(key);

@@ -226,15 +226,16 @@ impl ClientSession {
             ));
         }
         self.last_command = index;
-        for (up_to, saw) in &self.query_bounds {
-            if sequence <= *up_to && index > *saw {
+        for (last_sequence, seen_index) in &self.query_bounds {
+            if sequence <= *last_sequence && index > *seen_index {
                 return Err(format!(
-                    "a sequential query of session {id:?} saw {saw}, but command {sequence}, issued before it, stands \
+                    "a sequential query of session {id:?} saw {seen_index}, but command {sequence}, issued before it, stands \
                      at {index}"
                 ));
             }
         }
-        self.query_bounds.retain(|(up_to, _)| *up_to > sequence);
+        self.query_bounds
+            .retain(|(last_sequence, _)| *last_sequence > sequence);
         if let ClientCommand::Append(payload) = &submitted.command {
             self.count += 1;
             self.hash = bench::next_hash(self.hash, payload);

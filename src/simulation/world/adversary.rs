@@ -23,7 +23,7 @@ const MS: u64 = 1_000_000;
 /// How long the adversary waits to reach its next stage before it gives up.
 const TIMEOUT_NS: u64 = 4_000 * MS;
 /// How many members the group must have.
-const MEMBERS: usize = 5;
+const MEMBER_COUNT: usize = 5;
 
 impl World {
     /// Starts the adversary, unless it is active already.
@@ -45,18 +45,18 @@ impl World {
         let next = match succession.stage {
             SuccessionStage::Waits => self
                 .find_participants()
-                .map(|participants| self.cut_off_first(participants)),
+                .map(|participants| self.isolate_first_leader(participants)),
             SuccessionStage::Alone(participants) => self
                 .leader_after(participants.group, participants.term)
-                .map(|second| self.cut_to_follower(participants, second)),
+                .map(|second| self.restrict_second_leader(participants, second)),
             SuccessionStage::SecondLeaderElected(participants, second) => {
-                self.bring_back_first(participants, second)
+                self.reconnect_first_leader(participants, second)
             }
             SuccessionStage::FirstLeaderReconnected(participants, index, term) => {
                 let replica = self.replica(participants.follower, participants.group);
-                let now = replica.and_then(|view| view.replica.term_at(index));
-                let has_fallen = now.is_some_and(|now| now < term);
-                match has_fallen {
+                let current_term = replica.and_then(|view| view.replica.term_at(index));
+                let is_replaced = current_term.is_some_and(|current_term| current_term < term);
+                match is_replaced {
                     true => self.on_entry_replaced(participants, index),
                     false => None,
                 }
@@ -97,29 +97,29 @@ impl World {
             let node = &self.nodes[slot];
             node.is_listening() && node.paused_until_ns <= self.now_ns
         };
-        if self.nodes.len() != MEMBERS || !(0..MEMBERS).all(is_running) {
+        if self.nodes.len() != MEMBER_COUNT || !(0..MEMBER_COUNT).all(is_running) {
             return None;
         }
         let mut groups = self.nodes[0].replicas().map(|view| view.group);
         groups.find_map(|group| {
-            let replicas: Vec<ReplicaView<'_>> = (0..MEMBERS)
+            let replicas: Vec<ReplicaView<'_>> = (0..MEMBER_COUNT)
                 .filter_map(|slot| self.replica(slot, group))
                 .collect();
             let first = replicas.iter().position(|it| it.replica.is_leader())?;
             let last = replicas[first].replica.last_index();
             let mut others = (0..replicas.len()).filter(|at| *at != first);
-            let is_alone = others.all(|at| replicas[at].replica.last_index() < last);
-            (replicas.len() == MEMBERS && is_alone).then_some(Participants {
+            let is_ahead = others.all(|at| replicas[at].replica.last_index() < last);
+            (replicas.len() == MEMBER_COUNT && is_ahead).then_some(Participants {
                 group,
                 first,
-                follower: (first + 1) % MEMBERS,
+                follower: (first + 1) % MEMBER_COUNT,
                 term: replicas[first].replica.term(),
             })
         })
     }
 
     /// Isolates the first leader (step 1 of the module header).
-    fn cut_off_first(&mut self, participants: Participants) -> SuccessionStage {
+    fn isolate_first_leader(&mut self, participants: Participants) -> SuccessionStage {
         self.cut_between(participants.first, |_| true);
         SuccessionStage::Alone(participants)
     }
@@ -134,12 +134,13 @@ impl World {
 
     /// Leaves the second leader connected only to the follower. If the planned follower was itself elected, another
     /// node becomes the follower.
-    fn cut_to_follower(
+    fn restrict_second_leader(
         &mut self,
         mut participants: Participants,
         second: NetworkSlot,
     ) -> SuccessionStage {
-        let mut others = (0..MEMBERS).filter(|other| ![participants.first, second].contains(other));
+        let mut others =
+            (0..MEMBER_COUNT).filter(|other| ![participants.first, second].contains(other));
         if participants.follower == second {
             participants.follower = others.next().expect("there are five");
         }
@@ -149,7 +150,7 @@ impl World {
 
     /// Performs step 3 of the module header: isolates the second leader, and reconnects the first. Returns `None` and
     /// does nothing while the follower has no entry of the second leader.
-    fn bring_back_first(
+    fn reconnect_first_leader(
         &mut self,
         participants: Participants,
         second: NetworkSlot,

@@ -99,15 +99,15 @@ fn is_covered(disk: &VirtualDisk, flip: &PlannedFlip) -> bool {
     };
     // A line in the segment's header counts as part of the first batch, because the two are written together.
     let offset = flip.offset.max(SEGMENT_HEADER_BYTES) as u64;
-    let holds_it = |it: &BatchHeader| {
+    let contains_line = |it: &BatchHeader| {
         (u64::from(it.offset)..u64::from(it.offset + it.length)).contains(&offset)
     };
-    let Some(own) = headers(&flip.path).into_iter().find(holds_it) else {
+    let Some(target_batch) = headers(&flip.path).into_iter().find(contains_line) else {
         return true;
     };
     let directory = flip.path.parent().expect("a segment is in a log");
     let paths = (1..=SEGMENT_NUMBER_MAX).map(|number| segment_path(directory, number));
     paths
         .flat_map(|path| headers(&path))
-        .any(|it| it.durable_sequence >= own.sequence)
+        .any(|it| it.durable_sequence >= target_batch.sequence)
 }

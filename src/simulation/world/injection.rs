@@ -13,7 +13,7 @@ const MS: u64 = 1_000_000;
 /// How long memory stays fragmented. This is long enough for a node to begin defragmenting its state machines.
 const FRAGMENTED_NS: u64 = 6_000 * MS;
 /// The memory limit of a node during a memory shortage.
-const MEMORY_BYTES: u64 = 100_000_000;
+const MEMORY_LIMIT_BYTES: u64 = 100_000_000;
 /// The amounts of memory that a node may be using during a shortage. They lie just above the engine's five thresholds
 /// of memory pressure, from `MEMORY_LOW_PERCENT` (80% of the limit) to `MEMORY_CRITICAL_PERCENT` (97%), one above each.
 const USED_BYTES: [u64; 5] = [85_000_000, 91_000_000, 93_990_000, 95_000_000, 99_000_000];
@@ -46,7 +46,7 @@ impl World {
             ScheduledAction::RestoreSpace(slot) => self.restore_disk_space(slot),
             ScheduledAction::RestoreMemory(slot) => self.nodes[slot]
                 .disk
-                .set_memory(Some(MemoryUse::new(0, 10 * MEMORY_BYTES))),
+                .set_memory(Some(MemoryUse::new(0, 10 * MEMORY_LIMIT_BYTES))),
             ScheduledAction::PowerCut(slot) => {
                 let loss = self.draw_loss();
                 let pause_ns = (10 + self.random.below(500)) * MS;
@@ -99,70 +99,70 @@ impl World {
     fn inject_fault(&mut self, kind: FaultKind) {
         let now_ns = self.now_ns;
         let slot = self.draw_node();
-        let long_ns = (10 + self.random.below(1_500)) * MS;
+        let duration_ns = (10 + self.random.below(1_500)) * MS;
         self.trace.note(
             now_ns,
-            &format!("{kind:?} at node {slot} for {} ms", long_ns / MS),
+            &format!("{kind:?} at node {slot} for {} ms", duration_ns / MS),
         );
         match kind {
             FaultKind::Kill => {
-                self.crash_and_restart(slot, &CrashLoss::All(CrashOutcome::Readable), long_ns)
+                self.crash_and_restart(slot, &CrashLoss::All(CrashOutcome::Readable), duration_ns)
             }
             FaultKind::PowerCut => {
                 let loss = self.draw_loss();
-                self.crash_and_restart(slot, &loss, long_ns);
+                self.crash_and_restart(slot, &loss, duration_ns);
             }
             FaultKind::TotalPowerCut => {
                 for slot in 0..self.nodes.len() {
                     let loss = self.draw_loss();
-                    let pause_ns = long_ns / 2 + self.random.below(long_ns);
+                    let pause_ns = duration_ns / 2 + self.random.below(duration_ns);
                     self.crash_and_restart(slot, &loss, pause_ns);
                 }
             }
-            FaultKind::Pause => self.nodes[slot].paused_until_ns = now_ns + long_ns,
+            FaultKind::Pause => self.nodes[slot].paused_until_ns = now_ns + duration_ns,
             FaultKind::ClientPause => {
                 let count = self.clients.len() as u64;
                 let at = usize::try_from(self.random.below(count.max(1))).unwrap_or(0);
                 if let Some(client) = self.clients.get_mut(at) {
-                    client.paused_until_ns = now_ns + 3 * long_ns;
+                    client.paused_until_ns = now_ns + 3 * duration_ns;
                 }
             }
-            FaultKind::ClockJump => self.nodes[slot].clock_ahead_ns += long_ns,
+            FaultKind::ClockJump => self.nodes[slot].clock_ahead_ns += duration_ns,
             FaultKind::Cut => {
-                let paths = self.paths_to_some(slot);
-                self.cut_for(paths, 2 * long_ns);
+                let paths = self.paths_to_random_nodes(slot);
+                self.cut_for(paths, 2 * duration_ns);
             }
             FaultKind::OneWayCut => {
-                let paths = self.path_to_one(slot);
-                self.cut_for(paths, 2 * long_ns);
+                let paths = self.path_to_random_node(slot);
+                self.cut_for(paths, 2 * duration_ns);
             }
             FaultKind::ClientCut => {
                 let paths = self.paths_to_clients(slot);
-                self.cut_for(paths, 2 * long_ns);
+                self.cut_for(paths, 2 * duration_ns);
             }
             FaultKind::Clog => {
-                for (from, to) in self.path_to_one(slot) {
-                    self.network.clog(from, to, now_ns + long_ns);
+                for (from, to) in self.path_to_random_node(slot) {
+                    self.network.clog(from, to, now_ns + duration_ns);
                 }
             }
             FaultKind::Break => self.break_connections(slot),
-            FaultKind::SlowDisk => self.plan_disk_fault(slot, slow(long_ns / 20)),
-            FaultKind::HungDisk => self.plan_disk_fault(slot, slow(long_ns)),
+            FaultKind::SlowDisk => self.plan_disk_fault(slot, slow_by(duration_ns / 20)),
+            FaultKind::HungDisk => self.plan_disk_fault(slot, slow_by(duration_ns)),
             FaultKind::CrashAtOperation => self.plan_disk_fault(slot, Fault::Crash),
-            FaultKind::Brownout => self.hang_disks_then_cut_power(long_ns),
+            FaultKind::Brownout => self.hang_disks_then_cut_power(duration_ns),
             FaultKind::Succession => self.begin_succession(),
             FaultKind::Flip => self.plan_flip(slot),
             FaultKind::FullDisk => {
                 self.nodes[slot].is_disk_full = true;
                 self.nodes[slot].disk.set_capacity_bytes(0);
-                self.schedule_after(2 * long_ns, ScheduledAction::RestoreSpace(slot));
+                self.schedule_after(2 * duration_ns, ScheduledAction::RestoreSpace(slot));
             }
             FaultKind::Holes => self.fragment_memory(),
             FaultKind::ShortMemory => {
-                let memory = MemoryUse::new(*self.random.pick(&USED_BYTES), MEMORY_BYTES);
+                let memory = MemoryUse::new(*self.random.pick(&USED_BYTES), MEMORY_LIMIT_BYTES);
                 self.trace.note(now_ns, &format!("{memory:?}"));
                 self.nodes[slot].disk.set_memory(Some(memory));
-                self.schedule_after(3 * long_ns, ScheduledAction::RestoreMemory(slot));
+                self.schedule_after(3 * duration_ns, ScheduledAction::RestoreMemory(slot));
             }
         }
     }
@@ -193,12 +193,12 @@ impl World {
     }
 
     /// Makes the next operation of every disk hang, and schedules a power cut for each node while its disk hangs.
-    fn hang_disks_then_cut_power(&mut self, long_ns: u64) {
+    fn hang_disks_then_cut_power(&mut self, duration_ns: u64) {
         for slot in 0..self.nodes.len() {
-            let next = self.nodes[slot].disk.operation_count();
-            let plan = FaultPlan::none().with(next, slow(2 * long_ns));
+            let next_operation = self.nodes[slot].disk.operation_count();
+            let plan = FaultPlan::none().with(next_operation, slow_by(2 * duration_ns));
             self.nodes[slot].disk.set_plan(plan);
-            self.schedule_after(long_ns, ScheduledAction::PowerCut(slot));
+            self.schedule_after(duration_ns, ScheduledAction::PowerCut(slot));
         }
     }
 
@@ -217,7 +217,7 @@ impl World {
 
     /// Returns the network paths, in both directions, between a node and some other nodes. Each other node is chosen
     /// with a chance of three in four.
-    fn paths_to_some(&mut self, slot: NetworkSlot) -> Vec<(NetworkSlot, NetworkSlot)> {
+    fn paths_to_random_nodes(&mut self, slot: NetworkSlot) -> Vec<(NetworkSlot, NetworkSlot)> {
         let mut paths = Vec::new();
         for other in (0..self.nodes.len()).filter(|other| *other != slot) {
             if self.random.chance(3, 4) {
@@ -237,7 +237,7 @@ impl World {
     }
 
     /// Returns the network path from a node to a random node. The result is empty if the node itself was drawn.
-    fn path_to_one(&mut self, slot: NetworkSlot) -> Vec<(NetworkSlot, NetworkSlot)> {
+    fn path_to_random_node(&mut self, slot: NetworkSlot) -> Vec<(NetworkSlot, NetworkSlot)> {
         let other = self.draw_node();
         let path = (other != slot).then_some((slot, other));
         path.into_iter().collect()
@@ -259,6 +259,6 @@ impl World {
     }
 }
 
-fn slow(longer_ns: u64) -> Fault {
-    Fault::Slow(Duration::from_nanos(longer_ns))
+fn slow_by(delay_ns: u64) -> Fault {
+    Fault::Slow(Duration::from_nanos(delay_ns))
 }

@@ -9,9 +9,9 @@ use crate::world::world::World;
 use margay_wire::admin::{AddressesSet, NodeChange};
 
 /// How long a node is down when it moves to another address.
-const MOVING_NS: u64 = 50_000_000;
+const MOVE_DOWNTIME_NS: u64 = 50_000_000;
 /// How long a node that is being removed stays down. It then restarts, and must find out that it was removed.
-const DEAD_NS: u64 = 1_500_000_000;
+const REMOVAL_DOWNTIME_NS: u64 = 1_500_000_000;
 
 impl World {
     /// Returns whether `step` would start to remove a node while a group may already be missing a voter. Losing a
@@ -20,13 +20,13 @@ impl World {
     ///
     /// If this returns `true`, the caller drops the whole job. No other step is lost, because a removal is planned as
     /// the last step.
-    pub(crate) fn is_second_fault(&self, step: &Step) -> bool {
+    pub(crate) fn would_risk_quorum(&self, step: &Step) -> bool {
         let Step::Remove(_, incarnation) = step else {
             return false;
         };
-        let left = self.operator.unfinished_jobs();
-        let replaces = left.iter().any(|it| matches!(it, Job::Replace(_)));
-        !self.dismissed.contains(incarnation) && (replaces || self.has_damaged_node())
+        let jobs = self.operator.unfinished_jobs();
+        let is_replacing = jobs.iter().any(|it| matches!(it, Job::Replace(_)));
+        !self.dismissed.contains(incarnation) && (is_replacing || self.has_damaged_node())
     }
 
     /// Returns whether a node has had a bit flip or a disk rollback, and is not healthy at the moment.
@@ -48,14 +48,18 @@ impl World {
                         self.crash_and_restart(
                             slot,
                             &CrashLoss::All(CrashOutcome::Readable),
-                            MOVING_NS,
+                            MOVE_DOWNTIME_NS,
                         );
                     }
                 }
             }
             Step::Remove(slot, incarnation) => {
                 self.dismissed.insert(*incarnation);
-                self.crash_and_restart(*slot, &CrashLoss::All(CrashOutcome::Kept), DEAD_NS);
+                self.crash_and_restart(
+                    *slot,
+                    &CrashLoss::All(CrashOutcome::Kept),
+                    REMOVAL_DOWNTIME_NS,
+                );
             }
             Step::Change(NodeChange::Leave(incarnation)) => {
                 self.dismissed.insert(*incarnation);
@@ -66,7 +70,7 @@ impl World {
 
     /// Closes a node's connections to the peers that its shards no longer want to reach.
     pub(crate) fn close_unwanted_peers(&mut self, slot: NetworkSlot) {
-        let wanted = self.nodes[slot].wanted();
+        let wanted = self.nodes[slot].wanted_peers();
         for ((shard, peer), connection) in self.nodes[slot].sockets.peers() {
             let wanted = &wanted[usize::from(shard.number())];
             if wanted.iter().all(|it| it.peer != peer) {

@@ -53,7 +53,7 @@ impl World {
         let nodes_ns = self.nodes.iter().filter_map(Node::next_event_ns).min();
         let clients_ns = self.clients.iter().map(Client::next_event_ns).min();
         let faults_ns = self.schedule.next_event_ns();
-        let repairs_ns = self
+        let actions_ns = self
             .scheduled
             .first_key_value()
             .map(|((at_ns, _), _)| *at_ns);
@@ -63,7 +63,7 @@ impl World {
             clients_ns,
             self.operator.next_event_ns(),
             faults_ns,
-            repairs_ns,
+            actions_ns,
         ]
         .into_iter()
         .flatten()

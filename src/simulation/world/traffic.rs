@@ -20,7 +20,7 @@ const REDIAL_NS: u64 = 100_000_000;
 /// Replaces `REDIAL_NS` for the node with the greater id, which dials only as a fallback. See `dial_peers`.
 const SLOW_REDIAL_NS: u64 = 1_030_000_000;
 /// How long a dialed peer may take to answer the handshake before the attempt is abandoned.
-const HANDSHAKE_NS: u64 = 2_000_000_000;
+const HANDSHAKE_TIMEOUT_NS: u64 = 2_000_000_000;
 
 impl World {
     /// Delivers the packets that arrive now. Clients and the operator handle theirs at once, while packets for nodes
@@ -133,13 +133,14 @@ impl World {
         for (connection, mut bytes) in outgoing.clients {
             Checksums::default().add(&mut bytes);
             if self.trials.has(Trial::SessionActivity) {
-                let led_term = |group| {
+                let leader_term = |group| {
                     let mut replicas = self.nodes[slot].replicas();
-                    let led = replicas.find(|view| view.group == group && view.replica.is_leader());
-                    led.map(|view| view.replica.term())
+                    let leader =
+                        replicas.find(|view| view.group == group && view.replica.is_leader());
+                    leader.map(|view| view.replica.term())
                 };
                 self.session_activity
-                    .on_sent(connection.number, &bytes, led_term);
+                    .on_sent(connection.number, &bytes, leader_term);
             }
             self.network.send(now_ns, connection.number, slot, &bytes);
         }
@@ -173,7 +174,7 @@ impl World {
             if self.now_ns < node.paused_until_ns {
                 continue;
             }
-            for (shard, wanted) in node.shard_ids().zip(node.wanted()) {
+            for (shard, wanted) in node.shard_ids().zip(node.wanted_peers()) {
                 for wanted in wanted.iter() {
                     if wanted.peer.node > own_id {
                         self.dial_peer(slot, shard, wanted, REDIAL_NS);
@@ -186,7 +187,7 @@ impl World {
     }
 
     /// Dials `wanted` unless the shard is connected to it, or has dialed it within the last `pause_ns`. An unfinished
-    /// handshake also prevents a new attempt, and is abandoned after `HANDSHAKE_NS`.
+    /// handshake also prevents a new attempt, and is abandoned after `HANDSHAKE_TIMEOUT_NS`.
     fn dial_peer(
         &mut self,
         slot: NetworkSlot,
@@ -199,13 +200,13 @@ impl World {
             return;
         }
         let now_ns = self.now_ns;
-        let known = self.dials.get(&(slot, shard, wanted.peer)).copied();
-        if known.is_some_and(|(since_ns, _)| now_ns < since_ns + pause_ns) {
+        let last_dial = self.dials.get(&(slot, shard, wanted.peer)).copied();
+        if last_dial.is_some_and(|(dialed_ns, _)| now_ns < dialed_ns + pause_ns) {
             return;
         }
         if self.nodes[slot].sockets.is_dialing(shard, wanted.peer) {
-            if let Some((since_ns, connection)) = known
-                && now_ns > since_ns + HANDSHAKE_NS
+            if let Some((dialed_ns, connection)) = last_dial
+                && now_ns > dialed_ns + HANDSHAKE_TIMEOUT_NS
             {
                 let inputs = self.nodes[slot].sockets.on_end(connection);
                 self.nodes[slot].inputs.extend(inputs);

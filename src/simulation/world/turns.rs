@@ -3,7 +3,7 @@
 
 use crate::checkers::kept_entries::describe_missing_entry;
 use crate::disk::fault::{CrashLoss, CrashOutcome};
-use crate::faults::faulty_machine::{FaultyMachine, MISTAKEN};
+use crate::faults::faulty_machine::{FAULTY_MACHINE, FaultyMachine};
 use crate::network::NetworkSlot;
 use crate::node::node::Phase;
 use crate::users::keepers::Keeper;
@@ -18,7 +18,7 @@ use margay_wire::admin::system::MACHINE;
 pub fn registry() -> Registry {
     Keeper::register_all(margay_resources::ready_machines(Registry::new()))
         .machine::<System>(MACHINE)
-        .machine::<FaultyMachine>(MISTAKEN)
+        .machine::<FaultyMachine>(FAULTY_MACHINE)
         .machine_to_inspect::<Publisher>(PUBLISHER)
         .inspect()
 }
@@ -46,8 +46,8 @@ impl World {
         if node.inputs.is_empty() && !is_due {
             return Ok(());
         }
-        let was_running = node.is_listening();
-        let outgoing = match node.turn(now_ns, registry) {
+        let was_listening = node.is_listening();
+        let outgoing = match node.run_turns(now_ns, registry) {
             Ok(outgoing) => outgoing,
             Err(exit) => {
                 self.trace
@@ -62,11 +62,11 @@ impl World {
                 for shard in self.nodes[slot].shards().filter(|_| !self.may_logs_fork) {
                     self.agreement.note_logs(slot, shard)?;
                 }
-                self.end_process(slot);
+                self.restart_after_exit(slot);
                 return Ok(());
             }
         };
-        if !was_running && self.nodes[slot].is_listening() {
+        if !was_listening && self.nodes[slot].is_listening() {
             self.trace.note(
                 now_ns,
                 &format!("node {slot} serves, life {}", self.nodes[slot].start_count),
@@ -89,7 +89,7 @@ impl World {
     }
 
     /// Cleans up after a process that exited because of an injected disk fault, and schedules its restart.
-    fn end_process(&mut self, slot: NetworkSlot) {
+    fn restart_after_exit(&mut self, slot: NetworkSlot) {
         let loss = if self.nodes[slot].disk.is_crashed() {
             CrashLoss::Drawn(self.random.next_number())
         } else {
@@ -103,8 +103,8 @@ impl World {
     /// Passes the state of a node to the checkers. Also writes a line to the trace for each replica whose role, term or
     /// log floor (the start of its log) has changed.
     fn check_node(&mut self, slot: NetworkSlot) -> Result<(), String> {
-        if let Some(histories) = &mut self.recovery_checker {
-            histories.check_node(&self.nodes[slot])?;
+        if let Some(checker) = &mut self.recovery_checker {
+            checker.check_node(&self.nodes[slot])?;
         }
         for shard in self.nodes[slot].shards().filter(|_| !self.may_logs_fork) {
             self.agreement.check_shard(slot, shard)?;
@@ -114,16 +114,18 @@ impl World {
             return Err(what);
         }
         for expiry in std::mem::take(&mut self.agreement.expiries) {
-            let (named, (_, term)) = ((expiry.group, expiry.session), expiry.entry);
-            let silence_ns = self.session_activity.silence_ns(self.now_ns, named, term);
+            let (session_key, (_, term)) = ((expiry.group, expiry.session), expiry.entry);
+            let silence_ns = self
+                .session_activity
+                .silence_ns(self.now_ns, session_key, term);
             let at_ns = self.now_ns + self.jumped_ns();
             self.agreement.note_expiry(expiry, at_ns, silence_ns);
         }
         for view in self.nodes[slot].replicas() {
             let replica = view.replica;
             let (role, term, floor) = (replica.role(), replica.term(), replica.log_floor().index);
-            let now = (role, term, floor);
-            if self.roles.insert((slot, view.group.number()), now) != Some(now) {
+            let state = (role, term, floor);
+            if self.roles.insert((slot, view.group.number()), state) != Some(state) {
                 let text = format!(
                     "node {slot} group {}: {role:?} in term {term}, floor {floor}, commit {}, applied {}, last {}",
                     view.group,

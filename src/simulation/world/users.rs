@@ -22,8 +22,10 @@ impl World {
         if let Some((connection, node)) = self.operator.act(self.now_ns, &mut self.network) {
             if let Some(Job::ChangeNodes(nodes_job)) = self.operator.current_job() {
                 let step = nodes_job.step().clone();
-                if self.is_second_fault(&step) {
-                    return self.operator.withdraw(self.now_ns, &mut self.network);
+                if self.would_risk_quorum(&step) {
+                    return self
+                        .operator
+                        .drop_current_job(self.now_ns, &mut self.network);
                 }
                 self.prepare_for(&step);
             }
@@ -34,7 +36,7 @@ impl World {
             let kind = match request.machine.as_str() {
                 PUBLISHER => MachineKind::Publisher,
                 "map" => MachineKind::Map,
-                name => Keeper::named(name).map_or(MachineKind::Bench, MachineKind::Keeper),
+                name => Keeper::from_name(name).map_or(MachineKind::Bench, MachineKind::Keeper),
             };
             let text = format!("keyspace {} is {:?}", request.name, created.groups);
             self.trace.note(self.now_ns, &text);
@@ -83,14 +85,14 @@ impl World {
         }
         let mut dialed = Vec::new();
         for client in &mut self.clients {
-            let more = client.drive(
+            let result = client.drive(
                 self.now_ns,
                 &mut self.network,
                 &mut self.history,
                 &self.offered,
             );
-            if more.is_ok() || !self.history.may_be_undone {
-                dialed.extend(more?);
+            if result.is_ok() || !self.history.may_be_undone {
+                dialed.extend(result?);
             }
         }
         for (connection, node) in dialed {

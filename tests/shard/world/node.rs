@@ -6,7 +6,7 @@ use margay_engine::shard::{
     BootTarget, ConnectionId, NodeFacts, PeerId, Process, Shard, ShardError, boot, prepare,
 };
 use margay_engine::storage::LogOptions;
-use margay_simulation::booting::write_blank;
+use margay_simulation::booting::format_data_directory;
 use margay_simulation::disk::{Completion, DiskOptions, VirtualDisk};
 use margay_simulation::disk_fault::{CrashLoss, CrashOutcome};
 use margay_simulation::node::environment::VirtualEnvironment;
@@ -122,7 +122,8 @@ impl Node {
         };
         let disk = VirtualDisk::new(options);
         let incarnation = Incarnation::new([u8::try_from(incarnation).unwrap(); 16]);
-        disk.run(write_blank(disk.clone(), incarnation)).unwrap();
+        disk.run(format_data_directory(disk.clone(), incarnation))
+            .unwrap();
         Self {
             disk,
             shard: None,

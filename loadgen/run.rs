@@ -377,7 +377,9 @@ fn workload_shape(options: &Run) -> WorkloadShape {
 pub(crate) fn print_report(console: Console, report: &Report) {
     console.print_status(&report_text::table(report));
     if report.cluster.machine == "bench" {
-        console.print_status("note     the machine `bench` stores nothing; --machine map --keys 1M loads one that does");
+        console.print_status(
+            "note     the machine `bench` stores nothing; --machine map --keys 1M loads one that does",
+        );
     }
     for fault in &report.faults {
         console.print_status(&format!("fault    {fault}"));

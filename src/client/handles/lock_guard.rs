@@ -218,7 +218,8 @@ public_calls!(
                 (_, Some(why)) => Some(Err(session_ended_error(why))),
                 (state, None) => (state == LockState::Held).then_some(Ok(())),
             });
-            let known = waits::within(time_left(self.until_ns.max(self.answer_deadline_ns)), known).await;
+            let deadline_ns = self.until_ns.max(self.answer_deadline_ns);
+            let known = waits::within(time_left(deadline_ns), known).await;
             known.unwrap_or(Err(LockLoss::Unconfirmed.into()))?;
             Ok(LockGuard {
                 session: self.session,

@@ -79,7 +79,8 @@ impl<'a> MachineOffers<'a> {
                 "{machine} has a version {newest}, which is not in force: `{raise_command}` raises all its keyspaces"
             )),
             None if !silent_nodes.is_empty() && version == CHOSEN_BY_CLUSTER => Some(format!(
-                "no answer from {silent_nodes}: if {machine} has a newer version, `{raise_command}` raises all its keyspaces"
+                "no answer from {silent_nodes}: if {machine} has a newer version, \
+                 `{raise_command}` raises all its keyspaces"
             )),
             Some(_) if !silent_nodes.is_empty() && is_chosen_here => Some(format!(
                 "no answer from {silent_nodes}: a binary with version {version} of {machine} is needed there"

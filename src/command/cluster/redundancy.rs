@@ -157,11 +157,13 @@ impl Shortage {
             )
         } else if self.passive_limit.is_some() {
             format!(
-                "keyspace {keyspace} {voter_count}; passive replicas occupy the nodes for more; to let them vote: {alter}"
+                "keyspace {keyspace} {voter_count}; passive replicas occupy the nodes for more; \
+                 to let them vote: {alter}"
             )
         } else if needed < REPLICAS_DEFAULT.into() {
             format!(
-                "keyspace {keyspace} {voter_count}; a default number grows with a third node, or add a replica now: {alter}"
+                "keyspace {keyspace} {voter_count}; a default number grows with a third node, \
+                 or add a replica now: {alter}"
             )
         } else {
             format!("keyspace {keyspace} {voter_count}; to add replicas: {alter}")

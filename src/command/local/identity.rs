@@ -153,7 +153,9 @@ pub(crate) fn require_not_gone(directory: &Path, node: &NodeManifest) -> Result<
         .with("reason", departure)
         .with("directory", format!("{}, kept as it is", directory.display()))
         .remedy("do not start this directory again")
-        .remedy(format!("to use this host again, start it with a new directory, then: margay node {subcommand} ADDRESS")))
+        .remedy(format!(
+            "to use this host again, start it with a new directory, then: margay node {subcommand} ADDRESS"
+        )))
 }
 
 /// Returns the number of shards (worker threads, each with its own log) that the node's first start has fixed. Returns

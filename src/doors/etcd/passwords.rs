@@ -177,7 +177,8 @@ mod tests {
             hash().await;
             hash().await
         };
-        let (finish_position, _) = tokio::join!(biased; two_hashes, futures_util::future::join_all((0..50).map(|_| hash())));
+        let crowd = futures_util::future::join_all((0..50).map(|_| hash()));
+        let (finish_position, _) = tokio::join!(biased; two_hashes, crowd);
         assert!(finish_position < 25, "{finish_position}");
     }
 

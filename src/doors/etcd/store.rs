@@ -374,8 +374,8 @@ impl Store {
         {
             *rejected_store = Some(found.identity()).filter(|it| *it != current.identity());
             return Err(format!(
-                "its revision is below {seen_revision}, so watchers would miss changes; delete it, and restore with `--above` \
-                 that number, or restart all clients and then the door"
+                "its revision is below {seen_revision}, so watchers would miss changes; delete it, \
+                 and restore with `--above` that number, or restart all clients and then the door"
             ));
         }
         if found.identity() != current.identity()

@@ -205,7 +205,8 @@ impl History {
         let mut later = record.flat_map(|record| record.commands.range(seen_index.next()..));
         match later.find(|(_, it)| it.session == session && it.sequence <= last_sequence) {
             Some((index, missed)) => Err(format!(
-                "a sequential query of session {session} saw {seen_index}, but its earlier command {} stands at {index}",
+                "a sequential query of session {session} saw {seen_index}, \
+                 but its earlier command {} stands at {index}",
                 missed.sequence
             )),
             None => Ok(()),

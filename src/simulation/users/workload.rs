@@ -229,8 +229,8 @@ impl ClientSession {
         for (last_sequence, seen_index) in &self.query_bounds {
             if sequence <= *last_sequence && index > *seen_index {
                 return Err(format!(
-                    "a sequential query of session {id:?} saw {seen_index}, but command {sequence}, issued before it, stands \
-                     at {index}"
+                    "a sequential query of session {id:?} saw {seen_index}, but command {sequence}, \
+                     issued before it, stands at {index}"
                 ));
             }
         }

@@ -35,7 +35,8 @@ impl EncodedOptions {
             return Ok(());
         };
         let reason = format!(
-            "this binary writes the options of version {encoded_for}, but the keyspace would begin with, or has, {version}"
+            "this binary writes the options of version {encoded_for}, \
+             but the keyspace would begin with, or has, {version}"
         );
         Err(refused::because(reason)
             .remedy("use the binary of that version, or first: margay upgrade finalize"))

@@ -377,8 +377,8 @@ fn advice_when_stuck(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
         more => format!("{more} are"),
     };
     format!(
-        "{are_needed}, and {is_well} well. {preface}The group can continue with the log of one node, and loses what only \
-         others have:\n  margay recover apply {group} --keep {}{lost}{extra_flag}",
+        "{are_needed}, and {is_well} well. {preface}The group can continue with the log of one node, \
+         and loses what only others have:\n  margay recover apply {group} --keep {}{lost}{extra_flag}",
         best.remains.node,
     )
 }

@@ -127,7 +127,9 @@ impl Stream<'_> {
             let awaits_progress = !self.progress_requests.is_empty();
             tokio::select! {
                 biased;
-                requests = reader.next_batch::<WatchRequest>(REQUESTS_AT_ONCE), if self.expects_requests => {
+                requests = reader.next_batch::<WatchRequest>(REQUESTS_AT_ONCE),
+                    if self.expects_requests =>
+                {
                     let requests = requests?;
                     self.expects_requests = !requests.is_empty();
                     self.on_requests(requests).await?;

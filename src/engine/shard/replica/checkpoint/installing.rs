@@ -27,7 +27,8 @@ impl Group {
         // Older binaries may be unable to read the received checkpoint. If so, wait until the node's on-disk format
         // version has been raised, which locks those binaries out.
         let stage = self.checkpoints.incoming.as_ref().map(|it| &it.stage);
-        if matches!(stage, Some(ReceiveStage::Decoded(it)) if !context.format.request(it.required_version()))
+        if let Some(ReceiveStage::Decoded(it)) = stage
+            && !context.format.request(it.required_version())
         {
             return;
         }

@@ -7,14 +7,6 @@ use margay_types::NodeId;
 use margay_wire::Refusal;
 use margay_wire::admin::{Map, MapNode, ServiceState, ServiceStateRequest, ServicesRequest};
 
-/// A node of the cluster map, and the answer that came from its address.
-pub(crate) struct ServiceAnswer {
-    pub(crate) node: MapNode,
-    /// The state that the process at the node's address has reported. That process need not be `node`: after a disk was
-    /// replaced, it runs on another data directory.
-    pub(crate) state: Result<ServiceState, OperatorError>,
-}
-
 /// Asks a node for the state of its services. A node of version 0.1.2 can report only `ServiceState::services`.
 ///
 /// # Errors
@@ -37,10 +29,13 @@ pub(crate) fn ask_service_state(
 }
 
 /// Asks all nodes of the map in parallel for the state of their services, and returns each node's answer or failure.
-pub(crate) fn service_answers(map: &Map, deadline: Deadline) -> Vec<ServiceAnswer> {
-    in_parallel(&map.nodes, |node: &MapNode| ServiceAnswer {
-        node: node.clone(),
-        state: ask_service_state(&mut Line::to(node.address.clone()), deadline),
+pub(crate) fn service_answers(
+    map: &Map,
+    deadline: Deadline,
+) -> Vec<(MapNode, Result<ServiceState, OperatorError>)> {
+    in_parallel(&map.nodes, |node: &MapNode| {
+        let mut line = Line::to(node.address.clone());
+        (node.clone(), ask_service_state(&mut line, deadline))
     })
 }
 
@@ -48,6 +43,6 @@ pub(crate) fn service_answers(map: &Map, deadline: Deadline) -> Vec<ServiceAnswe
 pub(crate) fn service_states(map: &Map, deadline: Deadline) -> Vec<(NodeId, ServiceState)> {
     let answers = service_answers(map, deadline).into_iter();
     answers
-        .filter_map(|answer| Some((answer.node.node, answer.state.ok()?)))
+        .filter_map(|(node, answer)| Some((node.node, answer.ok()?)))
         .collect()
 }

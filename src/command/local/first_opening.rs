@@ -19,12 +19,19 @@
 
 use super::data_directory::{OPENED_STORE_FILE, PERMITTED_FILE, REFUSED_BY_FILE};
 use super::marker::Marker;
-use crate::cluster::service_state::ServiceAnswer;
 use margay_client::operator::OperatorError;
 use margay_node::runtime::service_state;
 use margay_types::{GroupId, NodeId};
-use margay_wire::admin::{Objector, ServiceState};
+use margay_wire::admin::{MapNode, Objector, ServiceState};
 use std::path::Path;
+
+/// A node of the cluster map, and the answer that came from its address.
+pub(crate) struct ServiceAnswer {
+    pub(crate) node: MapNode,
+    /// The state that the process at the node's address has reported. That process need not be `node`: after a disk was
+    /// replaced, it runs on another data directory.
+    pub(crate) state: Result<ServiceState, OperatorError>,
+}
 
 /// The group of a store, and the nodes that object to opening it.
 type ObjectionRecord = (GroupId, Vec<Objector>);

@@ -13,9 +13,8 @@
 //! This file checks the ports of this host. [`FirstOpening`] checks those of the other hosts.
 
 use super::data_directory::{AWAITS_IMPORT_FILE, PORT_TAKEN_PREFIX};
-use super::first_opening::FirstOpening;
+use super::first_opening::{FirstOpening, ServiceAnswer};
 use super::marker::Marker;
-use crate::cluster::service_state::ServiceAnswer;
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
 use margay_node::config::Config;

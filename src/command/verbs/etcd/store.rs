@@ -6,6 +6,7 @@
 use crate::cluster::service_state::{service_answers, service_states};
 use crate::cluster::services::door_disagreement;
 use crate::cluster::{MachineOffers, endpoint_failure, groups_being_restored, read_map};
+use crate::local::first_opening::ServiceAnswer;
 use crate::local::takeover::PortConflicts;
 use crate::terminal::{Globals, counted, refused};
 use margay_client::operator::{Deadline, keyspace_create, keyspace_list};
@@ -73,7 +74,12 @@ pub(in crate::verbs) fn ensure_for_node(
             conflicts.note_no_store();
             return Err(missing("it is being restored"));
         }
-        let ask_nodes = || service_answers(map, globals.deadline());
+        let ask_nodes = || {
+            let answers = service_answers(map, globals.deadline()).into_iter();
+            answers
+                .map(|(node, state)| ServiceAnswer { node, state })
+                .collect()
+        };
         return conflicts
             .open_store(name, keyspace.groups[0], ask_nodes)
             .map(|()| true);

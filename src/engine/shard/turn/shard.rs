@@ -256,9 +256,7 @@ impl<S: Environment> Shard<S> {
                 replica,
                 result,
             } => self.with_replica(id, replica, |it, context| it.on_reloaded(context, result)),
-            ColdResult::Decoded { group, result } => {
-                builds.on_decoded(groups, context, group, result)
-            }
+            ColdResult::Decoded { group, result } => builds.on_read(groups, context, group, result),
             ColdResult::SegmentsGone(segments) => {
                 repairs.on_segments_gone(context, &segments);
                 self.stop.advance(groups, context, repairs);

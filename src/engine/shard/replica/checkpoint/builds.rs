@@ -95,7 +95,7 @@ impl MachineBuilds {
 
     /// Finishes a build after its checkpoint was decoded, and starts the next build. The result is discarded if the
     /// replica was removed in the meantime, or has received its leader's state.
-    pub(crate) fn on_decoded<S: Environment>(
+    pub(crate) fn on_read<S: Environment>(
         &mut self,
         groups: &mut Groups,
         context: &mut ShardContext<S>,

@@ -1,5 +1,5 @@
 //! Creates a certificate authority (CA), and issues the certificates of nodes and clients. All generated keys are ECDSA
-//! P-256.
+//! P-384, which is the default of the crate `rcgen`.
 
 use crate::certificate::{AUTHORITY_UNIT, Certificate, NODE_UNIT, date, unix_seconds};
 use crate::credentials::read_certificates;

@@ -1,8 +1,9 @@
 //! Provides append-only buffers that are aligned for direct I/O, and whose written parts can be shared while they grow.
 //!
-//! A payload is copied once, from the socket into a [`Block`]. The disk write, the messages to followers and the state
-//! machine then all read that copy. For this, a block *lends* its written parts to readers as reference-counted
-//! [`Slice`]s, while more bytes are still being appended.
+//! The log copies a payload from its received frame into a [`Block`]. The disk write, the messages to followers and the
+//! state machine can then all read that copy. For this, a block *lends* its written parts to readers as
+//! reference-counted [`Slice`]s, while more bytes are still being appended. A frame that spans several receive buffers
+//! has already been copied before it gets here.
 //!
 //! A block can also reserve one *hole*, a range that is filled later. An example is a header that depends on the bytes
 //! after it.

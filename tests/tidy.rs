@@ -17,6 +17,7 @@
 //! * `limits` — a limit is looked at.
 //! * `questions` — what asks changes nothing.
 //! * `names` — tests and files that documents and comments name are there.
+//! * `headings` — links to headings lead somewhere, and the manual covers the programming model.
 
 #[path = "tidy/source.rs"]
 mod source;
@@ -44,6 +45,9 @@ mod codes;
 
 #[path = "tidy/manifests.rs"]
 mod manifests;
+
+#[path = "tidy/headings.rs"]
+mod headings;
 
 #[path = "tidy/reachable.rs"]
 mod reachable;

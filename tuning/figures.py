@@ -312,14 +312,14 @@ def words_of_jobs(it: dict[str, list[float]]) -> str:
 
 
 def words_of_native(it):
-    return (f"With its own client, and a map that keeps no history, Margay takes {round(it[0]['per_s'], -3):,.0f} "
-            f"durable puts a second into {it[0]['keys']:,} keys.")
+    return (f"**With its own protocol, Margay handles {round(it[0]['per_s'], -3):,.0f} durable puts a second** into a "
+            f"`map` of {it[0]['keys']:,} keys.")
 
 
 def readme(record):
     """Its paragraphs, by their marks. The last one says where and at which commits they were measured."""
-    parts = {"headline": ("headline", words_of_headline), "everyday": ("jobs", words_of_jobs),
-             "native": ("keys", words_of_native)}
+    parts = {"native": ("keys", words_of_native), "headline": ("headline", words_of_headline),
+             "everyday": ("jobs", words_of_jobs)}
     results = {mark: (record[part], words) for mark, (part, words) in parts.items() if part in record}
     texts = {mark: words(result["numbers"]) for mark, (result, words) in results.items()}
     sources = dict.fromkeys(f"at `{it['commit']}` on {it['host'].split(', ')[0]}" for it, _ in results.values())

@@ -39,6 +39,7 @@
 //! * `hostile_peers` — connections that pass for one of us.
 //! * `measurements` — what the load generator tells of runs that do not go well.
 //! * `backups` — keyspaces that are saved and restored.
+//! * `readme` — the commands of README.md.
 //! * `history` — what the log of a node tells, and what operators watch.
 //! * `monitoring` — metrics, probes and the page, also for Prometheus and a browser.
 //! * `open_loop` — the load generator at a given rate.
@@ -123,6 +124,7 @@ mod pauses;
 mod queues;
 mod read_histories;
 mod readers;
+mod readme;
 mod rebooting;
 mod recovering;
 mod refusals;

@@ -87,8 +87,8 @@ fn the_first_commands_work_against_dev() {
         run(&script, dev.directory(), &[0])
     };
     let printed = run_block(trial);
-    let (before, fence) = printed.trim().rsplit_once('\n').unwrap();
-    assert!(before.contains("hello"), "{printed}");
+    // `kv get` adds no line break unless it prints to a terminal.
+    let (_, fence) = printed.trim().split_once("hello").expect(&printed);
     assert!(fence.parse::<u64>().is_ok(), "{printed}");
     let printed = run_block(blocks(INDEX, "sh")[0]);
     assert!(printed.lines().any(|it| it == "one"), "{printed}");

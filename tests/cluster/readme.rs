@@ -91,7 +91,7 @@ fn the_first_commands_work_against_dev() {
     let (_, fence) = printed.trim().split_once("hello").expect(&printed);
     assert!(fence.parse::<u64>().is_ok(), "{printed}");
     let printed = run_block(blocks(INDEX, "sh")[0]);
-    assert!(printed.lines().any(|it| it == "one"), "{printed}");
+    assert!(printed.contains("\none"), "{printed}");
 }
 
 #[test]

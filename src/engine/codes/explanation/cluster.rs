@@ -81,7 +81,8 @@ pub(super) const NOT_FORMED: Explanation = Explanation {
     meaning: "The node is blank: it is formatted and runs, but belongs to no cluster.",
     danger: "If the node should be a member of a cluster, its directory was formatted again, or it runs with the \
              wrong one.",
-    done: "The node waits for a bootstrap. It never forms a cluster by itself.",
+    done: "The node waits for a bootstrap. It forms a cluster by itself only while `cluster.nodes` and \
+           `cluster.found_until` permit that.",
     remedy: "For a new cluster, run `margay bootstrap --name NAME --nodes LIST` once. If there is a cluster, ask one \
              of its nodes: `margay health --endpoints NODE`. If this node was a member, start it with its own data \
              directory. If that is lost for good, give it its place back with `margay node replace`.",

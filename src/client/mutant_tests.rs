@@ -6,7 +6,7 @@ use margay_types::mutant::{self, Guard, Mutant};
 /// The broken rule, and the test that must find it.
 const BY_TEST: [(Mutant, &str); 1] = [(
     Mutant::OlderMapTaken,
-    "protocol::state::router::tests::a_map_that_is_older_is_not_taken",
+    "protocol::state::router::tests::an_older_map_is_ignored",
 )];
 
 #[test]

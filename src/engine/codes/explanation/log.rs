@@ -238,8 +238,8 @@ pub(super) const SLOW_MACHINE: Explanation = Explanation {
     danger: "The latency of every group on the core grows. If an entry takes as long as an election timeout, the \
              groups elect new leaders, which will be just as slow.",
     done: "The shard applies several entries for at most 2 ms at a time, so that heartbeats can leave in between; but \
-           a single entry cannot be interrupted. The shard logs each slow entry. `health` reports the machine from the \
-           third time within a minute, because a single one may be the fault of the host.",
+           a single entry cannot be interrupted. The shard logs at most one slow entry a minute. `health` reports the \
+           machine from the third time within a minute, because a single one may be the fault of the host.",
     remedy: "Let the machine do less per command: return pages instead of whole collections, and use an index instead \
              of a search. The message names the group, the machine and the entry. `margay inspect log --group` shows \
              the entry if the node is stopped.",

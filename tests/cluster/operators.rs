@@ -198,10 +198,14 @@ fn what_was_just_created_is_missed_and_shown_whichever_node_is_asked() {
 fn what_cannot_be_had_is_refused_with_what_can() {
     let cluster = Cluster::with_groups(1);
     let create = ["keyspace", "create", "many", "--machine", "map", "--groups"];
+    let fewer_replicas: Vec<&str> = "keyspace create bench --machine bench --replicas 1"
+        .split(' ')
+        .collect();
     for (arguments, words) in [
         (&["group", "show", "99"][..], "0 to 1"),
         (&["group", "list", "--keyspace", "bank"], "bench"),
         (&[&create[..], &["4000"]].concat(), "another keyspace"),
+        (&fewer_replicas, "another number of replicas than 1"),
     ] {
         let refused = cluster.operator(arguments);
         assert_eq!(refused.status.code(), Some(5), "{refused:?}");

@@ -126,8 +126,8 @@ impl Create {
         if let Some(remark) = remark.filter(|_| !existed && self.machine_version == 1) {
             console.note(&format!("note: {remark}"));
         }
-        // `--replicas` cannot be compared with an existing keyspace, because the answer does not include its number of
-        // replicas. So tell the user that the flag had no effect.
+        // The existing keyspace has the requested number of replicas, or the request would have been refused. But a
+        // default number stays a default, which can grow. So tell the user that the flag had no effect.
         if existed && let Some(replicas) = self.replicas {
             console.note(&program::rename_commands(&format!(
                 "note: the replicas of an existing keyspace are left as they are; \
@@ -224,6 +224,11 @@ impl Create {
             "its keys spread over its groups (--spread)".to_owned()
         } else if !is_spread && self.spread && self.groups > 1 {
             "all keys in its first group (no --spread)".to_owned()
+        } else if let Some(replicas) = self.replicas {
+            // The map shows neither the options nor the wanted number of replicas, so either may be the cause.
+            format!(
+                "another number of replicas than {replicas}, or other --options at its creation"
+            )
         } else {
             "other --options at its creation".to_owned()
         })
@@ -279,7 +284,7 @@ impl Create {
                         .unwrap_or("unknown ones"),
                 )
                 .remedy(format!(
-                    "margay keyspace show {}   shows it; take another name",
+                    "margay keyspace show {}   shows it; change it with `keyspace alter`, or take another name",
                     self.name
                 )),
             KeyspaceRefusal::BadName => failure.because("a name has 1 to 64 of a-z A-Z 0-9 . _ -"),

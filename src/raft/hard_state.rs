@@ -49,7 +49,7 @@ impl Replica {
     /// Sets [`HardState::copied_to`], and emits a write that saves it.
     ///
     /// The value names the member that was sent a snapshot whose state a majority had not confirmed. Raft only stores
-    /// it for the caller. No message waits for this write, because the term and the vote do not change.
+    /// it for the caller. Messages that depend only on the term and the vote do not wait for this write.
     pub fn save_copied_to(&mut self, copied_to: Option<ReplicaNumber>, effects: &mut Vec<Effect>) {
         (self.hard_state.copied_to, self.saved_hard_state.copied_to) = (copied_to, copied_to);
         let standing = self
@@ -75,7 +75,8 @@ impl Replica {
             .filter(|_| self.durability.is_durable(self.copied_to_write))
     }
 
-    /// Returns whether the current hard state, including the term and the vote, is on disk.
+    /// Returns whether the current term and vote are on disk, and the hard state has no change that is still to be
+    /// emitted. A pending write of `copied_to` is ignored.
     pub(crate) fn is_hard_state_durable(&self) -> bool {
         self.hard_state == self.saved_hard_state
             && self.durability.is_durable(self.hard_state_write)

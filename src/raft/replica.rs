@@ -48,8 +48,8 @@ pub struct RecoveredState {
     /// stale entries whose committed replacements were never written.
     pub commit_index: Index,
     /// The configurations with their log indexes, in ascending order. The first is the newest one at or below the
-    /// commit index, and its index may be given as the floor's index or as zero. The list is empty if the replica has
-    /// not received a configuration yet.
+    /// commit index, if there is such a configuration. Its index may be given as the floor's index or as zero. The list
+    /// is empty if the replica has not received a configuration yet.
     pub configurations: Vec<(Index, Configuration)>,
     /// The saved record of the other members' acknowledgements: the bytes of the latest `Effect::SaveMemory`, or empty
     /// if there was none.
@@ -134,11 +134,13 @@ pub struct Replica {
     pub(crate) begins_with_snapshot: bool,
     /// Ticks since this replica started, saturating.
     pub(crate) age_ticks: u32,
-    /// The length of the *silent start*, the period after startup in which this replica does not vote. It is at least
-    /// the minimum election timeout at startup, so that it outlasts any lease that relied on this replica before.
+    /// The length of the *silent start*, the period after startup in which this replica does not vote, unless it is the
+    /// sole voter. It is at least the minimum election timeout at startup, so that it outlasts any lease that relied on
+    /// this replica before.
     pub(crate) silent_start_ticks: u32,
-    /// Ticks since this replica last heard from a leader, or since it started. While this is below the minimum election
-    /// timeout, the replica refuses to vote, except in a leadership transfer.
+    /// Ticks since this replica last heard from a leader, started, or left quiescence (an idle state without
+    /// heartbeats). While this is below the minimum election timeout, the replica refuses to vote, except in a
+    /// leadership transfer.
     pub(crate) since_leader_ticks: u32,
     /// Ticks since the election timer was last reset.
     pub(crate) election_ticks: u32,

@@ -35,7 +35,7 @@ impl Replica {
         quorum::is_quorum(self.configuration(), is_true_of)
     }
 
-    /// Returns the latest term that this replica has seen.
+    /// Returns the current term.
     #[must_use]
     pub fn term(&self) -> Term {
         self.hard_state.term
@@ -53,7 +53,8 @@ impl Replica {
         current_configuration(&self.configurations)
     }
 
-    /// Returns the log index of the configuration in force, or zero if no entry contains that configuration.
+    /// Returns the log index of the configuration in force, or zero for an initial configuration, which no entry
+    /// contains. If the entry was compacted away, the result may instead be zero or the index at which the log was cut.
     #[must_use]
     pub fn configuration_index(&self) -> Index {
         self.configurations

@@ -9,12 +9,14 @@
 //!   Intact ──> Fenced   the replica has forgotten promises, or may have
 //!   Fenced ──> Intact   the leader readmits the replica
 //!   any    ──> Split    the replica's log has diverged from another member's; an operator must intervene
+//!   any    ──> Intact   an operator forces the group to continue from this replica (see `forced_recovery`)
 //! ```
 //!
-//! **Fenced.** A fenced replica does not campaign and serves no reads. It still adopts newer terms and stores entries,
-//! but its responses only show the leader which entries to send next. They do not count towards an election, a commit,
-//! a read or the leader's quorum check. Nor do they advance the stable index (up to which the members have the log on
-//! disk). The standing is part of the hard state, so it is durable before the replica sends another response.
+//! **Fenced.** A fenced replica does not campaign and serves no linearizable reads. It still adopts newer terms and
+//! stores entries, but its responses only show the leader which entries to send next. They do not count towards an
+//! election, a commit, a read or the leader's quorum check. Nor do they advance the stable index (up to which the
+//! members have the log on disk). The standing is part of the hard state, so it is durable before the replica sends
+//! another response.
 //!
 //! A fenced replica becomes intact again when two conditions hold:
 //!
@@ -64,7 +66,8 @@ impl Replica {
     /// or different in the local log. If an operator excluded this replica in favor of another member (`stand_aside`),
     /// the evidence names that member and no entry.
     ///
-    /// Returns `None` if the replica is intact, or if no member has supplied such evidence since the replica started.
+    /// Returns `None` if the replica is intact, or has no such evidence. Evidence is not kept across a restart, and
+    /// `on_disk_rollback` and `on_diverged_commits` supply none.
     #[must_use]
     pub fn evidence(&self) -> Option<Evidence> {
         let evidence = self.memory.evidence.as_deref().copied();
@@ -312,7 +315,7 @@ impl Replica {
     }
 
     /// Marks this replica as split, because it disagrees with the member `with` about the committed entry at
-    /// `committed`.
+    /// `committed`. `stand_aside` passes `Position::ZERO`, which names no entry.
     pub(crate) fn split(
         &mut self,
         with: ReplicaNumber,

@@ -42,8 +42,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use margay_types::{Index, ReplicaNumber, Term};
 
-/// How long after startup a replica waits to hear from all voters before it deletes entries, in multiples of the
-/// maximum election timeout. This gives the running nodes time to connect.
+/// The longest time after startup for which a replica waits to hear from all voters before it deletes entries, in
+/// multiples of the maximum election timeout. This gives the running nodes time to connect.
 const STARTUP_WAIT_TIMEOUTS: u32 = 2;
 
 impl Replica {
@@ -215,10 +215,11 @@ impl Replica {
     }
 
     /// Returns whether the entries from index `from` on may be deleted now, and records the deletion if so. These
-    /// entries conflict with the leader's log and are not known to be committed.
+    /// entries conflict with the leader's log and are not known to be committed. While lineages are disabled, this only
+    /// returns `true`.
     ///
     /// Returns `false` while the replica waits for the voters after startup. Also returns `false`, and marks the
-    /// replica as split, if the entries may have been committed.
+    /// replica as split, if a member's report of lost entries shows that these entries may have been committed.
     pub(crate) fn try_approve_truncation(
         &mut self,
         from: Index,
@@ -267,7 +268,8 @@ impl Replica {
     /// replica becomes split and sends its committed lineage to the leader.
     ///
     /// Otherwise this replica does three things:
-    /// * It records any conflict with its uncommitted entries.
+    /// * It records any conflict with its uncommitted entries, and becomes split if they may in fact have been
+    ///   committed (case 3 in the file header).
     /// * It adopts the leader's marks, even for terms of which it has no entries yet.
     /// * It adopts the leader's terms for the entries that were compacted locally.
     fn compare_with_leader(

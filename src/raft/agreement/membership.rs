@@ -18,7 +18,8 @@
 //! * A configuration is in force as soon as its entry is appended. If that entry is deleted, the previous configuration
 //!   is in force again.
 //! * Only one change is in progress at a time, and a leader starts none before it has committed an entry of its own
-//!   term. Otherwise two leaders could create configurations whose quorums do not overlap.
+//!   term. Otherwise two leaders could create configurations whose quorums do not overlap. The exception is a forced
+//!   recovery from a lost quorum, which replaces the voters at once (see `forced_recovery`).
 //! * Each configuration records the greatest replica number that the group has ever used, so that no number is assigned
 //!   twice.
 
@@ -209,8 +210,9 @@ impl Replica {
         Ok(proposed)
     }
 
-    /// Immediately probes each learner that has not responded to this leader yet. A probe is an append that tests where
-    /// the logs match. Earlier probes may have been lost because the learner's node had not created the replica yet.
+    /// Makes the next `flush` probe each learner that has not responded to this leader yet. A probe is an append that
+    /// tests where the logs match. Earlier probes may have been lost because the learner's node had not created the
+    /// replica yet.
     pub fn probe_new_learners(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;

@@ -16,8 +16,8 @@
 //! promise, because it is not written to disk.
 //!
 //! **Remembering.** A leader tracks its followers' acknowledgements in [`Progress`]. It copies them into its memory
-//! when it steps down, when a follower reconnects, and when it saves the memory. The leader also tells the followers
-//! how much of the log its own disk has.
+//! when it steps down, when a follower reconnects or restarts, and when it saves the memory. The leader also tells the
+//! followers how much of the log its own disk has.
 //!
 //! A changed memory is saved together with the commit index, normally at most once every `memory_write_ticks`. The
 //! periodic save is triggered by a *round* (a heartbeat, or an append that replaces one). An idle group that has
@@ -27,18 +27,19 @@
 //! A restored disk may have an outdated configuration or none, so the replica also asks any leader that its
 //! configuration does not name.
 //!
-//! For the first election timeout after startup, the replica does not vote. This period is the *silent start*. The
-//! replica also withholds its acknowledgements until the recall is complete, but at most for the first half of the
-//! silent start. While it withholds them, the responses describe only its promises from before the restart, and are
-//! compared with the state that it found on disk. Later responses are compared with its current state.
+//! For the first election timeout after startup, the replica does not vote. This period is the *silent start*, which a
+//! sole voter skips. The replica also withholds its acknowledgements until the recall is complete, but at most for the
+//! first half of the silent start. While it withholds them, the responses to the recall describe only its promises from
+//! before the restart, and are compared with the state that it found on disk. Later responses are compared with its
+//! current state.
 //!
 //! **Reminding.** A virtual machine can be reverted to a snapshot that includes its RAM. The replica then does not
 //! restart, and makes no recall. It does lose its connections, however. Each new connection therefore begins with both
 //! sides sending a `Recollection` unasked.
 //!
-//! All of this is disabled until `enable_rollback_checks` declares that all members understand these messages. A
-//! replica that receives proof of a loss becomes *fenced*: it counts towards no quorum until a leader readmits it (see
-//! `fence`). A replica in good standing is *intact*.
+//! Apart from the silent start, all of this is disabled until `enable_rollback_checks` declares that all members
+//! understand these messages. A replica that receives proof of a loss becomes *fenced*: it counts towards no quorum
+//! until a leader readmits it (see `fence`). A replica in good standing is *intact*.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
@@ -155,7 +156,7 @@ impl Replica {
     }
 
     /// Returns whether this replica has finished asking the other members what they remember about it. Also returns
-    /// `true` if it has not had to ask.
+    /// `true` if it has not had to ask. A fenced or split replica does not finish, even if all members have responded.
     #[must_use]
     pub fn is_recall_complete(&self) -> bool {
         self.memory.recall.is_none()

@@ -1,6 +1,6 @@
 //! Replicates the leader's log to the other members, and advances the commit index from their responses.
 //!
-//! The leader does not wait for its own disk before it sends entries. It also pipelines appends to each member, up to a
+//! The leader need not wait for its own disk before it sends entries. It also pipelines appends to each member, up to a
 //! *window* (a limit on unanswered requests and bytes).
 //!
 //! ```text
@@ -28,8 +28,8 @@
 //! The second rule helps when the followers have no space for an entry of the new term. Without it, they would never
 //! learn which entries are committed and can be compacted.
 //!
-//! The *stable index* is the index up to which all non-passive members have the log on disk. It never decreases, so a
-//! member that joins later may lack entries below it.
+//! The *stable index* is the index up to which all non-passive members have the log on disk, but at most the commit
+//! index. It never decreases, so a member that joins later may lack entries below it.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{EntryKind, Position};
@@ -54,7 +54,7 @@ const RECORD_HEADER_BYTES: u32 = 32;
 const APPEND_TIMEOUT_ROUND_TRIPS: u32 = 2;
 
 impl Replica {
-    /// Returns whether `flush` has anything to send. Calling `flush` when this is false is harmless.
+    /// Returns whether `flush` may have anything to send. Calling `flush` when this is false is harmless.
     #[must_use]
     pub fn needs_flush(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else {

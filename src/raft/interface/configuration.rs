@@ -53,7 +53,7 @@ const _: () = assert!(
 /// A member of a group: a replica, and the node that holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
-    /// The replica's number, which is never given to another replica of the group.
+    /// The replica's number, which identifies it within the group.
     pub number: ReplicaNumber,
     /// The node that holds the replica.
     pub node: NodeId,

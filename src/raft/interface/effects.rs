@@ -137,7 +137,7 @@ pub enum Effect {
     },
     /// A different configuration is in force, for example because a configuration entry was appended or truncated.
     ConfigurationChanged {
-        /// Index of the entry that contains the configuration.
+        /// The index of the configuration that is now in force, as returned by `Replica::configuration_index`.
         index: Index,
     },
     /// The read may be served once the local state machine has applied the entry at `index`.

@@ -162,7 +162,7 @@ impl Standing {
 /// The state that must be durable before a replica responds to a request (thesis 3.8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
-    /// The latest term this replica has seen.
+    /// The replica's current term.
     pub term: Term,
     /// The candidate for which this replica voted in `term`.
     pub voted_for: Option<ReplicaNumber>,

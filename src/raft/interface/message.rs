@@ -4,9 +4,9 @@
 //! these in an envelope. Once a sender has restarted, the caller must drop the messages from the sender's old process.
 //!
 //! A replica's *promises* are its term, its vote, and the entries that it has acknowledged. A replica can forget
-//! promises, for example if its disk is rolled back. It is then *fenced*: it counts towards no quorum until a leader
-//! readmits it. The five messages from `Recall` to `Contradiction` deal with forgotten promises, and are not part of
-//! standard Raft.
+//! promises, for example if its disk is rolled back. Once it learns of that, it is *fenced*: it counts towards no
+//! quorum until a leader readmits it. The five messages from `Recall` to `Contradiction` deal with forgotten promises,
+//! and are not part of standard Raft.
 
 use crate::interface::entry::Position;
 use crate::interface::recollection::MemberPromises;
@@ -15,7 +15,8 @@ use margay_types::{Index, Term, Ticks};
 /// A sequence number that a leader puts in its requests, and that the members echo in their responses.
 ///
 /// To confirm a read, the leader starts a new round after the read has arrived. If a quorum echoes that round, no newer
-/// leader existed when the read arrived (thesis 6.4). A leader never reuses a round number within its term.
+/// leader existed when the read arrived (thesis 6.4). Within a term, each new round has a greater number. Many requests
+/// can belong to one round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Round(pub u64);
 
@@ -184,8 +185,8 @@ pub struct AppendEntries {
 pub enum AppendOutcome {
     /// The follower's log matches the leader's up to `proven`, and these entries are durable on the follower.
     Accepted {
-        /// The last index at which the two logs are proven to match. It is the index of the request's last entry, or a
-        /// lower index if the follower had no space for new entries.
+        /// The last index at which this request proves that the two logs match. It is the index of the last entry that
+        /// arrived with the request, or a lower index if the follower had no space for new entries.
         proven: Index,
     },
     /// The follower rejected the request, usually because the logs differ at or before the request's `previous`.
@@ -206,8 +207,8 @@ pub struct AppendResponse {
     pub outcome: AppendOutcome,
     /// The request's round, or 0 if the request was from an earlier term.
     pub round: Round,
-    /// For how long after hearing from the leader the follower refuses to vote for other candidates. The leader's lease
-    /// relies on this period. It does not apply to an election that the leader itself initiates.
+    /// The minimum time after hearing from the leader for which the follower refuses to vote for other candidates. The
+    /// leader's lease relies on this period. It does not apply to an election that the leader itself initiates.
     pub sticky_ticks: Ticks,
     /// Whether the follower's state machine is running normally, as opposed to having stopped.
     pub is_applying: bool,
@@ -254,6 +255,8 @@ pub struct Heartbeat {
 }
 
 /// The response to a [`Heartbeat`]. It confirms the heartbeat's round, but only for this group and this term.
+///
+/// A follower that wants a checkpoint also sends this message when an append request starts a new round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatResponse {
     /// The follower's term.
@@ -261,10 +264,11 @@ pub struct HeartbeatResponse {
     /// The heartbeat's round, or 0 if the heartbeat was from an earlier term.
     pub round: Round,
     /// The last index at which the follower knows that its log matches the leader's, whether or not the entry is
-    /// durable. The leader uses it to detect lost append requests, and to decide which entries to send again.
+    /// durable. The leader uses it to detect lost append requests, and to decide which entries to send again. It is 0
+    /// if the heartbeat was from an earlier term.
     pub proven: Index,
-    /// For how long after hearing from the leader the follower refuses to vote for other candidates. The leader's lease
-    /// relies on this period. It does not apply to an election that the leader itself initiates.
+    /// The minimum time after hearing from the leader for which the follower refuses to vote for other candidates. The
+    /// leader's lease relies on this period. It does not apply to an election that the leader itself initiates.
     pub sticky_ticks: Ticks,
     /// Whether the follower's state machine is running normally, as opposed to having stopped.
     pub is_applying: bool,
@@ -317,7 +321,8 @@ pub struct Recollection {
     /// The sender's current term. It is an upper bound on the terms in which the receiver may have voted for the
     /// sender, because a candidate makes its term durable before it requests votes.
     pub term: Term,
-    /// The receiver's promises, as far as the sender has seen them.
+    /// The receiver's promises, as far as the sender has seen them. If the receiver was removed from the group, this
+    /// instead names the sender's own last committed entry on disk. A receiver that lacks this entry fences itself.
     pub promises: MemberPromises,
 }
 
@@ -330,7 +335,8 @@ pub struct LeaderProgress {
     pub committed: Position,
 }
 
-/// Lets a fenced member count towards quorums again, provided that it has the log up to `index`.
+/// Lets a fenced member count towards quorums again, provided that it has the log up to `index`. The member also waits
+/// until all other voters have answered its `Recall`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Readmission {
     /// The leader's term.

@@ -21,13 +21,14 @@ pub struct Options {
     /// The upper bound of the election timeout. Timeouts are drawn from `[election_ticks_min, election_ticks_max)`.
     /// Other ranges apply to a group's very first election if `Replica::set_preferred_leader` was called.
     pub election_ticks_max: Ticks,
-    /// The minimum difference between the election timeouts of any two voters of a group. It is ignored if it is 0, or
-    /// if the range of timeouts is too narrow.
+    /// The minimum difference between the election timeouts that two voters of a group draw. It is ignored if it is 0,
+    /// or if the range of timeouts is too narrow. It does not cover the outgoing voters of a joint configuration.
     ///
     /// The default is 2. Nodes do not tick at the same instant, so timeouts that are one tick apart may expire almost
     /// together.
     pub election_slot_ticks: Ticks,
-    /// The interval at which a leader sends heartbeats when it has no entries to send.
+    /// The interval at which a leader sends heartbeats. While append requests reach all members, they replace some of
+    /// the heartbeats.
     pub heartbeat_ticks: Ticks,
     /// A cap on the sticky period that a follower reports to its leader. The follower reports the smaller of this value
     /// and `election_ticks_min`. The leader computes its read lease from the reported period.
@@ -42,8 +43,9 @@ pub struct Options {
     /// How many of the newest entries have their sizes kept in memory. When the leader sends older entries, it waits
     /// for the response to each request before it sends the next.
     pub tail_entries_max: usize,
-    /// The interval at which a replica saves its *memory*, if that has changed. The memory is a record of the other
-    /// members' acknowledgements, and serves to detect that a member's disk was rolled back.
+    /// The minimum interval between the periodic saves of a replica's *memory*. The memory is a record of the other
+    /// members' acknowledgements, and serves to detect that a member's disk was rolled back. Some changes are saved at
+    /// once.
     pub memory_write_ticks: Ticks,
 }
 

@@ -1,7 +1,7 @@
 //! Defines a replica's *memory*, the durable record of what the other members have promised, and its encoding.
 //!
 //! A member's *promises* are its term, its vote, and the entries that it has acknowledged. A member whose disk was
-//! rolled back cannot notice by itself that it has lost promises, but another member's memory can prove the loss.
+//! rolled back may not notice by itself that it has lost promises, but another member's memory can prove the loss.
 //!
 //! The encoding consists of these parts, with their sizes in bytes:
 //!
@@ -23,7 +23,7 @@ const VERSION_WITH_LINEAGE: u8 = 2;
 const HEADER_BYTES: usize = 16;
 const MEMBER_BYTES: usize = 32;
 
-/// The promises of one member, as another member has recorded them. Each field may lag behind the member's actual
+/// The promises of one member, as another member has recorded them. The record may lag behind the member's actual
 /// state, but is never ahead of what the member has reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemberPromises {
@@ -55,8 +55,8 @@ impl MemberPromises {
 /// copy, and clients may have seen results that depend on it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PossibleLosses {
-    /// Set if the replica's state machine stopped, and its state was then replaced by another member's snapshot. The
-    /// value is the index at which the state machine had stopped.
+    /// The index at which the replica's state machine had stopped, if its state was then replaced by another member's
+    /// snapshot. The code that drives the replica decides which of these replacements count as a possible loss.
     pub state_replaced: Option<Index>,
     /// The index of the first lost entry that may have been committed. There are two causes:
     /// * The replica's own disk was rolled back.

@@ -168,8 +168,9 @@ impl Replica {
     /// Records a completed write. If the write makes the term and the vote durable while no leader is known, the
     /// election timer restarts. The replica could not send its vote or its vote requests until now.
     ///
-    /// A candidate also extends its timeout by twice the time that it waited for its disk. The voters' disks are
-    /// probably just as slow, and a voter may need two writes: one that is already in progress, and then its vote.
+    /// A candidate also extends its timeout by twice the time that it waited for its disk, counting at most
+    /// `stall_limit_ticks`. The voters' disks are probably just as slow, and a voter may need two writes: one that is
+    /// already in progress, and then its vote.
     pub(crate) fn note_written(&mut self, write: WriteId) {
         let was_durable = self.is_hard_state_durable();
         self.durability.on_written(write);
@@ -286,6 +287,7 @@ impl Replica {
     }
 
     /// Returns whether this replica is the leader, or has heard from a leader within the minimum election timeout.
+    /// Startup, and the end of an idle group's pause in heartbeats, count as hearing from a leader.
     fn is_sticky(&self) -> bool {
         let (heard, age) = (self.since_leader_ticks, self.age_ticks);
         debug_assert!(
@@ -354,8 +356,9 @@ impl Replica {
         }
     }
 
-    /// Sets whether this replica is reluctant to lead. A reluctant replica campaigns only after the other voters have
-    /// had their chance, or when its leader asks it to.
+    /// Sets whether this replica is reluctant to lead. When its election timeout expires, a reluctant replica first
+    /// gives the other voters time to campaign. This does not delay a leadership transfer to it, or the election of a
+    /// sole voter.
     pub fn set_reluctant(&mut self, is_reluctant: bool) {
         self.is_reluctant = is_reluctant;
     }

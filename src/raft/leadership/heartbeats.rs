@@ -42,9 +42,10 @@ impl Replica {
         }
     }
 
-    /// Starts a new round for the next appends to carry, instead of heartbeats. Requires that half of the heartbeat
-    /// interval has passed. Each member must also have confirmed the previous round, have a running state machine, and
-    /// be about to be sent an append.
+    /// Starts a new round for the next appends to carry, instead of heartbeats. Does nothing unless half of the
+    /// heartbeat interval has passed, and real heartbeats were sent within the last `SKIPPED_INTERVALS_MAX` intervals.
+    /// Each member must also have confirmed the previous round, have a running state machine, and be about to be sent
+    /// an append.
     pub(crate) fn start_append_round(&mut self, effects: &mut Vec<Effect>) {
         let RoleState::Leader(leader) = &mut self.role else {
             return;

@@ -1,8 +1,8 @@
 //! Decides which replica leads a group, and for how long: elections, role changes and timeouts.
 //!
 //! * `ticking` counts time and fires the timeouts.
-//! * `election` requests, grants and counts votes.
-//! * `transitions` switches between the roles.
+//! * `election` grants and counts votes, and draws the election timeouts.
+//! * `transitions` switches between the roles, and requests votes.
 //! * `transfer` hands leadership over to another voter.
 //! * `heartbeats` keeps the followers informed that the leader is alive.
 //! * `lease` computes the leader's lease: the time until which no other replica can be elected.

@@ -4,10 +4,10 @@
 //! replicas (the *shards*) exchange *shard heartbeats*. One such message covers all quiescent groups that two shards
 //! have in common. The shard sends these messages, and this file supplies the conditions:
 //!
-//! * The leader may become quiescent when all members have the whole log and have responded to its latest heartbeat or
-//!   append. The followers are then notified.
-//! * A follower may become quiescent if the notification is from its current leader. Its log must also end at the same
-//!   entry as the leader's, and be fully committed.
+//! * The leader may become quiescent only when all members have the whole log and have responded to its latest
+//!   heartbeat or append. The followers are then notified.
+//! * A follower may become quiescent only if the notification is from its current leader. Its log must also end at the
+//!   same entry as the leader's, and be fully committed.
 //! * The shard ends quiescence, for example when the group has work or shard heartbeats stop arriving. The replica then
 //!   continues as if the last shard heartbeat had been a message from the other members.
 //!
@@ -25,8 +25,10 @@ use margay_types::{Index, ReplicaNumber, Term};
 
 impl Replica {
     /// Returns whether this replica is the leader of an idle group that may stop its heartbeats. The log must be fully
-    /// replicated and committed. No read, leadership transfer or disk write may be pending, and the record of the
-    /// members' acknowledgements (the *memory*) must have been saved.
+    /// replicated and committed. No read, leadership transfer or disk write may be pending.
+    ///
+    /// The leader must also have saved its record of what each member has acknowledged, which serves to detect disk
+    /// rollbacks. `has_unsaved_memory` refers to this record, not to RAM.
     #[must_use]
     pub fn can_quiesce(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else {
@@ -62,7 +64,8 @@ impl Replica {
     }
 
     /// Returns whether this follower can do without heartbeats, after `leader` has announced that the group is idle in
-    /// `term` and that the log ends at `last`.
+    /// `term` and that the log ends at `last`. The follower must agree with the announcement, must not have lost data,
+    /// and must have no pending work such as a forwarded read or a request for a snapshot.
     #[must_use]
     pub fn can_quiesce_as_follower(&self, leader: ReplicaNumber, term: Term, last: Index) -> bool {
         let RoleState::Follower(follower) = &self.role else {
@@ -79,7 +82,8 @@ impl Replica {
 
     /// Returns whether all of these hold:
     /// * The log ends at `last`, and is fully committed.
-    /// * All members except the passive ones have the whole log on disk.
+    /// * `stable_index` has reached `last`. This is the index up to which all members except the passive ones have
+    ///   reported the log as durable.
     /// * No local write is pending.
     fn is_fully_replicated_at(&self, last: Index) -> bool {
         let ends = [self.log.last_index(), self.commit_index, self.stable_index];

@@ -75,8 +75,8 @@ impl Replica {
     #[must_use]
     pub fn inputs_only_postpone_due(&self) -> bool {
         match &self.role {
-            // A fenced member (one that has lost data) does not count towards the quorum. A response that reports this
-            // can bring the deadline forward.
+            // A fenced member (one that has lost data) does not count towards the quorum. So the response that reported
+            // the loss may have brought the deadline forward.
             RoleState::Leader(leader) => leader.members.iter().all(|(_, it)| !it.is_fenced()),
             RoleState::Follower(follower) => follower.leader.is_some() && !self.is_sole_voter,
             RoleState::PreCandidate(_) | RoleState::Candidate(_) => false,
@@ -216,8 +216,9 @@ impl Replica {
     /// Returns the ticks until the leader must step down for lack of a quorum, assuming that no more responses arrive.
     /// 0 means now. The result is exact if it is less than one heartbeat interval, and otherwise only a lower bound.
     ///
-    /// A member counts towards the quorum for one minimum election timeout after its last response. Requests from the
-    /// member do not extend that time, because they do not show that the leader's own messages are arriving.
+    /// A member that is not fenced counts towards the quorum for one minimum election timeout after it last responded
+    /// to a new round of heartbeats or appends. Requests from the member do not extend that time, because they do not
+    /// show that the leader's own messages are arriving.
     fn ticks_to_quorum_loss(&self, leader: &Leader) -> u32 {
         let timeout_ticks = self.options.election_ticks_min.number();
         let member_timeouts = leader.members.iter();

@@ -48,6 +48,7 @@ impl Replica {
             "term {} -> {term}",
             self.hard_state.term
         );
+        // A leader that steps down first notes what the members have acknowledged, to detect disk rollbacks later.
         self.record_all_promises();
         if term > self.hard_state.term {
             self.enter_term(term, None);
@@ -55,8 +56,8 @@ impl Replica {
         let was_follower = matches!(self.role, RoleState::Follower(_));
         let next = RoleState::Follower(Follower::new(self.commit_index));
         let previous = mem::replace(&mut self.role, next);
-        // If the replica was already a follower, its election timer keeps running. A greater term alone is no reason to
-        // wait longer for a leader.
+        // If the replica was already a follower, its election timer keeps running (`enter_term` has one exception). A
+        // greater term alone is no reason to wait longer for a leader.
         if !was_follower {
             self.restart_election_timer();
         }
@@ -152,6 +153,7 @@ impl Replica {
             first == term_start,
             "the term starts at {first}, not at {term_start}"
         );
+        // The mark is a random number that tells this term from one with the same number in a diverged log.
         self.choose_term_mark(effects);
         // If an operator has forced this replica to take over as the only voter (see `forced_recovery`), append the new
         // configuration now. Skip that if the replica is no longer the only voter: another leader has then changed the
@@ -161,9 +163,9 @@ impl Replica {
             self.append_configuration(*members, effects);
         }
         if self.memory.standing_to_save.take().is_some() {
-            // Before the forced recovery, this replica was excluded from quorums, and the hard state on disk still says
-            // so. Save the current hard state. No message waits for this write, because the term and the vote are
-            // unchanged.
+            // A forced recovery lifted this replica's exclusion from quorums (its *standing*), but only in memory.
+            // Until now, each write stored the old standing, `standing_to_save`. The replica leads, so make the new one
+            // durable. No message waits for this write, because the term and the vote are unchanged.
             let (write, hard_state) = (self.durability.issue(), self.hard_state);
             effects.push(Effect::SaveHardState { write, hard_state });
         }

@@ -76,8 +76,8 @@ impl HeldMessages {
     /// Looks for a queued message that `held` makes redundant, and overwrites it. Only messages with the same receiver
     /// and the same write qualify. Returns whether a message was overwritten.
     ///
-    /// While the disk is stalled, peers keep sending requests, and only the newest response to each peer is worth
-    /// keeping.
+    /// While the disk is stalled, peers keep sending requests, and a newer response often makes an older one
+    /// unnecessary.
     fn replace_superseded(&mut self, held: &HeldMessage) -> bool {
         let newest_first = self.0.iter_mut_from_back();
         let mut same_write = newest_first

@@ -34,15 +34,16 @@ pub(crate) struct MemoryState {
     pub(crate) detects_rollbacks: bool,
     /// Whether this process created the replica, as opposed to reading it from disk.
     pub(crate) is_newly_created: bool,
-    /// Ticks since the last periodic save of the memory, saturating.
+    /// Ticks since the last periodic save of the memory, saturating. It is set to `u32::MAX` to make a save due at
+    /// once.
     pub(crate) since_write_ticks: u32,
-    /// Whether the memory has changed since it was last saved.
+    /// Whether the memory has unsaved changes. A new commit index does not set this flag: see `is_stale`.
     pub(crate) is_changed: bool,
     /// The last committed entry, as recorded in the last saved memory.
     committed: Position,
     /// The promises of the other members, sorted by replica number.
     members: Vec<(ReplicaNumber, MemberPromises)>,
-    /// The proof that this replica has forgotten promises, or that its log has diverged from another member's.
+    /// The reason why this replica is excluded from quorums, if it is known.
     pub(crate) evidence: Option<Box<Evidence>>,
     /// During a forced recovery, the configuration that this replica appends once it is the leader.
     pub(crate) takeover_configuration: Option<Box<Configuration>>,
@@ -53,7 +54,7 @@ pub(crate) struct MemoryState {
     /// The state of the lineage comparison, or `None` until that comparison is enabled.
     pub(crate) lineage_state: Option<Box<LineageState>>,
     /// The first entry of the latest term in which this replica was the leader, since its process started. Cleared when
-    /// the replica follows another leader.
+    /// the replica follows another leader, or is excluded from quorums because it has forgotten promises.
     pub(crate) own_term_start: Option<Position>,
 }
 
@@ -62,9 +63,11 @@ pub(crate) struct MemoryState {
 pub(crate) struct LineageState {
     /// The terms of the compacted entries. It also holds the known marks, even those of terms after the floor.
     pub(crate) past_terms: Lineage,
-    /// The term of the last leader whose lineage passed the comparison: it contradicted no committed local entry.
+    /// The term of the last leader whose lineage passed the comparison: it contradicted no committed local entry. Reset
+    /// to zero when a snapshot replaces the log, which forces a new comparison.
     pub(crate) compared_term: Term,
     /// The index at which uncommitted local entries conflict with the leader's log, according to the last comparison.
+    /// Cleared when these entries are deleted.
     pub(crate) conflict: Option<Index>,
     /// A member that is known to have forgotten promises, and the last local entry when that was discovered.
     pub(crate) forgetful_member: Option<(ReplicaNumber, Position)>,
@@ -80,7 +83,8 @@ pub(crate) struct LineageState {
 #[derive(Clone, Debug)]
 pub(crate) struct RecallState {
     /// Whether the recall checks the state that was found on disk at startup. If so, the replica briefly withholds
-    /// votes and acknowledgements while it waits for the responses. A group's sole voter skips this check.
+    /// votes and acknowledgements while it waits for the responses. A newly created replica and a group's sole voter
+    /// skip this check.
     pub(crate) is_startup_check: bool,
     /// The replica's term when the recall began.
     pub(crate) term: Term,
@@ -94,12 +98,14 @@ pub(crate) struct RecallState {
     pub(crate) sent_at_ticks: u32,
 }
 
-/// The proof that a replica has lost data, or that its log has diverged from another member's.
+/// The reason why a replica is excluded from quorums. Usually it is a proof that the replica has lost data, or that its
+/// log has diverged from another member's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Evidence {
-    /// The member that revealed the problem.
+    /// The member that revealed the problem, or in whose favor an operator excluded the replica.
     pub by: ReplicaNumber,
-    /// The terms and entries that are missing or different in the replica's own state.
+    /// The terms and log positions that do not agree with the replica's own state. Some of the fields may agree. No
+    /// entry is named if an operator excluded the replica.
     pub promises: MemberPromises,
 }
 

@@ -5,13 +5,13 @@
 //! * `Probe`, the initial mode: the leader sends one request (a *probe*) at a time, and repeats it after a timeout. It
 //!   switches to `Replicate` once a response proves where the logs match. If the member accepts none of a probe's
 //!   entries, for example because its disk is full, the leader keeps probing with one entry at a time.
-//! * `Replicate`: the leader sends requests without waiting for responses, up to the flow control window. A rejection,
-//!   a lost request or a reconnection leads back to `Probe`.
-//! * `Stream`: the member needs entries that the leader has compacted away. The leader sends no entries until the
-//!   member has received a snapshot, and then returns to `Probe`.
+//! * `Replicate`: the leader sends requests without waiting for responses, up to the flow control window. It returns to
+//!   `Probe` after, for example, a rejection, a lost request or a reconnection.
+//! * `Stream` (waiting for a snapshot): the member needs entries that the leader has compacted away. The leader sends
+//!   no entries until a snapshot has been streamed to the member, and then returns to `Probe`.
 //!
-//! A member with a slow disk may report entries that it has received but not yet written. The next probe then starts
-//! after these entries. An acknowledgement of any of them switches to `Replicate`.
+//! A heartbeat response may report entries that the member has received, but that are not durable yet. In `Probe` mode,
+//! the leader does not send these entries again. It switches to `Replicate` when one of them is acknowledged.
 //!
 //! A *round* is a sequence number that the leader puts in its requests and the member echoes, so that the leader knows
 //! how recent a response is. A *fenced* member has lost data, for example in a disk rollback. It is sent entries, but
@@ -22,7 +22,7 @@
 //! * `match_index` rises only to an index that an append response has *proved* to match, which is at most the last
 //!   index of the request. The member's own last index proves nothing, because its log may end in entries of another
 //!   term. (Copycat, a Raft library for Java, wrongly committed entries on that basis.)
-//! * The window limits both the number and the total size of unanswered requests.
+//! * No further request is sent while the unanswered ones fill the window, by their number or by their total size.
 
 use crate::interface::message::Round;
 use crate::interface::options::Window;
@@ -37,7 +37,8 @@ pub enum ReplicationMode {
     Probe,
     /// The leader sends several requests without waiting for their responses.
     Replicate,
-    /// The member needs entries that were compacted away, so the leader waits until it has received a snapshot.
+    /// The leader sends no entries, and waits until a snapshot has been streamed to the member. The member needs
+    /// entries that were compacted away.
     Stream,
 }
 
@@ -56,11 +57,12 @@ pub struct MemberProgress {
     pub in_flight_messages: usize,
     /// The total size of the entries in the unanswered requests. Requests in `Probe` mode count as 0.
     pub in_flight_bytes: u64,
-    /// The time since the member last responded to a new round of heartbeats or appends.
+    /// The time since the member last responded to a new round of heartbeats or appends. It also restarts when an idle
+    /// group resumes its heartbeats.
     pub silent: Ticks,
-    /// The member's leader stickiness: for how long after hearing from the leader it refuses to vote for another
-    /// candidate. This does not apply to an election that the leader initiates. `None` until the member has reported
-    /// the value.
+    /// The member's leader stickiness: for at least this long after hearing from the leader, it refuses to vote for
+    /// another candidate. This does not apply to an election that the leader initiates. `None` until the member has
+    /// reported the value.
     pub sticky_ticks: Option<Ticks>,
     /// Whether the member has reported that its state machine is applying entries.
     pub applies: bool,
@@ -82,7 +84,7 @@ enum ModeState {
     Probe {
         /// Ticks since the unanswered probe was sent, or `None` if a probe may be sent now.
         waited_ticks: Option<u32>,
-        /// Whether the last probe carried entries.
+        /// Whether the last probe carried entries that the member has not reported receiving.
         has_entries: bool,
         /// Whether the member has reported receiving all entries before `next_index`. It may not have written and
         /// acknowledged them yet.
@@ -91,7 +93,8 @@ enum ModeState {
     Replicate {
         in_flight: Queue<InFlightAppend>,
         in_flight_bytes: u64,
-        /// Ticks for which requests have been in flight without the match index advancing.
+        /// Ticks for which requests have been in flight without the match index advancing. The value means nothing
+        /// while `in_flight` is empty.
         stalled_ticks: u32,
     },
     Stream,
@@ -111,7 +114,7 @@ pub(crate) struct Progress {
     state: ModeState,
     /// The latest round that the member has echoed.
     echoed_round: Round,
-    /// Ticks since the member last echoed a new round.
+    /// Ticks since the member last echoed a new round, or since an idle group resumed its heartbeats.
     silent_ticks: u32,
     pub(crate) sticky_ticks: Option<Ticks>,
     pub(crate) applies: bool,
@@ -119,8 +122,8 @@ pub(crate) struct Progress {
     is_fenced: bool,
     /// Whether the member is passive: a non-voter that the group never waits for.
     pub(crate) is_passive: bool,
-    /// Whether the member has yet to respond on a new connection. Its first response may reveal that this leader has
-    /// lost entries, so until then it is sent only probes without entries.
+    /// Whether the member has yet to respond on a new connection. Its first response may show that this leader's own
+    /// disk was rolled back. Until then, its probes carry no entries.
     pub(crate) awaits_first_response: bool,
     /// The index that a fenced member's log must reach before the member is readmitted. It is chosen once, and does not
     /// rise as the leader's log grows.
@@ -217,7 +220,7 @@ impl Progress {
         }
     }
 
-    /// Returns the ticks since the member last echoed a new round.
+    /// Returns the ticks since the member last echoed a new round, or since an idle group resumed its heartbeats.
     pub(crate) fn silent_ticks(&self) -> u32 {
         self.silent_ticks
     }
@@ -251,7 +254,7 @@ impl Progress {
         }
     }
 
-    /// Returns the size limit of the next request. A single entry may exceed it.
+    /// Returns this member's own size limit for a request (see `SendLimit`). A single entry may exceed it.
     pub(crate) fn request_bytes_max(&self) -> u64 {
         self.send_limit.bytes_max()
     }
@@ -427,9 +430,9 @@ impl Progress {
     /// Discards the match index after the member has restarted or reconnected. The member must acknowledge its entries
     /// again.
     pub(crate) fn on_member_restart(&mut self) {
-        // The match index is about to become zero, so choose the probe's start first. Starting at the beginning of the
-        // log would need entries that were compacted away. In `Probe` mode, the match index may be zero already because
-        // of an earlier restart.
+        // Choose where to probe before the match index is cleared. In `Replicate` mode, probe after the old match
+        // index. In the other modes, keep `next_index`: the match index may be zero, and a probe from there could force
+        // a snapshot.
         let next = match &self.state {
             ModeState::Replicate { .. } => self.match_index.next(),
             ModeState::Probe { .. } | ModeState::Stream => self.next_index,

@@ -26,7 +26,8 @@ impl SendLimit {
     /// The lowest limit, for a member that accepted none of the entries that it was last sent.
     pub(crate) const ONE_ENTRY: Self = Self(0);
 
-    /// Returns how many bytes may be in flight to the member. A single entry may exceed this.
+    /// Returns the limit in bytes. No further request is sent while this many bytes are in flight. It also limits the
+    /// size of each request, although a single entry may exceed it.
     pub(crate) fn bytes_max(self) -> u64 {
         match self.0 {
             0 => 1,

@@ -1,8 +1,9 @@
 //! Defines the stable codes of Margay's messages (such as `M101`) and the exit codes of its processes.
 //!
-//! Scripts and runbooks need to recognise a message whatever its wording. So each code names one situation permanently,
-//! and a number is never reused for another situation. `margay explain` prints the [`Explanation`] of a code. Codes are
-//! grouped by number:
+//! Scripts and runbooks need to recognise a message whatever its wording. So each code permanently names one kind of
+//! situation, and a number is never reused for another. `margay explain` prints the [`Explanation`] of a code. The
+//! descriptions in this file give the main case, and some codes are also used for related ones. Codes are grouped by
+//! number:
 //!
 //! | codes | about |
 //! | --- | --- |
@@ -65,7 +66,8 @@ macro_rules! codes {
             }
 
             /// Returns the exit code of a process that stops because of this code. It is `Done` (success) for a code
-            /// that does not make a process fail.
+            /// that does not make a process fail. `NotStarted` is an exception: the process exits with 126 or 127
+            /// instead, like a shell.
             #[must_use]
             pub const fn exit(self) -> Exit {
                 match self {
@@ -79,13 +81,14 @@ macro_rules! codes {
 codes! {
     /// The kernel, a sysctl or a seccomp profile prevents this process from using io_uring.
     IoUringUnavailable = 101, IoUringUnavailable, "io_uring is not available";
-    /// The file system of the data directory does not support direct I/O.
+    /// The file system of the data directory does not support direct I/O in the form that Margay needs.
     DirectIoUnavailable = 102, Configuration, "the file system has no direct I/O";
     /// Another process listens on the node's address, or this host does not have that address.
     ListenRefused = 103, Configuration, "the address cannot be listened on";
     /// The limit of open files is too low for a server.
     LimitTooLow = 104, Configuration, "a limit of this process is too low";
-    /// The kernel refused to create a thread, an io_uring instance or a file descriptor.
+    /// The kernel refused something that the process needs, such as a thread, an io_uring instance or a file
+    /// descriptor.
     KernelRefused = 105, Configuration, "the kernel refuses what a server needs";
     /// A shard panicked, because of a bug in Margay.
     ShardPanicked = 106, Bug, "a shard panicked";
@@ -106,11 +109,12 @@ codes! {
     /// segment. Then the configured path is probably a log's folder inside the real data directory, and the node
     /// refuses to start.
     ForeignFile = 112, DirectoryLocked, "a foreign file lies in the data directory";
-    /// A later version of Margay wrote the data directory.
+    /// A later version of Margay wrote the data directory, in a format that this binary does not know.
     NewerFormat = 113, Configuration, "the data directory has a newer format";
-    /// The data directory belongs to another cluster.
+    /// The data directory belongs to another cluster. This version does not raise the code, and reports `HelloRefused`
+    /// instead.
     OtherCluster = 114, DirectoryLocked, "the data directory belongs to another cluster";
-    /// `margay format` was given a directory that is not empty.
+    /// `margay format`, or the command that generates a project, was given a directory that is not empty.
     DirectoryNotEmpty = 115, Configuration, "the directory is not empty";
     /// This user may not use the directory or the port.
     PermissionDenied = 116, Configuration, "permission denied";
@@ -123,7 +127,7 @@ codes! {
 
     /// The configuration file, or a file that an option names, cannot be read.
     FileUnreadable = 120, Configuration, "the file cannot be read";
-    /// The configuration file is not valid TOML.
+    /// The configuration file, or another file that a command reads, cannot be parsed.
     FileMalformed = 121, Configuration, "the file is malformed";
     /// The configuration names a setting that does not exist.
     UnknownSetting = 122, Configuration, "unknown setting";
@@ -131,13 +135,13 @@ codes! {
     ValueRefused = 123, Configuration, "the value is refused";
     /// The configuration names a profile that does not exist.
     UnknownProfile = 124, Configuration, "unknown profile";
-    /// A setting without a default is not set.
+    /// A required setting is not set.
     ValueMissing = 125, Configuration, "a setting is missing";
-    /// This binary does not contain the requested machine.
+    /// This binary does not contain the requested machine. This version does not raise the code.
     UnknownMachine = 126, Configuration, "unknown machine";
     /// The data directory was created for a different number of shards.
     OtherShardCount = 127, Configuration, "another number of shards";
-    /// The result could not be written to standard output.
+    /// The result could not be written to standard output or to its file.
     ResultLost = 128, Configuration, "the result cannot be printed";
     /// The command line has an unknown argument, lacks a required argument, or has options that exclude each other.
     Misused = 129, Usage, "the command line is not valid";
@@ -147,8 +151,8 @@ codes! {
     NodeGone = 130, DirectoryLocked, "the node belongs to its cluster no more";
     /// The node has handed over all its replicas and left the cluster, so its process exits.
     NodeLeft = 131, Done, "the node has left its cluster";
-    /// A subcommand timed out while it waited for a node to hand over its leaderships or replicas. The handover
-    /// continues.
+    /// A subcommand ended before a change to a node was complete. Usually it timed out while the node was handing over
+    /// its leaderships or replicas, and the handover continues.
     NodeNotDone = 132, ConditionFalse, "the node is not done yet";
     /// A shard of the node is still reading its log, so the node is not ready.
     NodeRecovering = 133, Done, "the node still reads its log";
@@ -186,7 +190,8 @@ codes! {
 
     /// A node that was listed for a new cluster already belongs to a cluster.
     NodeNotBlank = 150, Refused, "the node is not blank";
-    /// The node list of a bootstrap names a node twice.
+    /// The node list of a bootstrap names a node twice. In a health report, an unexpected node or data directory
+    /// answers at a node's address.
     DuplicateNode = 151, Usage, "a node is named twice";
     /// The cluster refused the request and gave a reason.
     Refused = 152, Refused, "the cluster refused";
@@ -196,8 +201,8 @@ codes! {
     NotFormed = 154, Refused, "the node belongs to no cluster";
     /// A command that cannot be undone was not confirmed with `--yes`.
     Unconfirmed = 155, Usage, "this cannot be taken back, and was not confirmed";
-    /// A read token (`--at-least`), which names the oldest state that a read may see, is truncated or names a state
-    /// that this cluster does not have.
+    /// A read token (`--at-least`) is truncated, or refers to a state that this cluster does not have. Such a token
+    /// identifies the oldest state that a read may see.
     TokenRefused = 156, Refused, "the token is refused";
     /// The node from which the user wants to read has no replica of the group.
     NoReplica = 157, Refused, "the node has no replica of the group";
@@ -216,9 +221,11 @@ codes! {
 
     /// The directory for a new backup already exists or cannot be written, or its disk is full.
     BackupNotWritten = 180, Configuration, "the backup cannot be written";
-    /// A file of a backup is missing, truncated or modified.
+    /// A file of a backup is missing, truncated or modified, or the file given to an import is not a complete etcd
+    /// snapshot.
     BackupDamaged = 181, ConditionFalse, "the backup is damaged";
-    /// A backup has a newer format, lacks groups, or needs a machine that the cluster lacks.
+    /// A backup or an etcd snapshot cannot be used here. For example, it has a newer format, lacks groups, or needs a
+    /// machine that the cluster lacks.
     BackupUnfit = 182, Refused, "the backup cannot be used here";
     /// No backup was made, because a group could not be saved or the command was interrupted.
     BackupNotTaken = 183, NotReached, "no backup was made";
@@ -250,30 +257,32 @@ codes! {
     /// A blank node that has the setting `cluster.nodes` cannot form its cluster yet.
     FoundingWaits = 199, Done, "the cluster is not founded yet";
 
-    /// A durable write to the log failed. Nothing in that write was acknowledged.
+    /// The log cannot be written or read. If a write failed, nothing in that write was acknowledged.
     LogDeviceFailed = 201, LogDeviceFailed, "the log device failed";
-    /// A replica applied the same entries as the other replicas, but its result differs from that of most of them.
+    /// A replica applied the same entries as the other replicas, but its result differs from theirs.
     ReplicaDiverged = 202, ReplicaDiverged, "a replica diverged";
     /// The data directory was deleted, moved or unmounted while the node ran.
     DirectoryGone = 203, LogDeviceFailed, "the data directory is gone";
     /// A replica has forgotten votes or entries that it acknowledged: an older copy of its disk was restored, or the
     /// tail of its log was lost.
     ReplicaForgot = 204, Done, "a replica forgot what it acknowledged";
-    /// Two replicas of a group have different committed entries at one index. The group stops.
+    /// Two replicas of a group have different entries at one index, and both are or may be committed. The group stops,
+    /// or only one of the replicas does.
     GroupSplit = 205, Done, "a group has two histories";
     /// An operator forced a group to continue from a single replica.
     GroupRecovered = 206, Done, "a group continues with one replica";
-    /// A background check found damaged data in a log. The replicas still have the data in memory, and write it again.
+    /// A background check found damaged data or a deleted file in a log. The data is written again, from memory or from
+    /// other members.
     DamageFound = 207, Done, "data on the disk was damaged";
     /// The machine of a replica had stopped, and its state was replaced by that of another replica. The code is
     /// reported until an operator acknowledges it.
     StateReplaced = 208, Done, "a stopped replica was refilled";
-    /// A replica deleted entries that may have been committed, because another member may have acknowledged those
-    /// entries and then lost them.
+    /// Acknowledged commands may be lost. For example, a replica deleted uncommitted entries, and later learned that
+    /// another member may have acknowledged and then lost them.
     CommandsMayBeLost = 209, Done, "answered commands may be lost";
     /// A replica has damaged records, or this binary cannot run it. The replica does not take part in its group.
     DamagedReplica = 210, Done, "a replica is damaged";
-    /// The machine of a group cannot apply an entry. The replica applies no more entries.
+    /// The machine of a replica cannot apply an entry, and has stopped applying.
     StoppedMachine = 211, Done, "the machine of a group stopped";
     /// The disk of the log is almost full, or the log cannot free its oldest segment file. The command line also uses
     /// this code when a request is refused with `NoSpace`, even if the cause is a lack of memory.
@@ -286,7 +295,7 @@ codes! {
     ShardSilent = 215, Done, "a shard does not answer";
     /// A machine took so long to apply a command that it delayed all groups of its shard.
     SlowMachine = 216, Done, "a machine is slow";
-    /// A node answers but lacks entries that were committed seconds ago.
+    /// A node answers but lacks entries that were committed seconds ago, or a machine on it is still being rebuilt.
     MemberBehind = 217, Done, "a member is behind";
     /// A node is stopping. Other members take over the leadership of its groups.
     NodeStopping = 218, Done, "a node is stopping";
@@ -315,7 +324,7 @@ codes! {
     LittleHeadroom = 227, Done, "the next checkpoints may not fit on the disk";
     /// A group has a leader, but commits nothing, because no quorum stores its entries.
     CommitsNothing = 228, Done, "a group commits nothing";
-    /// Replicas on this node were deleted, because they are no longer members of their groups.
+    /// Replicas on this node are no longer members of their groups. Usually the node has deleted them.
     ReplicasLeft = 235, Done, "replicas have left their groups";
 
     /// The disk of a log has not completed any write for seconds.
@@ -346,7 +355,7 @@ codes! {
     LinesLeftOut = 252, Done, "lines of the log were left out";
     /// The state of a machine is at or near its size limit.
     KeyspaceFull = 253, Done, "a keyspace is nearly full, or full";
-    /// A node uses most of its memory.
+    /// A node uses or has reserved most of its memory.
     LittleMemory = 254, Done, "memory is getting short";
     /// The memory of a node is nearly used up. A group refuses commands that grow its state unless its leader and a
     /// quorum of its members have free memory.
@@ -379,7 +388,7 @@ codes! {
 
     /// A TLS file (certificate, key or authorities) cannot be read, or does not match the other files.
     CertificateUnfit = 270, Configuration, "a certificate or its key cannot be used";
-    /// The certificate of a node expires soon, or has expired.
+    /// The certificate of a node, a door or a gateway expires soon, or has expired.
     CertificateExpires = 271, Done, "a certificate expires";
     /// The certificate of a node does not name the host in the node's address.
     CertificateLacksHost = 272, Done, "a certificate lacks the host of its node";
@@ -387,9 +396,9 @@ codes! {
     CertificatesKept = 273, Done, "new certificates are not in use";
     /// The TLS files were read again, and are in use.
     CertificatesRead = 274, Done, "certificates were read again";
-    /// `margay certs` would overwrite a file, or cannot write a file.
+    /// `margay certs` created no certificate, for example because it would overwrite a file or cannot write one.
     CertificateNotMade = 275, Configuration, "no certificate was made";
-    /// Other hosts can connect to a node without TLS.
+    /// A node, a door or a gateway is poorly protected. For example, other hosts can connect to a node without TLS.
     Unprotected = 276, Done, "a node is open to the network";
     /// A principal (the name in a certificate) lacks the role that its request needs.
     AccessDenied = 277, Refused, "access is denied";
@@ -403,7 +412,7 @@ codes! {
     GroupNotLed = 304, Done, "a group has no leader";
     /// Too few voters of a group answer, so its commands wait.
     NoQuorum = 305, Done, "a group has no quorum";
-    /// A membership change of a group is stuck, so the group cannot get the members that group 0 has assigned to it.
+    /// A membership change of a group is stuck, for example because a node does not answer.
     ChangeStuck = 306, Done, "a change cannot go on";
     /// A subcommand has stopped waiting for a membership change. The cluster continues with the change.
     ChangeUnfinished = 307, NotReached, "the change has not finished";
@@ -447,7 +456,8 @@ codes! {
     FrameUnfinished = 412, Done, "a frame did not end";
     /// A peer does not read from its connection, although its host still responds.
     PeerDoesNotRead = 413, Done, "a peer does not read";
-    /// A connection was refused because it came from a second process that runs on a copy of a peer's data directory.
+    /// A connection was refused because it came from a second process that claims to be a peer. That process runs on a
+    /// copy of the peer's data directory, or on the old directory of a peer that was moved.
     TwinRefused = 414, Done, "a copy of a node is refused";
     /// This process runs on a copy of a node's data directory, or on the old directory of a node that was moved.
     NodeIsTwin = 415, DirectoryLocked, "another process is this node";

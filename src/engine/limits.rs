@@ -110,9 +110,9 @@ const _: () = assert!(
     BATCH_RETAINED_BYTES + (WITNESSED_BATCHES_MAX + 2) * BATCH_BYTES_MAX <= BATCH_POOL_BYTES,
     "writes in flight, a waiting batch and an open one need memory beside what is kept"
 );
-/// Number of small records per group for which batch memory is reserved. Elections need this reserve, because they
-/// write records without checking for free memory. The number covers a hard state for each of several consecutive
-/// elections, plus a truncation and a no-op entry for the last election.
+/// Number of small records per group for which batch memory is reserved, up to a quarter of the pool. Elections need
+/// this reserve, because they write records without checking for free memory. The number covers a hard state for each
+/// of several consecutive elections, plus a truncation and a no-op entry for the last election.
 /// Test: `memory_for_elections_of_all_groups_is_kept_back`.
 pub const RESERVED_RECORDS_PER_GROUP: usize = 8;
 
@@ -203,8 +203,8 @@ pub const REMOVE_PAUSE_FACTOR: u32 = 4;
 /// Surplus spares are removed at the urgent rate (see `REMOVE_PAUSE_FACTOR`) while they take more than
 /// `1 / SURPLUS_DIVISOR` of the free disk space.
 pub const SURPLUS_DIVISOR: u64 = 16;
-/// Pause between two writes while a segment is filled with zeros. The resulting 20 MB/s do not disturb foreground
-/// writes.
+/// Usual pause between two writes while a segment is filled with zeros. The resulting rate of about 20 MB/s does not
+/// disturb foreground writes.
 pub const FILL_PAUSE_MS: u64 = 6;
 const _: () = assert!(
     FILL_STEP_BYTES as u64 * 1000 / FILL_PAUSE_MS <= 24_000_000,
@@ -221,14 +221,15 @@ pub const DEFERRED_BUILD_DIVISOR: u64 = 32;
 /// Size of the chunks in which a checkpoint is written and sent.
 pub const CHECKPOINT_CHUNK_BYTES: usize = 256 * KIB;
 const _: () = assert!(CHECKPOINT_CHUNK_BYTES + 4 * KIB <= RECORD_BYTES_MAX);
-/// Minimum number of bytes that a group appends before its next checkpoint is due. [`CHECKPOINT_TRIGGER_FACTOR`] and
-/// `CHECKPOINT_TRIGGER_BYTES_PER_SESSION` can raise this threshold.
+/// Minimum number of bytes that a group appends before its next regular checkpoint is due.
+/// [`CHECKPOINT_TRIGGER_FACTOR`] and `CHECKPOINT_TRIGGER_BYTES_PER_SESSION` can raise this threshold. A checkpoint may
+/// be taken earlier for another reason, for example to free disk space.
 pub const CHECKPOINT_TRIGGER_BYTES: u64 = 64 * MIB as u64;
-/// A checkpoint is not due until a group has appended this multiple of the size of its last checkpoint, so larger
-/// states are written less often. See also [`CHECKPOINT_TRIGGER_BYTES`].
+/// A regular checkpoint is not due until a group has appended this multiple of the size of its last checkpoint, so
+/// larger states are written less often. See also [`CHECKPOINT_TRIGGER_BYTES`].
 pub const CHECKPOINT_TRIGGER_FACTOR: u64 = 2;
-/// A checkpoint is not due until a group has appended this many bytes per client session, because sessions are small
-/// but slow to encode. [`SEGMENTS_BEFORE_CHECKPOINT`] can still force an earlier checkpoint.
+/// A regular checkpoint is not due until a group has appended this many bytes per client session, because sessions are
+/// small but slow to encode. [`SEGMENTS_BEFORE_CHECKPOINT`] can still force an earlier checkpoint.
 /// Test: `many_sessions_make_checkpoints_rarer`.
 pub const CHECKPOINT_TRIGGER_BYTES_PER_SESSION: u64 = 4 * KIB as u64;
 /// Maximum time for which a checkpoint is postponed while the machine has overdue timers. This applies to checkpoints
@@ -255,7 +256,7 @@ pub const HEADROOM_POLL_TICKS: u64 = 100;
 
 // Groups.
 
-/// Maximum number of replicas on one node. A keyspace that needs more is refused with `BadGroupCount`.
+/// Maximum number of replicas on one node. At the limit, no further replica is placed on the node.
 /// Test: `a_keyspace_takes_so_many_groups_and_all_together_as_many_as_a_node_may_have`.
 pub const GROUPS_PER_NODE_MAX: usize = 16_384;
 /// Maximum number of groups in one keyspace, because a single response lists them all. More are refused with
@@ -373,12 +374,12 @@ pub const RECENTLY_FULL_NS: u64 = 10_000_000_000;
 /// Number of groups with entries to send, or to apply, at which a shard does that work early. With fewer groups, the
 /// work waits for the end of the turn. The shard also prefetches data for this many groups at a time before applying.
 pub const GROUPS_AT_ONCE: usize = 32;
-/// Maximum bytes of entries that one group applies in one turn, so that other groups get their share. The rest is
-/// applied in later turns.
+/// Maximum bytes of entries that one group applies in one turn, so that other groups get their share. A single larger
+/// entry is still applied. The rest is applied in later turns.
 /// Test: `groups_with_much_to_apply_starve_no_other`.
 pub const APPLY_BYTES_PER_TURN: usize = MIB / 2;
-/// Maximum bytes of entries that all groups of a shard together apply in one turn. The shard then returns to handling
-/// input and sending heartbeats. Groups that were not served come first in the next turn.
+/// Once all groups of a shard together have applied this many bytes of entries in one turn, the shard returns to
+/// handling input and sending heartbeats. Groups that were not served come first in the next turn.
 /// Test: `groups_with_much_to_apply_starve_no_other`.
 pub const SHARD_APPLY_BYTES_PER_TURN: usize = MIB;
 const _: () = assert!(
@@ -394,14 +395,15 @@ const _: () = assert!(
     APPEND_BYTES_MAX + 4 * KIB <= FRAME_BYTES_MAX,
     "an append fits in a frame"
 );
-/// Maximum bytes in the send queue to one peer (a shard of another node), over all groups that use the connection.
-/// Further entries wait.
+/// Size of the send queue to one peer (a shard of another node) from which further entries wait. All groups that use
+/// the connection share the queue.
 /// Test: `the_backlog_of_a_stuck_peer_is_bounded`.
 pub const PEER_APPEND_BACKLOG_BYTES_MAX: usize = 8 * MIB;
 /// Maximum number of unanswered appends to one follower of one group. Further appends wait for responses.
 /// Test: `a_full_window_closes_and_a_proof_opens_it`.
 pub const FOLLOWER_WINDOW_MESSAGES: usize = 256;
-/// Maximum bytes of unacknowledged entries in flight to one follower of one group. Further entries wait for responses.
+/// Bytes of unacknowledged entries in flight to one follower of one group from which further entries wait for
+/// responses. The last append may exceed the limit.
 /// Test: `a_window_closes_on_bytes_too`.
 pub const FOLLOWER_WINDOW_BYTES: usize = MIB;
 const _: () = assert!(FOLLOWER_WINDOW_BYTES <= PEER_APPEND_BACKLOG_BYTES_MAX);
@@ -412,13 +414,14 @@ pub const PEER_BACKLOG_BYTES_MAX: u64 = 2 * PEER_APPEND_BACKLOG_BYTES_MAX as u64
 
 // Loads: reads of entries from disk.
 
-/// Maximum number of concurrent disk reads of entries, over all groups of a shard. Further reads wait for a free slot.
-/// Each read takes up to [`APPEND_BYTES_MAX`] of memory for its result, and [`LOAD_SPAN_BYTES_MAX`] more while it runs.
+/// Maximum number of concurrent disk reads of entries that a shard applies or replicates, over all its groups. Further
+/// reads wait for a free slot. Each read takes about [`APPEND_BYTES_MAX`] of memory at most for its result, and a read
+/// buffer (see [`LOAD_SPAN_BYTES_MAX`]) while it runs.
 /// Tests: `a_read_without_a_slot_waits_for_another_to_finish`,
 /// `groups_that_wait_to_read_what_they_must_apply_all_have_their_turn`.
 pub const LOADS_MAX: usize = 32;
-/// Maximum number of the `LOADS_MAX` read slots that reads for followers may take. The other slots are reserved for
-/// reading committed entries that the machines of this shard must apply.
+/// A read for a follower starts only while fewer than this many of the `LOADS_MAX` read slots are in use. The other
+/// slots are reserved for reading committed entries for the machines of this shard.
 /// Test: `the_followers_of_many_groups_all_have_their_turn`.
 pub const LOADS_FOR_FOLLOWERS_MAX: usize = LOADS_MAX / 4 * 3;
 const _: () = assert!(LOADS_FOR_FOLLOWERS_MAX < LOADS_MAX);
@@ -461,7 +464,7 @@ pub const CATCH_UP_IDLE_TIMEOUT_NS: u64 = 100_000_000;
 /// A catch-up starts for a follower that lacks more committed entries than this, even if those entries are still in
 /// memory.
 pub const CATCH_UP_START_ENTRIES: u64 = 16 * 1024;
-/// A catch-up ends when the follower lacks no more than this many entries. Normal replication then takes over.
+/// A catch-up can end when the follower lacks no more than this many entries. Normal replication then takes over.
 pub const CATCH_UP_END_ENTRIES: u64 = 1024;
 
 /// Interval between two checks that the files of all segments still exist. If a check finds a file missing, the next

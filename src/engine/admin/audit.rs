@@ -1,5 +1,5 @@
-//! Stores the audit log in `System`, the state machine of group 0 (the metadata group). Each record describes one
-//! action of an operator.
+//! Stores the audit log in `System`, the state machine of group 0 (the metadata group). Its records describe the
+//! actions of operators.
 //!
 //! The log holds at most `AUDIT_RECORDS_MAX` records. When it overflows, the principal with the most records loses its
 //! oldest record. (A principal is the name in an operator's certificate.) A principal that floods the log therefore
@@ -33,7 +33,8 @@ pub(super) struct Audit {
 }
 
 impl Audit {
-    /// Returns the sequence number of the newest stored record of the process `boot_id`, or 0 if there is none.
+    /// Returns the sequence number of the last record that the process `boot_id` has stored. Returns 0 if it has stored
+    /// none, or if that record has been dropped.
     fn stored(&self, boot_id: ProcessLife) -> u64 {
         self.stored.get(&boot_id).copied().unwrap_or(0)
     }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The latest backup of each keyspace, by keyspace name. Each value is a pair:
 ///
 /// * the index of the log entry that created the keyspace;
-/// * the time of the backup, in seconds since 1970.
+/// * the time at which the backup began, in seconds since 1970.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct BackupTimes(shared::Map<String, (Index, u64)>);
 

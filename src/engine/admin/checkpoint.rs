@@ -65,7 +65,7 @@ struct FrozenSystem6 {
 #[derive(Clone, Serialize, Deserialize)]
 struct FrozenSystem4 {
     first: FrozenSystem3,
-    /// For each keyspace, the hash that identifies the entry which created it.
+    /// For each keyspace that was created in version 4 or later, the hash that identifies the entry which created it.
     stamps: shared::Map<String, Stamp>,
     deletions: Deletions,
     /// The nodes whose data directory was replaced before version 6, by node number (`System::replacements`).
@@ -77,7 +77,8 @@ struct FrozenSystem4 {
 struct FrozenSystem3 {
     keyspaces: shared::Map<String, Keyspace>,
     groups: shared::Map<u32, Creation>,
-    /// The options and settings with which each keyspace was created (`System::creation_settings`).
+    /// The options and settings with which keyspaces were created (`System::creation_settings`). Keyspaces from the
+    /// oldest creation command, `KeyspaceCreate`, have none.
     founded: shared::Map<String, CreationSettings>,
     machines: shared::Map<String, u32>,
     /// The assignment of keys to groups, for each keyspace that spreads its keys over several groups.

@@ -1,12 +1,12 @@
 //! Deletes keyspaces in `System`, the state machine of group 0 (the metadata group). A keyspace is stored by one or
 //! more Raft groups, which are deleted with it.
 //!
-//! This file also answers queries for the *census*, which lists the existing groups and the deleted ones. Nodes compare
-//! their replicas with the census, so a node that was down during a deletion still learns of it.
+//! This file also answers queries for the *census*, which lists the existing groups and the most recently deleted ones.
+//! Nodes compare their replicas with the census, so a node that was down during a deletion still learns of it.
 //!
 //! A group id is normally never reused. But group 0 may lose entries in a *forced recovery*, in which an operator lets
-//! it continue without a quorum. It may then assign an id a second time. To tell such groups apart, each group has a
-//! *stamp*: a hash of the index and the time of the entry that created it.
+//! it continue without a quorum. It may then assign an id a second time. To tell such groups apart, each new group gets
+//! a *stamp*: a hash of the index and the time of the entry that created it.
 
 use super::eras;
 use super::system::System;

@@ -207,8 +207,8 @@ impl System {
     /// Creates a keyspace and records its settings, unless a keyspace with that name already exists. The parameter
     /// `created` is the index of the log entry that is being applied.
     ///
-    /// If a deleted keyspace had the same name, the era in the settings is raised as needed. The era is the high part
-    /// of the serial numbers that the groups hand out.
+    /// The era in the settings is raised if it may have been used before, for example by a deleted keyspace of the same
+    /// name. The era is the high part of the serial numbers that the groups hand out.
     fn create_with_settings(
         &mut self,
         created: Index,
@@ -324,7 +324,7 @@ impl System {
 /// Selects how the options of a request are compared with those of an existing keyspace of the same name.
 #[derive(Clone, Copy)]
 pub(super) enum ExpectedOptions<'a> {
-    /// The options are not compared, as in version 1 of `System`.
+    /// The options are not compared. The oldest command, `KeyspaceCreate`, uses this.
     Ignored,
     /// One match is enough: either the options as the user gave them (`asked`), or the options with the defaults filled
     /// in.

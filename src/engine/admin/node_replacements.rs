@@ -2,8 +2,8 @@
 //! directory, a node with a new data directory takes over its number. A data directory is identified by its
 //! *incarnation*.
 //!
-//! In the protocol's types, a *place* is a node number. The command `PlaceChange` makes a replacement, `Placed`
-//! describes one, and the query `Places` lists them.
+//! In the protocol's types, a *place* is a node number, and has nothing to do with the placement of replicas. The
+//! command `PlaceChange` makes a replacement, `Placed` describes one, and the query `Places` lists them.
 //!
 //! Before version 6 of the machine, a replacement is stored in `System::replacements`, where it overrides a node of the
 //! genesis (the cluster's initial configuration). Since version 6, a replacement changes the node table, which has a
@@ -53,10 +53,10 @@ impl System {
     ///
     /// Returns `None` in these cases:
     ///
-    /// * `lost` does not hold the number that `new` asks for.
+    /// * `lost` does not have the number that `new` asks for, or has already left or been removed or replaced.
     /// * `new` is already in the table.
-    /// * Another live node has that number.
-    /// * The cluster is full.
+    /// * A live node other than `lost` has that number, or the cluster is full. Both are possible because `lost` need
+    ///   not be live: a forced recovery may have given it up.
     fn table_with_replacement(
         &self,
         lost: Incarnation,
@@ -82,6 +82,7 @@ impl Apply<PlaceChange> for System {
     type Output = ();
     const SINCE: u32 = 4;
 
+    /// Replaces the node whose data directory is `lost` with `new`. Ignores the command if that is not allowed.
     fn apply(&mut self, commit: Commit<PlaceChange>, context: &mut Context<Self>) {
         let (PlaceChange { lost, new }, since) = (commit.command, commit.index);
         if context.version() >= 6 {

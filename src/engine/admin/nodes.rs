@@ -4,10 +4,11 @@
 //! removed or replaced, its row stays as a *tombstone*, in the state `Gone`. All other rows are *live*. A replacement
 //! inherits the node number, so several rows can have the same number.
 //!
-//! The table is first stored when it changes under version 6 or later of the machine. Until then it is derived from the
-//! cluster's initial nodes and the recorded replacements. So an upgrade to version 6 needs no conversion of the state.
+//! The table is first stored when a command to change it succeeds under version 6 or later of the machine. Until then
+//! it is derived from the cluster's initial nodes and the recorded replacements. So an upgrade to version 6 needs no
+//! conversion of the state.
 //!
-//! Invariants:
+//! Invariants, as long as group 0 loses no committed entries:
 //! * A data directory has at most one row, and a tombstone never becomes a live row again.
 //! * Each node number has at most one live row.
 //! * A row with the greatest node number stays in the table, so a joining node never gets a number that was used
@@ -34,7 +35,7 @@ const ROWS_MAX: usize = 1024;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Table {
     pub(super) changed: Index,
-    /// The rows, sorted by node number. Rows with the same number are ordered oldest first.
+    /// The rows, sorted by node number. Rows with the same number are in the order in which they were added.
     pub(super) rows: Vec<NodeRow>,
 }
 

@@ -39,7 +39,7 @@ pub(super) struct Placements {
 }
 
 impl Placements {
-    /// Returns the initial state. `initial_rules` is the feature version with which the cluster was formed.
+    /// Returns the initial state. `initial_rules` is the cluster version with which the cluster was formed.
     ///
     /// Versions before `Rules::MEMBERS` cannot move replicas. In a cluster that was formed with such a version, the
     /// setting `dead_after` starts as `never`. Otherwise an upgrade would start to move replicas off dead nodes,
@@ -99,10 +99,10 @@ impl System {
     }
 
     /// Stores the placements of a new keyspace's groups as confirmed, so that these groups need not be asked for their
-    /// members. `replicas` is the wanted number of voters.
+    /// members. `replicas` is the wanted number of voters, and `ballot` identifies the last forced recovery of group 0.
     ///
-    /// `made_for` records the last forced recovery of group 0, which is `ballot`, and that of the new group, which has
-    /// had none.
+    /// A placement counts as confirmed while `made_for` names the last forced recoveries of group 0 and of the group
+    /// itself. A new group has had none, so it gets the default ballot.
     pub(super) fn confirm_placements(
         &mut self,
         keyspace: &Keyspace,
@@ -187,9 +187,12 @@ impl Apply<PlacementsEdit> for System {
     type Output = ();
     const SINCE: u32 = 6;
 
-    /// Applies the edits in order. `Want` sets the wanted members, and `Close` records that the group has reached them.
-    /// Both are ignored if the wanted members have changed since the entry that the edit names. `Note` sets the actual
-    /// members if its report is newer than the stored one, and `Reset` sets them unconditionally.
+    /// Applies the edits in order:
+    ///
+    /// * `Want` sets the wanted members, and `Close` records that the group has reached them. Both name the value of
+    ///   `Wanted::at` on which they are based, and are ignored if it has changed since.
+    /// * `Note` sets the actual members if its report is newer than the stored one. `Reset` sets them unconditionally.
+    /// * `ReplicaTarget` and `PreferredLeader` set a policy of the group (see `policies`).
     fn apply(&mut self, commit: Commit<PlacementsEdit>, context: &mut Context<Self>) {
         let has_policies = context.version() >= policies::VERSION;
         for (group, edit) in commit.command.0 {

@@ -66,12 +66,12 @@ impl System {
     /// the backup, or an earlier restore of it.
     ///
     /// There is one exception. The keyspaces that one run of the restore command creates hold different data, so they
-    /// may share an era. `restore.beside` names such a keyspace, and its era is reused if it is high enough. That check
-    /// ignores the existing keyspaces that began in the same era.
+    /// may share an era. `restore.beside` names such a keyspace. The era in which it began is reused if it is above the
+    /// eras of all keyspaces except the existing ones that also began in it.
     ///
     /// Until it opens, the keyspace runs `CLOSED_ERAS` eras below the opening era. The gap is needed because a forced
-    /// recovery after the loss of a quorum advances the era by one, and must not open the keyspace. The eras in the gap
-    /// may overlap with those of other keyspaces, because no client gets a fencing token in them.
+    /// recovery after the loss of a quorum advances the era, and must not open the keyspace. The eras in the gap may
+    /// overlap with those of other keyspaces, because no client gets a fencing token in them.
     fn opening_era(&self, restore: &KeyspaceRestore) -> u32 {
         let lowest_for_name = self.eras.next_era_for(&restore.asked.name).max(restore.era);
         let floor = lowest_for_name

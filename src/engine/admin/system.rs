@@ -16,7 +16,7 @@
 //! * Version 3 can spread the keys of a keyspace over its groups. Each key belongs to a *slot*, and each slot to a
 //!   group.
 //! * Version 4 deletes keyspaces. It also gives groups a *stamp*, which tells them apart if group 0 loses entries and
-//!   assigns an id twice: see `deletions`.
+//!   assigns an id twice: see `deletions`. And it lets a lost node be replaced: see `node_replacements`.
 //! * Version 6 lets the nodes and the members of groups change: see `nodes` and `placements`.
 //! * Version 7 keeps the fencing tokens of a re-created keyspace above the earlier ones: see `eras`.
 //! * Version 9 restores keyspaces from backups: see `restoring`.
@@ -68,7 +68,8 @@ pub struct System {
     pub(super) nodes: Vec<MapNode>,
     /// The nodes with which the cluster was formed.
     pub(super) initial_nodes: Vec<MapNode>,
-    /// The table of current and former nodes. `None` until the nodes first change under version 6 or later.
+    /// The table of current and former nodes. `None` until a command to change the nodes first succeeds under version 6
+    /// or later.
     pub(super) table: Option<Table>,
     pub(super) keyspaces: shared::Map<String, Keyspace>,
     /// The groups by id, which is also the order of creation.
@@ -76,7 +77,7 @@ pub struct System {
     /// The options and settings with which each keyspace was created, by name. A keyspace that was created by
     /// `KeyspaceCreate`, the command of version 1, has no entry.
     pub(super) creation_settings: shared::Map<String, CreationSettings>,
-    /// The version of each application state machine that all nodes support, by the machine's name.
+    /// For each application state machine, by name, a version that all nodes support. They may support later ones too.
     pub(super) machine_versions: shared::Map<String, u32>,
     /// The assignment of slots to groups for each keyspace, by name. A keyspace that stores all keys in its first group
     /// has no entry.
@@ -229,7 +230,7 @@ impl Answer<Creations> for System {
     type Output<'a> = CreationList;
 
     fn answer(&self, query: Creations, _: &View) -> CreationList {
-        // Fast path: this query runs after each entry, and few entries create a group.
+        // Fast path: a node repeats this query as group 0 applies entries, and few entries create a group.
         if self
             .groups
             .last()

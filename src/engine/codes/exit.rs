@@ -10,29 +10,33 @@ pub enum Exit {
     Done = 0,
     /// A bug in Margay.
     Bug = 1,
-    /// The command line is not valid.
+    /// The command cannot be run as given. For example, the command line is not valid, or an irreversible action was
+    /// not confirmed.
     Usage = 2,
-    /// The configuration, the data directory or a version is not usable, or the host lacks something that is needed.
+    /// The configuration, the data directory, a file or a version is not usable, or the host lacks something that is
+    /// needed.
     Configuration = 3,
     /// The cluster could not be reached, or the request timed out without changing anything. Some other failures use
     /// this code too, such as a node of `margay dev` that ends unexpectedly.
     NotReached = 4,
-    /// The cluster refused the request. The reason is printed.
+    /// The request was refused, usually by the cluster. The reason is printed.
     Refused = 5,
     /// The request may or may not have been carried out.
     OutcomeUnknown = 6,
     /// The condition that the command checked is false.
     ConditionFalse = 10,
-    /// Server: this process may not use the data directory. For example, the directory is locked by another process,
-    /// belongs to another cluster, or belongs to a node that was removed from its cluster.
+    /// This process may not use the data directory. A lock held by another process is only one cause: for example, the
+    /// directory may also belong to another cluster, or to a node that was removed from its cluster. Retrying does not
+    /// help then.
     DirectoryLocked = 20,
-    /// Server: both copies of the node's manifest (the file that stores its identity) are damaged.
+    /// Neither copy of the node's manifest (the file that stores its identity) is usable.
     IdentityDamaged = 21,
-    /// Server: a durable write failed, the data directory has disappeared, or the disk is too small for the logs.
+    /// The log cannot be read or written. For example, a durable write failed, the data directory has disappeared, or
+    /// the disk is too small for the logs.
     LogDeviceFailed = 22,
-    /// Server: io_uring is not available.
+    /// io_uring is not available.
     IoUringUnavailable = 23,
-    /// Server: this node's replica of the cluster's metadata computed a different result than most other replicas.
+    /// The server's replica of the cluster's metadata computed a different result than most other replicas.
     ReplicaDiverged = 24,
 }
 

@@ -2,7 +2,8 @@
 //! who has just been alerted.
 //!
 //! Each submodule holds the texts of related codes. A commit that changes the behaviour that a text describes must also
-//! update the text. A test checks that the texts mention only existing settings, options, subcommands and codes.
+//! update the text. Tests check that the texts mention only existing options, subcommands and codes, and that the items
+//! in `concerns` exist.
 
 mod backup;
 mod cluster;

@@ -9,7 +9,8 @@
 /// Test: `pins_are_limited_and_end_by_themselves`.
 pub const BACKUP_PINS_MAX: usize = 2_048;
 
-/// A checkpoint stays pinned for this long after the last request of its backup.
+/// A checkpoint stays pinned for this long after the last request of its backup. If disk space is short, it is released
+/// as soon as its group has a newer checkpoint.
 /// Test: `pins_are_limited_and_end_by_themselves`.
 pub const BACKUP_PIN_TIMEOUT_NS: u64 = 30_000_000_000;
 

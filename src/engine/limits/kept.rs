@@ -41,11 +41,11 @@ pub const STREAM_RESUME_NS: u64 = 30_000_000_000;
 /// A log retains old entries for a member that is behind, but only up to a size limit. The limit grows by the total
 /// size of the group's kept entries, divided by this number.
 pub const LAG_KEPT_DIVISOR: u64 = 4;
-/// The number of segments that kept entries may waste. Relocation normally starts only when the segments that they keep
-/// in use, less this many, take more than twice the size of the entries.
+/// The number of segments that kept entries may waste. Relocation normally starts only when the segments that are in
+/// use because of kept entries exceed this allowance by more than twice the size of those entries.
 /// Test: `one_old_entry_holds_no_other_segment`.
 pub const KEPT_ALLOWANCE_SEGMENTS: usize = 2;
-/// Pause between two pieces of a relocation, which gives 25 MB/s. An urgent relocation does not pause.
+/// Usual pause between two pieces of a relocation, which gives about 25 MB/s. An urgent relocation does not pause.
 pub const RELOCATION_PAUSE_NS: u64 = 10_000_000;
 /// Time after which relocation retries a segment that it could not empty.
 pub const RELOCATION_RETRY_NS: u64 = 2_000_000_000;

@@ -1,6 +1,6 @@
 //! Defines the watermarks of a node's memory use, and the timing of the node's reactions to them.
 //!
-//! The kernel would kill a node that exceeds its memory limit, so the node reacts in stages before that. Each watermark
+//! The kernel may kill a node that exceeds its memory limit, so the node reacts in stages before that. Each watermark
 //! (*mark*) is a percentage of the limit. A *state* is the data of one group's state machine. The reactions include
 //! these:
 //!
@@ -14,7 +14,8 @@
 pub const MEMORY_REPACK_PERCENT: u64 = 75;
 /// Repacking is worthwhile when fragmentation wastes this percentage of the memory limit.
 pub const FRAGMENTATION_PERCENT: u64 = 10;
-/// Repacking skips a state when the attempt to repack it has made no progress for this long.
+/// Repacking skips a state when the attempt to repack it has made no progress for this long. Time does not count while
+/// the attempt waits for the disk, or while the leader tells it to wait.
 /// Test: `the_only_holder_of_a_state_gets_advice`.
 pub const REPACK_TIMEOUT_NS: u64 = 5_000_000_000;
 /// Minimum pause between two repacking passes over the states. The pause grows with each pass, up to
@@ -43,7 +44,7 @@ pub const FULL_MEMORY_HAND_OVER_NS: u64 = 2_000_000_000;
 /// Test: `a_store_frees_its_history_before_it_deletes_more_while_memory_is_tight`.
 pub const MEMORY_TIGHT_PERCENT: u64 = 92;
 /// Memory use from which the node counts as exhausted: followers stop applying entries, and no state is loaded. Group 0
-/// (the cluster's metadata) keeps applying its entries.
+/// (the cluster's metadata) is exempt from both.
 ///
 /// This mark is higher than `MEMORY_FULL_PERCENT`, so that followers can still apply the commands that their leader
 /// accepted before it became full. The gap also leaves memory for applying deletions.
@@ -100,7 +101,7 @@ pub const PIN_BYTES: u64 = 64 << 10;
 pub struct MemoryUse {
     /// The bytes in use, excluding free memory that the allocator can reuse.
     pub used_bytes: u64,
-    /// The limit beyond which the kernel would kill the process.
+    /// The memory that the process may use: the lowest of the limits that the system and the settings impose.
     pub limit_bytes: u64,
     /// An estimate of the bytes lost to fragmentation: unused gaps in pages that the allocator cannot return to the
     /// kernel.

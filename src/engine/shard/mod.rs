@@ -1,7 +1,7 @@
 //! A shard: all Raft replicas that run on one core. It combines the Raft core, the state machines and the log on disk.
 //!
 //! A shard works in *turns*, the iterations of its event loop. In each turn it takes its inputs, sends entries to
-//! followers, submits one write to its log, applies committed entries, and answers clients. The modules are layers:
+//! followers, submits new records to its log, applies committed entries, and answers clients. The modules are layers:
 //!
 //! ```text
 //!   layer      job                                                       main types

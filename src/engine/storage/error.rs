@@ -58,8 +58,8 @@ pub enum StorageError {
         /// Why the manifest cannot be used.
         cause: ManifestError,
     },
-    /// The header of a segment cannot be used. If the header is damaged, the segment's data must be repaired from other
-    /// members. If a newer version of Margay wrote it, run that version.
+    /// The header of a segment cannot be used. Recovery returns this if a newer version of Margay wrote the header. Run
+    /// that version.
     #[error("segment {segment}: {cause}")]
     Segment {
         /// Number of the segment.
@@ -67,8 +67,8 @@ pub enum StorageError {
         /// Why the header cannot be used.
         cause: SegmentError,
     },
-    /// The durable record of an entry is damaged. A replica that still has to apply the entry cannot continue until it
-    /// is repaired from other members.
+    /// The durable record of an entry, or of a part of a checkpoint, is damaged. A replica that still has to apply the
+    /// record cannot continue until it is repaired from other members.
     #[error(
         "entry {index} of group {group} in segment {segment} at offset {offset_bytes}: {cause}"
     )]
@@ -94,8 +94,8 @@ pub enum StorageError {
         /// The error from the device.
         cause: Arc<io::Error>,
     },
-    /// The log's in-memory index gives a location for the entry, but a different record is stored there. The segment
-    /// counts as damaged.
+    /// The log's in-memory index gives a location for an entry or a part of a checkpoint, but a different record is
+    /// stored there. The segment counts as damaged.
     #[error("entry {index} of group {group} is not in segment {segment} at offset {offset_bytes}")]
     Misplaced {
         /// The group of the entry.
@@ -107,8 +107,8 @@ pub enum StorageError {
         /// Offset in the segment at which the read began.
         offset_bytes: u64,
     },
-    /// The log no longer has the requested entries, or never had them. A member that needs them must be sent a
-    /// checkpoint instead.
+    /// The log no longer has the requested entries or checkpoint, or never had them. A member that needs such entries
+    /// must be sent a checkpoint instead.
     #[error("this log has no entry {index} of group {group}")]
     Absent {
         /// The group of the entries.

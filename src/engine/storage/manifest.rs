@@ -64,7 +64,7 @@ pub enum ManifestKind {
 
 impl ManifestKind {
     /// Returns the maximum size in bytes of a file of this kind. The size is aligned for direct I/O. The files of a
-    /// node's or a log's manifest always have this size.
+    /// node's or a log's manifest are created with this size.
     #[must_use]
     pub const fn file_bytes(self) -> usize {
         match self {
@@ -198,7 +198,7 @@ pub struct ChosenCopy {
 pub struct FoundCopy {
     /// Path of the file.
     pub path: PathBuf,
-    /// The format of the copy. `None` if the copy is missing or damaged.
+    /// The format of the copy. `None` if the copy is missing, damaged, or of another kind.
     pub format: Option<u16>,
     /// The copy, or why it cannot be used. `NotAManifest` means that the file is missing, cannot be read, or is not
     /// recognisable as a manifest.
@@ -494,7 +494,8 @@ impl<D: Disk> ManifestFiles<D> {
     }
 
     /// Raises the format in which the next updates are written, if `format` is newer than the current format. After
-    /// such an update, versions of Margay that do not know the format refuse the directory.
+    /// such an update, versions of Margay that do not know the format refuse the directory. Panics if this version does
+    /// not know `format`.
     pub fn raise_format(&mut self, format: u16) {
         assert!(format <= self.kind.format(), "format {format} is unknown");
         self.format = self.format.max(format);

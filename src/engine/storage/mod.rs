@@ -1,7 +1,8 @@
 //! Stores Raft replicas on disk.
 //!
-//! A node runs one *shard* per core. A durable write costs nearly the same for one record as for many, so all Raft
-//! groups of a shard share one log. Entries, votes and checkpoints (snapshots) are all records in that log.
+//! A node runs one *shard* (thread) on each core that it uses. A durable write costs nearly the same for one record as
+//! for many, so all Raft groups of a shard share one log. Entries, votes and checkpoints (snapshots) are all records in
+//! that log.
 //!
 //! The log is written in *batches*, each of which is one durable write. Batches are stored in files of a fixed size,
 //! the *segments*. Small metadata files, the *manifests*, are each stored twice:
@@ -25,7 +26,7 @@
 //! * `log` is the interface that a shard appends to, and `options` holds its settings.
 //! * `batches` collects records into batches.
 //! * `memory` has the in-memory indexes and the cache.
-//! * `segments` provides new segment files.
+//! * `segments` creates, recycles and deletes segment files.
 //! * `recovery` reads the log at startup, and `contents` defines the result that it passes to `log`.
 //!
 //! The storage layer keeps these invariants:

@@ -32,13 +32,15 @@ pub struct LogOptions {
     pub pool_bytes: usize,
     /// How many bytes of written batches may stay cached in memory.
     pub cached_bytes_max: usize,
-    /// How many durable writes may be in progress at once.
+    /// How many writes of batches with records may be in progress at once. A batch that has only a witness is not
+    /// counted.
     pub writes_in_flight: usize,
     /// The minimum time between the starts of two durable writes. The shard's `WritePacer` enforces it. Some writes are
     /// exempt, such as full batches and votes.
     pub write_interval_ns: u64,
-    /// The number of *spares* (preallocated, empty segments) to keep ready. The log also keeps one more empty segment,
-    /// the *reserve*, so that it can still write votes and checkpoints (snapshots) on a full disk.
+    /// The number of *spares* (preallocated, unused segments) that the log tries to keep ready at least. It also keeps
+    /// one more unused segment, the *reserve*, so that it can still write votes and checkpoints (snapshots) on a full
+    /// disk.
     pub spares: usize,
     /// Whether the log sets aside extra spares for the next checkpoints of its groups. It does so only if these
     /// checkpoints together need more than half a segment. When the disk fills up, clients' commands are refused before
@@ -46,13 +48,14 @@ pub struct LogOptions {
     pub reserves_checkpoints: bool,
     /// The most segments that the log may have, including spares and the reserve.
     pub segments_max: usize,
-    /// How long the log must be idle before it writes a witness to confirm its last batches.
+    /// The idle time that a caller of `Log::on_idle` must report before the log writes a witness to confirm its last
+    /// batches.
     ///
-    /// A value above 10 ms disables these writes, because the shard always reports an idle time of exactly 10 ms to
-    /// `Log::on_idle`.
+    /// The shard does not measure that time, and always reports 10 ms. So a greater value disables the writes of an
+    /// idle log, and all other values have the same effect.
     pub witness_idle: Duration,
-    /// The pause after each write while a spare is filled with zeros. It also scales the pauses between the steps in
-    /// which an unneeded segment is deleted.
+    /// The pause after each write while a spare is filled with zeros, unless the spare is needed urgently. It also
+    /// scales the pauses between the steps in which an unneeded segment is deleted.
     pub fill_pause: Duration,
 }
 
@@ -214,7 +217,8 @@ pub struct Sequence(pub u64);
 /// Says whether the log sends a notification when a record becomes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiter {
-    /// The log reports the write to the Raft state machine (the *core*) of the record's group, under this id.
+    /// The log reports this id for the Raft protocol logic (the *core*) of the record's group. A later id of the same
+    /// group may be reported in its place.
     Core(WriteId),
     /// The log reports nothing. The caller can still poll the sequence up to which the log is durable.
     Nobody,

@@ -1,7 +1,8 @@
 //! Chooses the replica from which a group continues in a forced recovery, or explains why the recovery is refused.
 //!
-//! A forced recovery lets a group go on without its quorum, so it can lose acknowledged writes. The operator must
-//! accept each kind of loss with a flag of `margay recover apply`. If a flag is missing, the refusal names it.
+//! A forced recovery lets a group go on without its quorum, so it can lose acknowledged writes. Some losses must be
+//! accepted with a flag of `margay recover apply`, for example that of entries which are known to be committed. If such
+//! a flag is missing, the refusal names it.
 //!
 //! A *survivor* is a replica on a reachable node, and its `remains` describe its log and its state. A *silent* node is
 //! unreachable, and may have a voter of the group. Group 0 (`GroupId::SYSTEM`) stores the cluster's metadata.
@@ -18,7 +19,7 @@ pub const RESTORE_FIRST: &str = "repeat the restore first, or delete the keyspac
 /// The operator's choices for a forced recovery.
 #[derive(Debug, Default)]
 pub struct RecoveryOptions {
-    /// The node whose log is kept (`--keep`). `None` keeps the newest log of each group.
+    /// The node whose log is kept (`--keep`). With `None`, each group keeps its best log, which is usually the newest.
     pub keep: Option<NodeId>,
     /// The unreachable nodes that the operator declares lost for good (`--lost`).
     pub lost: Vec<NodeId>,
@@ -38,7 +39,8 @@ pub enum Choice {
     Keep(NodeId, LogEnd),
     /// The group restarts on this node, without any data.
     Empty(NodeId),
-    /// No action is needed, because an earlier run of the command has recovered the group.
+    /// No action is needed. The group is not stuck, and appears to have been recovered by an earlier run of the
+    /// command.
     AlreadyRecovered,
 }
 
@@ -46,8 +48,8 @@ impl RecoveryOptions {
     /// Decides how to recover the group that `survivors` describes.
     ///
     /// # Errors
-    /// Fails if the group needs no recovery, if it cannot be recovered from the replicas that answered, or if the
-    /// recovery would lose more than the operator has accepted.
+    /// Fails if the group cannot be recovered from the replicas that answered, or if the recovery would lose more than
+    /// the operator has accepted. Also fails if the group needs no recovery, unless it appears to have had one already.
     pub fn choose(&self, survivors: &GroupSurvivors, nodes: &Nodes) -> Result<Choice, Failure> {
         let refused = |reason: &str| refused(survivors.group, reason);
         if survivors.is_forked() {
@@ -154,9 +156,9 @@ impl RecoveryOptions {
 
     /// Checks whether the group may continue from the replica `kept` if a state machine has lost log entries.
     ///
-    /// A state machine can retain log entries as part of its state (the "kept entries" of the messages), and stops if
-    /// they are lost. A replica with such a machine may be chosen only if the loss blocks the whole group. In a blocked
-    /// group, the chosen replica must be one that has such a loss.
+    /// A state machine can retain log entries as part of its state, and stops if they are lost. Error messages call
+    /// them "kept entries". If such a loss blocks the whole group, `kept` must be one of the replicas with a loss.
+    /// Otherwise it must be a replica without one.
     ///
     /// The recovery gives the lost entries up under two conditions. No other reachable replica may still have them, as
     /// a copy or applied to its state. And the operator must have passed `--lose-committed`.
@@ -216,7 +218,7 @@ impl RecoveryOptions {
 }
 
 /// Returns the refusal for a group that has no *filled* replica on any reachable node, with advice on how to proceed. A
-/// new replica is filled once it has caught up with its group, and cannot be used before that.
+/// new replica is filled once it has caught up with its group. Before that, it may lack committed entries.
 ///
 /// `reason_suffix` is appended to the reason. `is_gone` returns whether a node has left the cluster for good.
 pub fn unfilled_failure(

@@ -73,8 +73,8 @@ impl RecoveryPlanner {
         groups.map(|it| it.group)
     }
 
-    /// Returns whether all `replicas` are new replicas that never caught up with their group and are inactive. Returns
-    /// `false` for an empty list. `recover apply --all` skips such a group until the operator has dropped these
+    /// Returns whether all `replicas` are new replicas that never caught up with their group and take no part in it.
+    /// Returns `false` for an empty list. `recover apply --all` skips such a group until the operator has dropped these
     /// replicas.
     #[must_use]
     pub fn are_all_new(&self, group: GroupId, replicas: &[Survivor]) -> bool {
@@ -89,10 +89,11 @@ impl RecoveryPlanner {
         survivors.is_stuck() && !survivors.is_unknown()
     }
 
-    /// Decides how to recover the group with these surviving replicas.
+    /// Decides how to recover the group with these surviving replicas. Unlike the command, this does not consider state
+    /// machines that have stopped because they lost log entries.
     ///
     /// # Errors
-    /// Returns the reason as text if `margay recover apply` would refuse.
+    /// Returns the reason as text if the recovery is refused.
     pub fn decide(&self, group: GroupId, replicas: Vec<Survivor>) -> Result<Decision, String> {
         let survivors = GroupSurvivors::new(group, replicas, &self.nodes);
         match self.options.choose(&survivors, &self.nodes) {

@@ -72,8 +72,8 @@ impl GroupSurvivors {
         suspects.into_iter().collect()
     }
 
-    /// Returns a warning if group 0 (the metadata group) does not list `node` as a member of the group. The replica on
-    /// that node may then have a very old log, even if it appears healthy.
+    /// Returns a warning if the cluster map lists the group, but not `node` as one of its members. The replica on that
+    /// node may then have a very old log, even if it appears healthy.
     pub fn stale_log_warning(&self, node: NodeId, nodes: &Nodes) -> Option<String> {
         let mapped = nodes.map.as_ref()?.group(self.group)?;
         let (group, name) = (self.group, nodes.name(node));
@@ -125,8 +125,8 @@ impl GroupSurvivors {
         !self.replicas.is_empty() && self.replicas.iter().all(|it| it.is_unknown)
     }
 
-    /// Returns whether replicas were found, but each is a new replica that never caught up with its group, and is set
-    /// aside (takes no part in the group).
+    /// Returns whether replicas were found, but each is an intact new replica that never caught up with its group, and
+    /// is set aside (takes no part in the group).
     pub fn has_only_unfilled(&self) -> bool {
         let is_new =
             |it: &Survivor| it.is_aside && !it.is_filled && it.remains.state == RemainsState::Whole;
@@ -144,7 +144,8 @@ impl GroupSurvivors {
         self.newest().is_some_and(|it| !it.voters.is_empty())
     }
 
-    /// Returns whether two survivors have been through separate forced recoveries, so that neither continues the other.
+    /// Returns whether two current replicas have been through separate forced recoveries, so that neither history
+    /// continues the other.
     pub fn is_forked(&self) -> bool {
         let numbers: BTreeSet<u32> = self.current().map(|it| it.history.number()).collect();
         numbers.len() > 1
@@ -259,8 +260,8 @@ impl GroupSurvivors {
         self.is_blocked_by_lost_entries() || self.leader().is_none() && intact < needed
     }
 
-    /// Returns whether lost entries have stopped a state machine, and no replica has a state machine that could
-    /// continue.
+    /// Returns whether lost entries have stopped a state machine, and no reachable replica has a running machine that
+    /// has applied the first of these entries.
     ///
     /// Returns `false` if a current replica reports a leader that is not itself a current replica. That leader's state
     /// machine may still be running.
@@ -280,9 +281,9 @@ impl GroupSurvivors {
         !self.lost_entries.lost_on(it.remains.node).is_empty()
     }
 
-    /// Returns the best replica for the group to continue from. In general, that is the replica whose log is the newest
-    /// by term and then by index. Between equal logs, an intact replica wins, and then a voter. There are two
-    /// exceptions:
+    /// Returns the best replica for the group to continue from. The candidates are the replicas that `can_keep`
+    /// accepts. In general, the one whose log is the newest by term and then by index wins. Between equal logs, an
+    /// intact replica wins, and then a voter. There are two exceptions:
     ///
     /// * A log is not chosen if it ends before an index that another candidate knows to be committed. Such a log can
     ///   still have the latest term, if its replica ran on an old copy of its disk.
@@ -323,8 +324,9 @@ impl GroupSurvivors {
         working.map(|it| it.remains.node).collect()
     }
 
-    /// Returns the steps that let the group continue from the log on `node`, which ends at `last`. First each other
-    /// current replica gets `StandAside`, after which it never votes again. Then the replica on `node` gets `TakeOver`.
+    /// Returns the steps that let the group continue from the log on `node`, which ends at `last`. First the other
+    /// current replicas get `StandAside`, which excludes them from quorums. A replica with a different stamp gets no
+    /// step. Then the replica on `node` gets `TakeOver`.
     pub fn steps_to_keep(&self, node: NodeId, last: LogEnd) -> Vec<(NodeId, Stamp, RecoverStep)> {
         let (stamp, kept) = self
             .replica_on(node)
@@ -346,7 +348,8 @@ impl GroupSurvivors {
         steps.collect()
     }
 
-    /// Returns the nodes whose replicas have committed entries that the replica `kept` lacks.
+    /// Returns the nodes whose current replicas have committed entries that the replica `kept` lacks. A replica that
+    /// has a stamp is ignored unless `kept` has the same one.
     pub fn ahead_of(&self, kept: &Survivor) -> Vec<NodeId> {
         let others = self
             .current()

@@ -28,7 +28,7 @@ pub struct KeptEntryStatus {
     /// The last index that the replica's machine has applied, or `None` if the machine has stopped.
     pub applied_if_running: Option<Index>,
     /// Of the entries that other replicas have lost, those that this replica still has in its log or has applied to its
-    /// state. `None` if the replica is damaged and cannot answer.
+    /// state. `None` if that is unknown, because the replica is damaged or its node refused the request.
     pub held: Option<Vec<Index>>,
 }
 

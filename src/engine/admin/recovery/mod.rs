@@ -1,7 +1,7 @@
 //! The decision logic of a forced recovery, which lets a group continue after it has lost its quorum.
 //!
 //! This module does no I/O, and works only on the answers of the nodes. `margay recover` collects the answers over the
-//! network, and the simulator collects them from its simulated nodes, so both make the same decisions.
+//! network, and the simulator collects them from its simulated nodes, so both use the same logic.
 //!
 //! The answers pass through three modules:
 //!
@@ -9,8 +9,8 @@
 //! 2. `group_survivors` evaluates the surviving replicas of one group.
 //! 3. `choice` picks the replica from which that group continues.
 //!
-//! `lost_entries` handles state machines that have stopped because they retain log entries as state, and some of those
-//! are lost. `node_tables` combines the nodes' copies of the table of all nodes. `decisions` is the simulator's entry
+//! A state machine can retain log entries as part of its state, and stops if they are lost. `lost_entries` handles that
+//! case. `node_tables` combines the nodes' copies of the table of all nodes. `decisions` is the simulator's entry
 //! point.
 //!
 //! Invariant: if an unreachable node is suspected to have a voter of the group, the recovery is refused until the

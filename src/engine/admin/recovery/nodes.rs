@@ -22,7 +22,8 @@ pub struct Nodes {
     /// The newest cluster map that any reachable node has. `None` if no node supplied a map, as when group 0 (the
     /// metadata group) is damaged on all of them.
     pub map: Option<Map>,
-    /// The latest known address of each node, reachable or not.
+    /// An address for each known node, reachable or not. It comes from the node tables or the map, or else is the
+    /// address at which the node answered.
     pub addresses: BTreeMap<NodeId, String>,
     /// The copy of the node table from each node that answered.
     pub tables: Vec<KnownNodes>,
@@ -110,7 +111,8 @@ impl Nodes {
     /// Records that the node that sent `info` is reachable at `address`.
     ///
     /// Does nothing if the node belongs to no cluster or is gone. Also does nothing if the cluster knows a different
-    /// data directory under the node's number, because a replaced node may still be running.
+    /// data directory under the node's number, because a replaced node may still be running. A node that is already
+    /// recorded keeps its first address.
     pub fn mark_reachable(&mut self, address: String, info: &NodeInfo) {
         let Formation::Member { node, .. } = info.formation else {
             return;

@@ -39,7 +39,7 @@ pub(super) const BACKUP_UNFIT: Explanation = Explanation {
     concerns: &["margay restore", "margay upgrade status", "--from"],
 };
 
-/// The backup failed because a group's state could not be fetched.
+/// No backup was made, for example because a group's state could not be fetched.
 pub(super) const BACKUP_NOT_TAKEN: Explanation = Explanation {
     meaning: "A group had no leader that could write and send a checkpoint within --timeout, or the command was \
               interrupted. If a node fails, the command retries its groups a few times before it gives up. With \

@@ -1,5 +1,5 @@
-//! The texts of `margay explain` for replicas that were removed or set aside, and for Raft groups whose replicas have
-//! conflicting histories.
+//! The texts of `margay explain` for replicas that were removed or set aside (kept on disk, but inactive), and for Raft
+//! groups whose replicas have conflicting histories.
 //!
 //! Such a conflict can arise when an operator forces a group to recover from a single replica. It can also arise when
 //! group 0 (the Raft group that stores the cluster's metadata) has lost entries.

@@ -1,4 +1,5 @@
-//! The texts of `margay explain` for problems with the Raft log, the disk and the replicas of a running node.
+//! The texts of `margay explain` for problems with the Raft log, the disk, and the replicas and state machines of a
+//! running node.
 
 use super::Explanation;
 

@@ -35,7 +35,7 @@ pub(super) const NODE_LEFT: Explanation = Explanation {
     concerns: &["margay node leave", "margay node join", "M130"],
 };
 
-/// A command timed out while the node was still carrying out a change.
+/// A command ended before a change to a node was complete.
 pub(super) const NODE_NOT_DONE: Explanation = Explanation {
     meaning: "The cluster has accepted the change, but the command timed out while it waited for the node. The node \
               still leads groups that another node can lead, or still holds replicas. After `margay node move`, the \

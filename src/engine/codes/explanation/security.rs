@@ -59,7 +59,7 @@ pub(super) const CERTIFICATE_LACKS_HOST: Explanation = Explanation {
     ],
 };
 
-/// The node still uses its old certificates instead of the new ones.
+/// A process still uses its old certificates, because the new ones are unusable.
 pub(super) const CERTIFICATES_KEPT: Explanation = Explanation {
     meaning: "The files of the certificates have changed, and the new ones cannot be used. The message names the file.",
     danger: "The process would not start again with these files, and the old certificate expires at some time.",
@@ -74,7 +74,7 @@ pub(super) const CERTIFICATES_KEPT: Explanation = Explanation {
     ],
 };
 
-/// The node has reloaded its certificates.
+/// A process has reloaded its certificates.
 pub(super) const CERTIFICATES_READ: Explanation = Explanation {
     meaning: "The process has read its certificate, its key and its authorities again, because a file has changed or \
               it got SIGHUP.",

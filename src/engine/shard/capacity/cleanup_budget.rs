@@ -1,11 +1,11 @@
-//! Limits the entries that a leader appends on its own during a *shortage*, when it refuses commands for lack of disk
-//! space or memory.
+//! Limits the cleanups and timer entries that a leader appends during a *shortage*, when it refuses commands for lack
+//! of disk space or memory.
 //!
-//! Two kinds of entries can end a shortage:
+//! Both kinds of entries can end a shortage:
 //!
 //! * A *cleanup* is a command that the state machine supplies to free space.
-//! * A *timer entry* (called a tick entry in other modules) fires the machine's timers. Machines use timers to finish
-//!   large deletions.
+//! * A *timer entry* is a tick entry that is appended because one of the machine's timers is due. Machines use timers
+//!   to finish large deletions.
 //!
 //! These entries take space in the log themselves, and timers could keep firing forever. So cleanups are spaced out,
 //! and timer entries are taken from a budget.

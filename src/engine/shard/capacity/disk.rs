@@ -2,7 +2,8 @@
 //!
 //! Old log entries are freed only after a checkpoint has replaced them, and the checkpoint is written to the same log
 //! while those entries are still there. So a log that lacks the space for its next checkpoints cannot shrink. To avoid
-//! that, the log keeps a *reserve* of free space, and a checkpoint may be taken *early*, while it still fits.
+//! that, a checkpoint may be taken *early*, while it still fits. With the setting `log.reserve_checkpoints`, the log
+//! also keeps a *reserve* of free space for its next checkpoints.
 
 use crate::limits::RESERVE_SEGMENTS;
 
@@ -37,7 +38,7 @@ pub(crate) const fn is_early_checkpoint_useful(
 }
 
 /// Returns the size to which a group's checkpoint may grow during a shortage of space. `left_bytes` is the space that
-/// the log has left, including its reserve.
+/// the log has left, including the spare segment that it holds back for a full disk.
 ///
 /// Two segments (log files) are set aside. The result is half of the rest, because the old and the new checkpoint are
 /// on disk at the same time. It is never less than a quarter of a segment.

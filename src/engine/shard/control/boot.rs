@@ -28,7 +28,7 @@ pub enum BootError {
     /// A disk operation failed, or a manifest is unusable.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The recovery of the log failed, and this node cannot repair the log by itself.
+    /// The recovery of the log failed.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
     /// A replica cannot be read.

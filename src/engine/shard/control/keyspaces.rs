@@ -32,14 +32,16 @@ use margay_wire::refusal::Refusal;
 
 /// The command that is proposed to create a keyspace.
 enum CreationCommand {
-    /// The command names the members of each group, which this leader has chosen.
+    /// The command names the members of each group, which this leader has chosen. It names none if the keyspace already
+    /// exists.
     Placed(KeyspacePlace),
     /// The command names no members, and the machine of group 0 puts each group on consecutive nodes. Used before
     /// `Rules::MEMBERS`. `KeyspaceFound` ("to found a keyspace") holds the request and the groups' settings.
     Consecutive(KeyspaceFound),
 }
 
-/// Proposes the creation of a keyspace to group 0. The answer is sent when the entry is applied.
+/// Proposes the creation of a keyspace to group 0. The answer is sent when the entry is applied, or at once if this
+/// node's own checks refuse the request.
 pub(crate) fn create<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     changes: &mut Changes,
@@ -153,7 +155,8 @@ fn restored_settings<S: Environment>(
         .ok_or(KeyspaceRefusal::BadOptions)
 }
 
-/// Proposes the deletion of a keyspace to group 0. The answer is sent when the entry is applied.
+/// Proposes the deletion of a keyspace to group 0. The answer is sent when the entry is applied. Before
+/// `Rules::HEALING`, the request is answered with `RulesNeeded` instead.
 pub(crate) fn delete<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,
@@ -229,8 +232,8 @@ fn plan_creation<S: Environment>(
         });
     }
     let log = &system.context.log;
-    // Estimate how many more groups the node can hold from the free slots of this shard. The groups of a keyspace are
-    // spread evenly over the shards.
+    // Estimate how many more groups the node can hold from how many more fit into this shard's log. The groups of a
+    // keyspace are spread evenly over the shards.
     let free_slots =
         (log.groups_max() - log.group_count()) * usize::from(system.context.facts.shard_count);
     let max = u32::try_from(free_slots).unwrap_or(u32::MAX);
@@ -408,10 +411,11 @@ pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
 }
 
 /// Proposes to record in group 0 the fingerprint of a machine's *shape*, which describes its serialised types in this
-/// binary. Called before a new keyspace is created.
+/// binary. The fingerprint is stored in the table of machine versions, as a name with version 1. Called before a new
+/// keyspace is created.
 ///
-/// Does nothing before `Rules::TRUST`, if the machine has a version in force, or if this shape is already recorded. The
-/// fingerprint is stored in the table of machine versions, as a name with version 1.
+/// Does nothing before `Rules::TRUST`, if the machine has a version in force or has no fingerprint, or if this shape is
+/// already recorded.
 fn propose_shape_if_new<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     machine: &str,

@@ -42,7 +42,7 @@ impl<D: Disk> Manifest<D> {
         }
     }
 
-    /// Returns the manifest as it is on disk.
+    /// Returns the newest manifest that this shard knows to be on disk.
     pub(crate) fn current(&self) -> &NodeManifest {
         &self.current
     }
@@ -76,7 +76,7 @@ impl<D: Disk> Manifest<D> {
         self.forming.as_ref()
     }
 
-    /// Starts to form a cluster. The next call of `write_creations` makes this node a member of it.
+    /// Starts to form a cluster. The next write that `write_creations` starts makes this node a member of it.
     pub(crate) fn begin_forming(&mut self, genesis: Genesis) {
         self.forming = Some(genesis);
     }
@@ -145,8 +145,9 @@ impl<D: Disk> Manifest<D> {
         self.try_write(system, change)
     }
 
-    /// Starts a write that sets `created_up_to` to `created`, unless it is already that high. `created` is the index of
-    /// an entry in group 0, and `stamp` identifies the groups which that entry created.
+    /// Starts a write of the manifest. If `created` is higher than `created_up_to`, the write records `created` and
+    /// `stamp`. `created` is the index of an entry in group 0, and `stamp` identifies the groups which that entry
+    /// created.
     ///
     /// If a cluster is being formed, the same write makes the node a member. Does nothing unless `can_write` holds.
     pub(crate) fn write_creations<S: Environment<Disk = D>>(

@@ -8,7 +8,7 @@
 //! | module | state | responsibility |
 //! | --- | --- | --- |
 //! | `system_group` | | queries group 0, and proposes commands to it, for the other modules |
-//! | `bootstrap` | `Founding` | reserves a new node for a cluster, and forms that cluster |
+//! | `bootstrap` | `BootstrapState` | reserves a new node for a cluster, and forms that cluster |
 //! | `manifest` | `Manifest` | holds and writes the manifest, the file with the node's identity |
 //! | `nodes` | `NodeTableCopy`, `Departure` | tracks the cluster's nodes; lets a node join, be replaced or leave |
 //! | `keyspaces` | | checks requests to create, restore and delete keyspaces |

@@ -90,7 +90,8 @@ impl<'a, S: Environment> SystemGroup<'a, S> {
         })
     }
 
-    /// Checks that this replica leads group 0 and has applied everything that was committed before its term.
+    /// Checks that this replica leads group 0, can serve commands, and has applied everything that was committed before
+    /// its term.
     pub(crate) fn require_leader(&mut self) -> Result<(), Refusal> {
         let (group, _) = self.advance_and_get()?;
         if group.require_serving()?.has_applied_own_term() {

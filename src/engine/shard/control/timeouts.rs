@@ -81,8 +81,8 @@ impl Timeouts {
         }
     }
 
-    /// Updates `settings`, the timing for all shards, from the settings in group 0. Does nothing unless the local
-    /// replica has applied entries since the last read.
+    /// Updates `settings`, the timing for all shards, from the settings in group 0. Does nothing if the applied index
+    /// of the local replica is the same as at the last read.
     fn read_timing<S: Environment>(
         &mut self,
         system: &mut SystemGroup<'_, S>,

@@ -5,24 +5,25 @@
 //! a connection). The hello also has a *move count*: how many times an operator has moved the directory to a new
 //! address.
 //!
-//! While two processes keep connecting, the network layer *probes* the node's address to see which of them answers
-//! there. The other process is a *known copy* from then on. It is disconnected, and stays refused even while the real
-//! node is down for a restart.
+//! After a process was refused, the network layer *probes* the node's address to see which process answers there. Any
+//! other one is a *known copy* from then on. It is disconnected, and stays refused even while the real node is down for
+//! a restart. Such probes need cluster version 11 (`Rules::TRUST`).
 //!
-//! The first row that matches a hello decides:
+//! A process is *suspect* if its hello claims a move or a recovery that this node does not know, although its node was
+//! heard recently (see `nodes::is_suspect`). The first row that matches a hello decides:
 //!
 //! ```text
 //!   the hello has                                     the process is
-//!   a lower move count than this node knows           refused for good
+//!   a lower move count than this node knows           refused until it connects with the current count
 //!   the boot id of a known copy                       refused until it answers at the node's address
-//!   a new boot id, and an unknown move or recovery    refused until it answers at the node's address
+//!   a new boot id, and it is suspect                  refused until it answers at the node's address
 //!   a new boot id, while the old process is heard     refused until the old process is silent or disconnected
 //!   none of these                                     admitted
 //! ```
 //!
 //! A *recovery* is an operator's forced recovery of a cluster that has lost its quorum. It *gives up* the lost nodes,
-//! which excludes them from the cluster. Refusing a hello has no effect on any replica, so even copies of
-//! all nodes cannot stop the originals.
+//! which excludes them from the cluster. Refusing a hello has no effect on any replica, so even copies of all nodes
+//! cannot stop the originals.
 //!
 //! A process may be cut off for a while, during which its twin votes or acknowledges entries. A separate check covers
 //! that case. The other members tell each connecting process which votes and entries they remember from its node. A
@@ -77,7 +78,8 @@ pub(crate) struct Caller {
     boot_id: ProcessLife,
     /// The move count in the process's hello.
     move_count: u32,
-    /// Whether the process claims a move or a forced recovery that this node does not know, and so may be a copy.
+    /// The result of `nodes::is_suspect`: the process claims a move or a forced recovery that this node does not know,
+    /// and may be a copy.
     is_suspect: bool,
 }
 
@@ -219,8 +221,8 @@ impl Twins {
         }
     }
 
-    /// Returns the nodes for which a process was refused recently, so that their addresses get probed. One refusal is
-    /// enough, because a node may try to connect to a shard only once.
+    /// Returns the nodes for which `admit` has refused a process recently, so that their addresses get probed. One
+    /// refusal is enough, because a node may try to connect to a shard only once.
     pub(crate) fn contested<S: Environment>(&self, context: &ShardContext<S>) -> BTreeSet<NodeId> {
         let processes = self
             .recent_refusals(context)

@@ -35,7 +35,8 @@ pub struct NodeFacts {
     /// Whether the host is known to run without a hypervisor. Leases depend on this, because a hypervisor can stop the
     /// clock.
     pub is_bare_metal: bool,
-    /// How many ticks a replica leads a group before it hands over to the group's preferred leader.
+    /// How many ticks a replica leads a group before it hands over to the group's preferred leader. The wait grows
+    /// after repeated handovers.
     pub rebalance_delay_ticks: u64,
     /// The random seed for election timeouts. It differs between nodes, and between runs of a node's process.
     pub seed: u64,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// A shard's knowledge of the groups that group 0 has created and deleted.
 #[derive(Debug, Default)]
 pub(crate) struct GroupInventory {
-    /// The latest census. It is `None`:
+    /// The latest census. It is `None` in these cases, among others:
     ///
     /// * while the cluster's version is too old to have stamps;
     /// * after a restart, until the local replica of group 0 has replayed the entries that this node has already acted

@@ -51,7 +51,7 @@ impl ObservedTime {
 /// The clock that gives the entries of one group their log time, while this replica leads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogClock {
-    /// The log time at which this clock started: the last log time in the log when this replica was elected.
+    /// The log time at which this clock started: the highest log time in the log at that moment.
     inherited: LogTime,
     /// The observed time at which this clock started. When the clock resumes after a stop, this value moves forward by
     /// the length of the stop.
@@ -90,7 +90,8 @@ impl LogClock {
             .plus_ns(observed.elapsed_ns.min(self.stopped_at_ns) - self.since_ns)
     }
 
-    /// Returns the log time from which this leader continued when it was elected.
+    /// Returns the log time at which this clock started. The leader starts a new clock when it is elected, and again
+    /// after its state machine was rebuilt or reloaded.
     pub(crate) fn inherited(self) -> LogTime {
         self.inherited
     }

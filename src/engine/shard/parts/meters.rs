@@ -137,7 +137,8 @@ pub(crate) struct Meters {
     /// The time lost to slow log writes since the last call of `take_delays_ns`, as
     /// `(caused by the disk budget, caused by the device)`. Only holds and writes of at least `WRITE_DELAYED_NS` count.
     delays_ns: (u64, u64),
-    /// How long the latest write should take, if the device is exactly as fast as the disk budget allows.
+    /// How long the latest write should take, together with the earlier I/O that still counts against the disk budget.
+    /// Assumes that the device is exactly as fast as the budget allows.
     expected_ns: u64,
     newest_submitted: Sequence,
     /// The sequence number of the log batch whose write is being timed, and the time at which that write began.
@@ -182,7 +183,7 @@ impl Meters {
     }
 
     /// Records that a log write was held back for `held_ns`, of which the disk budget caused `by_budget_ns`.
-    /// `expected_ns` is how long the write itself should take at the speed of the budget.
+    /// `expected_ns` is how long the write should take from now at the speed of the budget.
     pub(crate) fn on_write_held(
         &mut self,
         (held_ns, by_budget_ns): (u64, u64),

@@ -207,8 +207,9 @@ impl Notice {
 
     /// Reports why a replica no longer counts towards quorums. There are two cases:
     ///
-    /// * The replica is *fenced*: it may have forgotten votes or entries.
-    /// * The replica is *split*: its log has diverged from another member's.
+    /// * The replica is *fenced*: it may have forgotten votes or entries, or it was removed from its group.
+    /// * The replica is *split*: its log has diverged from another member's, or an operator has let the group continue
+    ///   without it.
     ///
     /// Returns `None` if neither applies. `by` is the node that revealed the problem.
     pub(crate) fn of_fenced_or_split(
@@ -243,7 +244,7 @@ impl Notice {
             Some(Index::ZERO) if code == Code::GroupSplit => {
                 "an operator lets the group continue without this replica".to_owned()
             }
-            // The evidence is lost in a restart. Without it, the exact cause is not known.
+            // Without evidence, for example after a restart, the exact cause is not known.
             None if code == Code::GroupSplit => format!(
                 "others have other committed entries, or the group continues without this replica; it keeps its log up \
                  to {last}"

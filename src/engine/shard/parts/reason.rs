@@ -6,6 +6,7 @@ use margay_types::{GroupId, ShardId};
 use margay_wire::admin::HealthReason;
 
 /// Groups can block the removal of the log's oldest segment file. A reason names at most this many of those groups.
+/// Damaged groups are counted separately, with the same limit.
 pub(crate) const BLOCKING_GROUPS_MAX: usize = 4;
 
 /// Returns the health reason for a problem of a shard.

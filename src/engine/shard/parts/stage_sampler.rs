@@ -19,7 +19,7 @@ use margay_wire::admin::CommandTimes;
 const SAMPLED_EVERY: u64 = 127;
 /// The maximum number of entries that are tracked at the same time.
 const TRACKED_MAX: usize = 4;
-/// The age after which an unfinished sample is discarded. A sample stays unfinished if its leader steps down.
+/// The age after which an unfinished sample is discarded. A sample can stay unfinished if its leader steps down.
 const SAMPLE_TIMEOUT_NS: u64 = 2_000_000_000;
 /// The placeholder for the timestamp of a stage that a sample has not reached.
 const NOT_YET: u64 = u64::MAX;
@@ -87,8 +87,8 @@ impl StageSampler {
         }
     }
 
-    /// Called when the batches up to `newest` have been submitted to the disk. Here and in the next two functions,
-    /// `min` replaces `NOT_YET`, but keeps a time that is already set.
+    /// Called when the batches up to `newest` have been submitted to the disk. `min` replaces `NOT_YET`, but keeps a
+    /// time that is already set.
     pub(super) fn on_submitted(&mut self, newest: Sequence, now_ns: u64) {
         for sample in self.tracked.iter_mut().filter(|it| it.batch <= newest) {
             sample.submitted_ns = sample.submitted_ns.min(now_ns);

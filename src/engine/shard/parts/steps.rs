@@ -16,7 +16,7 @@ pub(crate) struct PendingSteps {
     /// The messages to send at the end of the turn, each with its destination. `None` stands for the leader of group 0,
     /// the cluster's metadata group.
     outgoing: Vec<(Option<NodeId>, StepWord)>,
-    /// The groups to poll in every tick, each with the tick at which the polling ends.
+    /// The groups to poll in every tick, each with the tick at which the polling ends at the latest.
     hurried: BTreeMap<GroupId, u64>,
 }
 
@@ -40,7 +40,7 @@ impl PendingSteps {
         self.hurried.entry(group).or_insert(until_tick);
     }
 
-    /// Has `group` polled in every tick until `until_tick`.
+    /// Marks `group` to be polled in every tick, at most until `until_tick`.
     pub(crate) fn hurry(&mut self, group: GroupId, until_tick: u64) {
         self.hurried.insert(group, until_tick);
     }

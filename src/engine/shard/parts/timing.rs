@@ -45,8 +45,8 @@ pub(crate) struct Timing {
     settings: TimingSettings,
     /// The Raft options, which all replicas of the shard share.
     options: Arc<Options>,
-    /// The default election timeout, which applies if the cluster sets none. The constant timeouts in the module
-    /// `limits` assume this value.
+    /// The default election timeout, which applies if the cluster sets none and the node sets no higher minimum. The
+    /// constant timeouts in the module `limits` assume this value.
     default_timeout: Ticks,
     /// The tick at which the transition period of the current change ends.
     change_end: Option<u64>,
@@ -60,8 +60,8 @@ fn with_timeout(options: Options, timeout: Ticks, heartbeat_ticks: Ticks) -> Opt
     Options {
         election_ticks_min: timeout,
         election_ticks_max: Ticks::new(2 * timeout.number()),
-        // Voters get staggered election timeouts, at least this far apart. One candidate's vote request should arrive
-        // before the next voter campaigns.
+        // Voters get staggered election timeouts, this far apart, if the range of timeouts is wide enough. One
+        // candidate's vote request should arrive before the next voter campaigns.
         election_slot_ticks: Ticks::new((timeout.number() / 15).max(2)),
         heartbeat_ticks,
         ..options
@@ -109,7 +109,7 @@ impl Timing {
         self.settings
     }
 
-    /// Returns the default election timeout, which applies if the cluster sets none.
+    /// Returns the default election timeout.
     pub(crate) const fn default_timeout(&self) -> Ticks {
         self.default_timeout
     }
@@ -157,8 +157,8 @@ impl Timing {
         u64::from(self.options.election_ticks_min.number())
     }
 
-    /// Returns by how many ticks the election timeout exceeds the default. Timeouts for responses of other nodes are
-    /// extended by this amount.
+    /// Returns by how many ticks the election timeout exceeds the default. Callers add this amount to timeouts for the
+    /// responses of other nodes.
     pub(crate) fn extra_ticks(&self) -> u64 {
         let default_timeout = u64::from(self.default_timeout.number());
         self.election_ticks().saturating_sub(default_timeout)

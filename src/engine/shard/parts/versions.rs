@@ -125,7 +125,7 @@ impl ManifestFormat {
         (wanted > self.written).then_some(wanted)
     }
 
-    /// Records that another shard is waiting for this format.
+    /// Records a request for `format`, for example from another shard.
     pub(crate) fn want(&mut self, format: u16) {
         self.wanted = self.wanted.max(format);
     }

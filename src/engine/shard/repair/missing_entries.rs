@@ -1,7 +1,7 @@
 //! Repairs a damaged replica that lacks only log entries, by fetching them from any member that has them.
 //!
-//! No leader is needed. Even a damaged replica serves the entries that it can still read, so members with different
-//! damage can repair each other. A repair has these steps:
+//! No leader is needed. A replica that is itself waiting for entries serves those that it can still read, so members
+//! that lack different entries can repair each other. A repair has these steps:
 //!
 //! 1. Once a second, the shard asks all connected nodes for the missing range of entries (the `Hole`).
 //! 2. Each node that has the entries sends them, and the shard writes them to its log.
@@ -35,7 +35,8 @@ impl Repairs {
         self.on_still_damaged(group, error.to_string());
     }
 
-    /// Asks all connected nodes for the entries that damaged replicas lack.
+    /// Asks all connected nodes for the entries that damaged replicas lack. One call covers up to `REPAIRS_MAX`
+    /// replicas.
     pub(super) fn ask_for_missing<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if context.peers.connected().is_empty() {
             // Without a connected peer, do not count an attempt.

@@ -95,7 +95,7 @@ impl Repairs {
         self.find(group)?.damage.as_deref().or(repairing)
     }
 
-    /// Puts back the details that [`Self::take_damage`] removed.
+    /// Puts back the details that [`Self::take_damage`] removed. The replica does not resume fetching missing entries.
     pub(crate) fn restore_damage(&mut self, group: GroupId, damage: Box<LogDamage>) {
         if let Some(damaged) = self.find_mut(group) {
             damaged.damage = Some(damage);

@@ -17,7 +17,7 @@ pub(super) struct PendingRepair {
     /// Distinguishes this group from any other that has had the same id. Holds the index of the entry that created the
     /// group in the log of the cluster's metadata group, and the group's generation number (`Stamp`).
     pub(super) origin: (Index, Stamp),
-    /// How many times the other members were asked since the last entry arrived.
+    /// The number of rounds in which the other members were asked since the last entry arrived.
     attempts: u32,
     /// The log batch that contains the last missing entry. `None` while entries are still missing.
     final_batch: Option<Sequence>,

@@ -1,11 +1,13 @@
-//! Scrubs the log: reads every segment (log file) again within [`SCRUB_PERIOD_NS`], to find damage early.
+//! Scrubs the log: reads its segments (files) again within [`SCRUB_PERIOD_NS`], to find damage early.
 //!
 //! Without the scrub, damage could stay hidden until a restart. While the node runs, the replicas still have their data
 //! in memory. So when a segment is damaged, the groups with data in it write new checkpoints, and the segment is then
 //! no longer needed.
 //!
-//! A separate, frequent check verifies that the file of each segment still exists. A deleted file counts as damage, and
+//! A separate, frequent check verifies that the files of the segments still exist. A deleted file counts as damage, and
 //! is found within seconds.
+//!
+//! Both checks skip the segments that are held for the repair of a damaged replica.
 
 use crate::limits::{SCRUB_PERIOD_NS, SEGMENT_FILES_POLL_NS};
 use crate::shard::parts::{Environment, Notice};
@@ -75,7 +77,7 @@ impl Repairs {
         self.scrub.next_file_check_ns == u64::MAX
     }
 
-    /// Starts a check that the file of each segment exists, unless one is in progress.
+    /// Starts a check for missing segment files, unless one is in progress.
     pub(crate) fn check_files<S: Environment>(&mut self, context: &ShardContext<S>) {
         if !self.is_checking_files() {
             self.scrub.next_file_check_ns = u64::MAX;

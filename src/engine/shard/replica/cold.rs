@@ -1,13 +1,12 @@
 //! Queues the results of background tasks for the shard, and limits the number of concurrent reads of log entries.
 //!
 //! A *shard* is the event loop of one core, and must not block. So slow work such as a disk read runs in the
-//! background, as a *cold task*. A cold task does not change any group. It pushes its result into the `ColdInbox`, and
-//! the shard handles the result in its next *turn* (iteration of the loop).
+//! background, as a *cold task*. A cold task does not change any group. It pushes its result into the `ColdInbox`. The
+//! shard takes results from there at the start of each *turn* (iteration of the loop).
 //!
 //! A read of entries, also called a *load*, holds memory until its result has been used. Too many reads at once could
-//! exhaust memory, for example when a thousand groups start. So a read for a local state machine or for a follower
-//! needs one of a limited number of *slots*. It waits in a queue if none is free. Some slots are reserved for the local
-//! state machines.
+//! exhaust memory, for example when a thousand groups start. So each read that has a `LoadPurpose` needs one of a
+//! limited number of *slots*, and waits if none is free. Some slots are reserved for the local state machines.
 
 use crate::limits::{LOADS_FOR_FOLLOWERS_MAX, LOADS_MAX};
 use crate::shard::parts::{PeerId, Requester};
@@ -205,7 +204,7 @@ pub(crate) struct LoadSlots {
     in_flight: usize,
     /// The groups that wait for a slot, to read entries for their machines.
     waiting: VecDeque<GroupId>,
-    /// The followers that wait for a slot, to be sent entries from disk (a *catch-up*).
+    /// The followers that wait for a slot, to be sent entries (a *catch-up*) or a checkpoint from disk.
     waiting_catch_ups: VecDeque<CatchUpId>,
 }
 

@@ -130,7 +130,7 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) notices: Notices,
     /// Collects events, such as changes of leaders and members, and turns them into lines for `notices`.
     pub(super) journal: Journal,
-    /// The addresses of clients and operators.
+    /// The addresses and the authenticated identities of clients and operators.
     pub(crate) origins: Origins,
     /// The counters for the metrics.
     pub(crate) meters: Meters,
@@ -220,9 +220,9 @@ impl<S: Environment> ShardContext<S> {
         self.outbox.send_client(connection, frame);
     }
 
-    /// Attaches a session to the requester's connection, and sends `attached` as the response, with the new
-    /// attachment's number filled in. Refuses the request if the connection has too many sessions. Sends nothing if the
-    /// connection is closed.
+    /// Attaches a session to the requester's connection, and sends `attached` as the response, with the attachment's
+    /// number filled in. Refuses the request if the connection or the shard has too many attachments. Sends nothing if
+    /// the connection is closed.
     pub(crate) fn attach(
         &mut self,
         to: Requester,
@@ -261,7 +261,7 @@ impl<S: Environment> ShardContext<S> {
     /// acknowledged. The record can reveal that a member's disk was rolled back.
     ///
     /// Writes nothing and returns `false` in two cases:
-    /// * The log is short of space.
+    /// * The log cannot take the record now, for example because the disk is full.
     /// * The manifest's format number does not allow such records yet. The number must be raised first, so that older
     ///   binaries refuse to open the log.
     pub(crate) fn save_recollections(&mut self, group: GroupId, recollections: &[u8]) -> bool {
@@ -328,8 +328,8 @@ impl<S: Environment> ShardContext<S> {
         self.shard_error.take()
     }
 
-    /// Returns whether this node is leaving the cluster. A leaving node refuses to host new replicas, except of group
-    /// 0.
+    /// Returns whether this node is leaving the cluster. A leaving node ignores invitations to host new replicas,
+    /// except of group 0.
     pub(crate) fn is_leaving(&self) -> bool {
         self.nodes.state_of(self.node) == Some(NodeState::Leaving)
     }

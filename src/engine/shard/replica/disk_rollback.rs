@@ -7,13 +7,13 @@
 //! **Detection.** A rollback is detected when a peer proves that one replica has forgotten something. All replicas on
 //! the node share the disk, so the others are then fenced too, on every *shard* (the event loop of one core). This
 //! protects groups whose own peers are down or remember nothing. The proof may arrive on any shard, so at startup,
-//! replicas do not vote until all shards have started or a timeout has passed.
+//! replicas do not vote until all shards have started or a timeout has passed. The only voter of a group does not wait.
 //!
 //! **Lost replicas.** The rollback may also have erased a replica entirely. A group's initial replicas are created by
 //! an entry in the log of group 0, the cluster's metadata group. When the node applies that entry again, it creates an
 //! empty replica, although the erased one may have voted. Such a creation is *doubted*: the new replica starts fenced.
-//! At first all creations are doubted. Once the local replica of group 0 is readmitted, the doubt is limited to the
-//! entries that group 0 has at that time.
+//! When a rollback is detected, all creations are doubted. Once the local replica of group 0 is readmitted, the doubt
+//! is limited to the entries that group 0 has at that time.
 //!
 //! **Exceptions.** A replica is not fenced if the other voters of its group are not a quorum, because they could never
 //! readmit it. Nor is it fenced before its group has enabled rollback checks. Such a replica keeps its vote, and
@@ -27,7 +27,7 @@ use margay_types::{GroupId, Index};
 use std::collections::BTreeSet;
 
 /// For how many ticks after its own start a shard waits for its *siblings*, the other shards of the node, to start.
-/// While it waits, its replicas do not vote.
+/// While it waits, a replica does not vote unless it is the only voter of its group.
 const SIBLINGS_WAIT_TICKS: u64 = 6_000;
 
 /// The value of `doubted_up_to` that doubts every creation. It applies until the local replica of group 0 is
@@ -40,8 +40,8 @@ pub(crate) struct DiskRollback {
     evidence: RollbackEvidence,
     /// Creations by the entries of group 0 up to this index are doubted. Zero if none are.
     doubted_up_to: Index,
-    /// The groups whose replicas could not be fenced. A group stays here until an operator acknowledges the possible
-    /// loss.
+    /// The groups whose replicas could not be fenced since this process started. A group stays here until an operator
+    /// acknowledges the possible loss.
     unfenced: BTreeSet<GroupId>,
 }
 
@@ -182,7 +182,8 @@ fn doubt_creations<S: Environment>(context: &mut ShardContext<S>, up_to: Index) 
 /// Fences the replica. If that is not possible, warns the operator that the group may have lost entries.
 fn fence<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
     if !group.step(context, Replica::on_disk_rollback) {
-        // The possible loss is also recorded durably, so that it is still reported after a restart.
+        // Also record the possible loss durably, if the group's version supports that. It is then still reported after
+        // a restart.
         group.step(context, Replica::note_tail_lost);
         context.rollback.unfenced.insert(group.id());
         context.notices.push(unfenced_notice(group.id()));

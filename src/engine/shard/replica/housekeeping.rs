@@ -154,8 +154,8 @@ impl HousekeepingQueue {
     }
 }
 
-/// Runs the tasks of the groups in the `periodic` list, and of the groups in `log_blockers`. The latter are the groups
-/// whose entries prevent the shard's log from freeing a segment.
+/// Runs the tasks of the groups in the `periodic` list, and of the groups in `log_blockers`. The latter are groups
+/// whose records prevent the shard's log from freeing a segment.
 pub(crate) fn visit<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

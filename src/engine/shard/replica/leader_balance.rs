@@ -1,18 +1,18 @@
 //! Moves the leadership of each Raft group to its *preferred leader*, so that the leaders of many groups are spread
 //! evenly over nodes and shards.
 //!
-//! * By default, a formula picks the preferred leader. It depends only on the group's id, its voters and the number of
-//!   shards on their nodes, so that the members compute the same result.
-//! * The formula spreads leaders evenly only while groups have their initial members. After replicas have moved, the
-//!   operator's command `group rebalance` stores explicit choices in group 0, the metadata group. Such a choice applies
-//!   while the chosen node has a voter of the group.
+//! * By default, a formula picks the preferred leader. It depends only on the group's id, version and voters, and on
+//!   the number of shards on their nodes, so that the members compute the same result.
+//! * After replicas have moved, the formula may spread leaders unevenly. The operator's command `group rebalance` then
+//!   stores explicit choices in group 0, the metadata group. Such a choice applies while the chosen node has a voter of
+//!   the group.
 //! * In the first election of a group, the preferred leader campaigns first (`Replica::set_preferred_leader`).
-//! * Any voter can win a later election. It then waits, by default for 30 s, and transfers leadership to the preferred
-//!   leader. The wait starts again if the preferred leader restarts. Each transfer doubles the next wait, in case the
+//! * Any voter can win a later election. It then waits 30 s, and transfers leadership to the preferred leader. The wait
+//!   starts again if the preferred leader restarts. Each transfer doubles the next wait, up to a limit, in case the
 //!   transfer fails or leadership soon returns.
 //!
-//! A transfer costs the group a new term, and a short time in which it accepts no proposals. So no transfer to the
-//! preferred leader is started in these cases:
+//! A transfer costs the group a new term, and a short time in which it accepts no proposals. So it is not started at a
+//! bad time, for example in these cases:
 //!
 //! * This node is stopping, or a backup has paused the group.
 //! * The group's configuration is joint, or not committed yet.

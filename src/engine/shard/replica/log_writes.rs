@@ -70,8 +70,8 @@ impl<S: Environment> ShardContext<S> {
         }
     }
 
-    /// Asks the pacer to write the newest record without the usual delay. Called when an election or the start of a
-    /// term depends on that record.
+    /// Asks the pacer to write the newest record without the usual delay. Called for urgent records, such as a vote or
+    /// the first entry of a term.
     pub(super) fn hurry_write(&mut self) {
         self.write_pacer.mark_urgent(self.log.newest());
     }

@@ -7,12 +7,12 @@
 //!    the message `RestSays::Rest`.
 //! 2. Each follower checks that it has the leader's log and no pending work. It then quiesces too, or else replies
 //!    `RestSays::Wake`.
-//! 3. A replica wakes on any input, or when the shard heartbeats time out, which takes at least three missed
-//!    heartbeats. It treats the last shard heartbeat as the last message of the group.
+//! 3. A replica wakes when it gets work, such as a Raft message or a command. It also wakes when the shard heartbeats
+//!    have been missing for 3/5 of an election timeout. It treats the last shard heartbeat as the last message of the
+//!    group.
 //!
-//! Raft's safety does not depend on quiescence. A replica that is quiescent by mistake only notices changes late; see
-//! `src/raft/leadership/quiescence.rs`. If a `Rest` or `Wake` is lost, or two of them cross, that delay is at most the
-//! timeout for shard heartbeats.
+//! Raft's safety does not depend on quiescence. A replica may be quiescent by mistake, for example if a `Wake` is lost.
+//! It then only notices changes late; see `src/raft/leadership/quiescence.rs`.
 
 use crate::limits::QUIESCE_AFTER_TICKS;
 use crate::shard::parts::{Environment, PeerId};

@@ -59,8 +59,8 @@ impl Group {
         })
     }
 
-    /// Returns a warning for operators if this replica does not count towards quorums. That happens if it may have
-    /// forgotten votes or entries, or if its log has diverged.
+    /// Returns a warning for operators if this replica is *fenced* or *split*, which excludes it from quorums. That
+    /// happens, for example, if it may have forgotten votes or entries, or if its log has diverged.
     pub(crate) fn quorum_exclusion_notice(&self) -> Option<Notice> {
         // Find the node that has supplied the evidence against this replica, if any.
         let evidence_node = self

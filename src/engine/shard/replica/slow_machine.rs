@@ -30,7 +30,7 @@ const WINDOW_NS: u64 = 60_000_000_000;
 /// in the text log.
 const OCCURRENCES_MIN: u32 = 3;
 
-/// The health report shows its warning for this long after the last slow entry.
+/// The health report shows its warning for at most this long after the last slow entry.
 const WARNING_DURATION_NS: u64 = 10_000_000_000;
 
 /// The recent slow entries of one instance of a machine. Empty until the first slow entry.

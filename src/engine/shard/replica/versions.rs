@@ -3,8 +3,8 @@
 //! There are two kinds of version. The *rules* are the version of Margay's own behaviour and formats. Each state
 //! machine also has a version of its own. An upgrade raises them in these steps:
 //!
-//! 1. An operator asks the leader of group 0 (the metadata group), which checks that every node supports the new
-//!    versions.
+//! 1. An operator asks the leader of group 0 (the metadata group). That leader checks that the nodes support the new
+//!    rules, and that its own binary supports the new versions of the machines.
 //! 2. Group 0 raises the cluster's rules with a `Settings` entry, and the versions of machines with `MachinesRaise`.
 //! 3. The cluster's new versions are sent to all shards (`adopt`).
 //! 4. The leader of each other group raises that group's versions with a `Settings` entry in its own log.

@@ -1,7 +1,7 @@
 //! The format of a checkpoint (a snapshot of a Raft group), which is stored and sent as a *stream* of chunks.
 //!
-//! A checkpoint replaces all earlier log records of its group, so it must repeat everything that a replica needs to
-//! start. The stream has two parts:
+//! After a checkpoint, the log may free the group's earlier records, including those that describe the group. So the
+//! checkpoint repeats that description. The stream has two parts:
 //!
 //! 1. The *preamble* has the group's Raft configuration, and the *creation record* with which a replica begins in the
 //!    log. `CheckpointHeader` is its decoded form.
@@ -114,7 +114,7 @@ pub(crate) struct CheckpointHeader {
 
 impl CheckpointHeader {
     /// Reads the preamble from the first chunks of a stream. Returns it with the rest of the last chunk that was read.
-    /// Returns `None` if the stream has an unknown format version or is damaged.
+    /// Returns `None` if the preamble has an unknown format version or does not decode.
     pub(crate) fn read(chunks: &mut impl Iterator<Item = Vec<u8>>) -> Option<(Self, Vec<u8>)> {
         let mut buffer = chunks.next()?;
         let (preamble, preamble_bytes) = loop {
@@ -150,8 +150,8 @@ pub(crate) struct DecodedStream {
 }
 
 impl DecodedStream {
-    /// Splits a stream. Returns `None` if it has an unknown format version or is damaged. The host part may be large,
-    /// and is not copied.
+    /// Splits a stream. Returns `None` if its preamble has an unknown format version or does not decode. The host part
+    /// may be large, and is neither checked nor copied.
     pub(crate) fn decode(chunks: VecDeque<Vec<u8>>) -> Option<Self> {
         let mut chunks = chunks.into_iter();
         let (header, buffer) = CheckpointHeader::read(&mut chunks)?;

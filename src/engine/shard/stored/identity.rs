@@ -70,8 +70,8 @@ pub(crate) struct Description {
     configuration: Vec<u8>,
     /// The encoded `margay_machine::Settings` with which the group starts. They are stored after the postcard encoding.
     ///
-    /// The field is `None` under the first rules. It is also `None` in a description that was read from a checkpoint,
-    /// because a checkpoint stores its settings elsewhere.
+    /// The field is `None` under the first rules, and in a tombstone. It is `None` or empty in a description that comes
+    /// from a checkpoint, because a checkpoint stores its settings elsewhere.
     #[serde(skip)]
     pub(crate) settings: Option<Vec<u8>>,
     /// The stamp of the group. 0 for group 0, and for groups created before cluster version 4 ([`Rules::HEALING`]). It

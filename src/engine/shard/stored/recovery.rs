@@ -66,7 +66,7 @@ impl ReplicaError {
     /// Normally only the replica stops. In two cases the node fails to start, and the operator must decide what to do:
     ///
     /// * Data is damaged, and the cluster has no other node that could have a copy.
-    /// * A disk operation has failed. Such a failure does not prove that the replica is damaged.
+    /// * The storage error does not prove that the replica is damaged. A failed disk operation is an example.
     fn scope(&self, peers: Peers) -> FailureScope {
         match (self, peers) {
             (Self::Unreadable { .. }, Peers::Some | Peers::None)
@@ -150,13 +150,13 @@ pub struct RecoveredReplicas {
 
 impl RecoveredReplicas {
     /// Reads the replicas in `groups`, which `storage::recovery` has found in `log`. A replica that cannot start is
-    /// listed as damaged, and does not prevent the others from starting.
+    /// normally listed as damaged, and does not prevent the others from starting.
     ///
     /// Call this after the log has durably recorded the restart, and before any replica votes or acknowledges an entry.
     ///
     /// # Errors
-    /// Fails if a read from the disk fails. Also fails if data turns out to be damaged, and `peers` says that no other
-    /// node has a copy.
+    /// Fails only while reading a replica that `storage::recovery` found intact: if a disk operation fails, or if the
+    /// data turns out to be damaged and `peers` says that no other node has a copy.
     pub async fn read<D: Disk>(
         log: &Log<D>,
         mut groups: Vec<RecoveredGroup>,

@@ -76,8 +76,9 @@ impl<S: Environment> Shard<S> {
         divergence::fail_if_outvoted(&self.groups, &mut self.context);
     }
 
-    /// Runs the periodic tasks of the groups that have a task due. Also runs them for each *holder*: a group whose
-    /// records keep the log from freeing an old segment file.
+    /// Runs the periodic tasks of the groups that have a task due. Also runs them for each *holder*: a group that
+    /// should take a checkpoint to free disk space, for example because its records are in the log's oldest segment
+    /// file.
     ///
     /// A holder may have no replica here any more, only a tombstone (the record of the replica's removal). The
     /// tombstone is then written again at the end of the log, so that it no longer holds the old segment.
@@ -95,7 +96,7 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Starts to check the next segment of the log for damage, ahead of the regular schedule. If the segment is
-    /// damaged, its contents are written again elsewhere. Does nothing while another segment is being checked.
+    /// damaged, its contents are written again elsewhere. Starts no check while another segment is being checked.
     pub fn scrub_next_segment(&mut self) {
         self.repairs.scrub_next(&self.context);
     }

@@ -1,5 +1,4 @@
-//! Provides read-only views of a shard's replicas and state machines, mainly for the simulator and for tests. The views
-//! show the state between two turns (iterations of the event loop).
+//! Provides read-only views of a shard's replicas and state machines, mainly for the simulator and for tests.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::cleaning;
@@ -24,11 +23,12 @@ pub struct ReplicaView<'a> {
     pub replica: &'a Replica,
     /// The host that runs the state machine, and holds its state and its sessions.
     pub host: &'a Host,
-    /// The reason why the state machine stopped applying entries, or `None` if it has not stopped.
+    /// The reason why the state machine applies no entries, or `None` if it is running. A machine that is still being
+    /// loaded also has a reason.
     pub stopped: Option<&'a Stopped>,
     /// The number of requests that wait for an entry to be applied. It is 0 unless the replica is the leader.
     pub waiters_count: usize,
-    /// The number of checkpoints (snapshots) that the replica has received from other replicas and installed.
+    /// The number of checkpoints (snapshots) that the replica has installed from other replicas or from a backup.
     pub received_checkpoints: u64,
     /// Whether the replica has sent its state to another member, and still waits for other voters (*witnesses*) to
     /// confirm that this state is correct.

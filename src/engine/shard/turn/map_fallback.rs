@@ -35,7 +35,7 @@ const HELD_BYTES_MAX: usize = 32 << 10;
 /// The time, in ticks of 10 ms, within which shard 0 must answer a ping.
 const PING_TIMEOUT_TICKS: u64 = 20;
 
-/// The minimum time between two copies of the map. Building a copy takes work for every group of the cluster.
+/// The minimum time between two copies of the map, in ticks. Building a copy takes work for every group of the cluster.
 const MAP_COPY_TICKS: u64 = 5 * HOUSEKEEPING_TICKS;
 
 /// The state of the fallback on one shard. Shard 0 uses `versions`, and the siblings use the other fields.

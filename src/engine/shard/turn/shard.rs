@@ -1,8 +1,8 @@
 //! Defines `Shard`, which runs all replicas of one core, and the order of its work.
 //!
-//! The runtime drives a shard in *turns*. A turn handles all available inputs first. It then sends, writes and applies
-//! for all groups together, so that they share one disk write. A turn never blocks: slow work runs as a *cold task* in
-//! the background, and its result is an input of a later turn.
+//! The runtime drives a shard in *turns*. A turn first handles the inputs that have arrived. It then sends, writes and
+//! applies for all groups together, so that they share one disk write. A turn never blocks: slow work runs as a *cold
+//! task* in the background, and its result is an input of a later turn.
 //!
 //! A turn begins with `begin_turn`, which reads the clock and handles the results of cold tasks. The runtime then calls
 //! an `on_*` method for each frame or completed write. These methods run the Raft core of each affected group. Finally,
@@ -10,7 +10,8 @@
 //!
 //! 1. Passes the ticks to the groups whose timers are due.
 //! 2. Sends appends to followers.
-//! 3. Submits the new log records of all groups to the disk, in one batch.
+//! 3. Submits the new log records of all groups to the disk, in one batch. The batch may instead wait for a later turn,
+//!    for example while earlier writes are in flight.
 //! 4. Applies committed entries, and sends the responses.
 //! 5. Repeats steps 2 and 3 for the work that step 4 caused, and flushes the messages for peers.
 //!
@@ -192,8 +193,9 @@ impl<S: Environment> Shard<S> {
         SystemGroup::of(&mut self.groups, &mut self.context)
     }
 
-    /// Begins a turn (one iteration of the event loop), and handles the results of background tasks. The clock is read
-    /// once, so all events of the turn have the same time.
+    /// Begins a turn (one iteration of the event loop), and handles the results of background tasks. Reads the clock,
+    /// and stores the result as the time of the turn. Code that needs a more exact time, such as the check of a lease,
+    /// reads the clock again.
     pub fn begin_turn(&mut self) {
         self.turns += 1;
         self.context.begin_turn();
@@ -384,8 +386,8 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Begins a graceful shutdown. From now on, the shard hands over its leaderships, including any that it gains
-    /// later. If damaged or deleted log segments must be rewritten, the handover waits for that. `is_ready_to_stop`
-    /// says when the process may exit.
+    /// later. The handover pauses while the shutdown waits for damaged or deleted log segments to be rewritten.
+    /// `is_ready_to_stop` says when the process may exit.
     pub fn request_stop(&mut self) {
         self.stop.begin(self.context.alarms.tick());
         self.repairs.check_files(&self.context);
@@ -408,7 +410,8 @@ impl<S: Environment> Shard<S> {
     }
 
     /// Returns whether a requested shutdown may complete. That is the case once the shard has handed over its
-    /// leaderships and delivered its audit records, or once the timeout for that has passed.
+    /// leaderships and delivered its audit records, or once the timeout for that has passed. Groups with a single voter
+    /// and quarantined groups need no handover.
     pub fn is_ready_to_stop(&self) -> bool {
         let StopPhase::HandingOver { until_tick, .. } = self.stop else {
             return false;

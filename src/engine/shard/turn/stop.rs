@@ -3,10 +3,11 @@
 //! A *segment* (a file of the log) may have been deleted or damaged while the node ran. If its data survives only in
 //! memory, stopping the node could lose that data. So a shutdown has three phases, each with a timeout:
 //!
-//! 1. `CheckingFiles` waits for a check that the file of each segment exists.
+//! 1. `CheckingFiles` waits for a check that the file of each segment exists. Meanwhile it already begins to transfer
+//!    the shard's leaderships to other nodes.
 //! 2. `Rewriting` waits until the data of deleted or damaged segments is written to the log again. This phase ends at
 //!    once if there are no such segments.
-//! 3. `HandingOver` transfers the shard's leaderships to other nodes.
+//! 3. `HandingOver` transfers the remaining leaderships.
 
 use crate::codes::Code;
 use crate::limits::{STOP_REWRITE_IDLE_TICKS, STOP_REWRITE_TICKS_MAX, STOP_TICKS, STOP_TICKS_MAX};

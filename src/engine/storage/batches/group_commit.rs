@@ -31,7 +31,8 @@ pub(crate) enum WriteKind {
     IdleWitness,
 }
 
-/// A write in progress.
+/// A write that has started, and whose batch is not durable yet. A write that has completed still counts as in flight
+/// until all earlier writes have completed too.
 #[derive(Debug)]
 struct InFlightWrite {
     kind: WriteKind,
@@ -108,7 +109,7 @@ impl GroupCommit {
         !self.in_flight.is_empty()
     }
 
-    /// Returns the sequence of the newest batch whose write is in flight.
+    /// Returns the sequence of the newest batch that was submitted and is not durable yet.
     pub(crate) fn newest_in_flight(&self) -> Option<u64> {
         self.in_flight.back().map(|write| write.item.sequence)
     }
@@ -176,7 +177,7 @@ impl GroupCommit {
         });
     }
 
-    /// Returns the witness item of batch `sequence`, if its write is in flight.
+    /// Returns the witness item of batch `sequence`, if that batch was submitted and is not durable yet.
     pub(crate) fn in_flight(&self, sequence: u64) -> Option<&WitnessItem> {
         let mut items = self.in_flight.iter().map(|write| &write.item);
         items.find(|item| item.sequence == sequence)

@@ -89,7 +89,8 @@ pub struct SealedBatch {
     pub item: WitnessItem,
     /// The runs of the batch, in order of their offsets.
     pub runs: Vec<Run>,
-    /// For each run, the index in `runs` of the next run with entries of the same group and term, or [`NO_RUN`].
+    /// For each run, the index in `runs` of the run that `link_runs` has made its successor, or [`NO_RUN`]. A successor
+    /// continues the entries of the same group and term.
     pub(crate) next_runs: Vec<u32>,
 }
 
@@ -233,8 +234,9 @@ impl OpenBatch {
             && self.sealed_bytes_with(record_bytes + reserved_bytes, runs) <= self.bytes_max
     }
 
-    /// Returns whether a record of `record_bytes` fits, and leaves space for two more records with a total size of
-    /// `reserved_bytes`. If `reserved_bytes` is 0, only the first record must fit.
+    /// Returns whether a record of `record_bytes` fits, and leaves `reserved_bytes` for up to two more records. For two
+    /// records, `reserved_bytes` must include one `RUN_BYTES` of the directory. If `reserved_bytes` is 0, only the
+    /// first record must fit.
     ///
     /// Used for *head* records, each of which summarises the state of one replica.
     pub(crate) fn has_space_for_head(&self, record_bytes: usize, reserved_bytes: usize) -> bool {
@@ -372,8 +374,8 @@ impl OpenBatch {
         self.block.slice(start..start + bytes as usize)
     }
 
-    /// Completes the batch by adding the header, the directory and the witness. Returns the sealed batch and the unused
-    /// part of the block.
+    /// Completes the batch by adding the header, the directory and the witness. Returns the sealed batch and the block,
+    /// whose free space can take another batch.
     ///
     /// # Panics
     /// Panics if the batch would exceed its maximum size, or the exact length that `context` requires.

@@ -266,8 +266,8 @@ impl Block {
     /// Returns the written bytes.
     ///
     /// # Panics
-    /// Panics if the block does not start at offset 0, as after `split_off`. The returned bytes would then include the
-    /// part of another block, which may still be writing there.
+    /// Panics if the block does not start at offset 0, like a block that `split_off` has returned. The bytes would then
+    /// include the part of another block, which may still be writing there.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         assert!(self.part.start == 0, "slices show a part of a block");

@@ -9,8 +9,8 @@
 //! * The **hot** path is `write_durable`. It starts the write of a batch of log records, and returns at once. The shard
 //!   receives the completion as an event, and passes it to `Log::on_written`. Until then, the [`Slice`] keeps the bytes
 //!   in memory.
-//! * All other operations are **cold**, and return futures that the shard's event loop polls. They serve recovery, the
-//!   preparation of new log files, checkpoints, and reads of old entries for slow followers.
+//! * All other operations are **cold**, and return futures that the shard's event loop polls. They serve, for example,
+//!   recovery, the preparation of new log files, and reads of checkpoints and old entries.
 //!
 //! Disks may use direct I/O, so all offsets, lengths and buffers of reads and writes are aligned to `WRITE_UNIT_BYTES`.
 
@@ -159,8 +159,9 @@ pub trait Disk: Clone + 'static {
         })
     }
 
-    /// *Books* a pause of background work: appends it to a queue of pauses that all shards of the node share. Queued
-    /// pauses do not overlap, which limits the combined rate of the shards. Returns the time until this pause begins.
+    /// *Books* a pause of background work: appends it to the queue of pauses for this kind of I/O, which all shards of
+    /// the node share. The pauses in one queue do not overlap, which limits the combined rate of the shards. Returns
+    /// the time until this pause begins.
     ///
     /// The default returns zero, which suits a disk that no other shard uses.
     fn book_pause(&self, _io_kind: BackgroundIo, _pause: Duration) -> Duration {
@@ -208,8 +209,8 @@ pub trait Disk: Clone + 'static {
     /// shard to consume its output deadlocks.
     const HAS_THREADS: bool = false;
 
-    /// Runs a long computation on a separate thread, so that the shard can continue. The default implementation has no
-    /// threads, and runs the computation before it returns.
+    /// Starts a long computation on a separate thread, so that the shard can continue. The future does not wait for
+    /// that thread to finish. The default implementation has no threads, and runs the computation before it returns.
     fn spawn_blocking(&self, work: BlockingJob) -> impl Future<Output = io::Result<()>> {
         work();
         std::future::ready(Ok(()))

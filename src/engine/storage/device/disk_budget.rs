@@ -1,9 +1,10 @@
 //! Keeps a node's disk I/O within the configured limits for IOPS and bandwidth.
 //!
-//! A volume that is driven beyond its limits serves a burst and then stalls. To avoid such stalls, each I/O is
-//! converted into the time that it costs at those limits. For example, at 1,000 IOPS one operation costs 1 ms. That
-//! time is *booked*: appended to a `Timeline`, a lock-free queue of time spans that all threads of the node share.
-//! Booked time that has not passed yet is called *debt*, and makes later I/O wait.
+//! A volume that is driven beyond its limits serves a burst and then stalls. To avoid such stalls, the *budget* is a
+//! little below those limits, and each I/O is converted into the time that it costs under the budget. For example, with
+//! a budget of 1,000 IOPS one operation costs 1 ms. That time is *booked*: appended to a `Timeline`, a lock-free queue
+//! of time spans that all threads of the node share. Booked time that has not passed yet is called *debt*, and makes
+//! later I/O wait.
 //!
 //! The budget is divided as follows:
 //!
@@ -14,8 +15,8 @@
 //! * **Background I/O** is the part of those other reads and writes that is not urgent. It is limited further, to half
 //!   of the bandwidth and a quarter of the IOPS. It gets less while the bandwidth has debt.
 //!
-//! If both limits are set, the kinds of background I/O draw on one common share. If only one limit is set, each kind
-//! gets such a share of its own.
+//! If both limits are set, the kinds of background I/O draw on one common share, except for the removal of files. If
+//! only one limit is set, each kind gets such a share of its own.
 
 use super::background_io::Timeline;
 use crate::limits::{DISK_BUDGET_PERCENT, DISK_BURST_NS, DISK_DEBT_NS_MAX, DISK_OPERATION_BYTES};

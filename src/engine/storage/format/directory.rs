@@ -27,7 +27,8 @@
 //! * A run's `offset` locates its first record, relative to the start of the batch. Together, the runs cover all bytes
 //!   between the batch's header and the directory.
 //! * Raft entries can share a run if they have consecutive indexes and the same group, term and `RunClass`. Every other
-//!   record has a run of its own, with the term and index from the record's header.
+//!   record has a run of its own, with the term and index from the record's header. The batch's own witness follows the
+//!   directory, and is not listed.
 //! * The checksum covers the rest of the directory.
 //! * The batch's header repeats the checksum. Log files are reused, and this keeps a stale directory from being
 //!   mistaken for the current one.
@@ -65,12 +66,12 @@ pub enum RunClass {
     /// A record that identifies a replica or holds its term and vote, such as a hard state. If it is lost, the replica
     /// may forget a vote or a term.
     HardState = 3,
-    /// The truncation of a group's log, or the removal of a replica. If it is lost, removed entries reappear.
+    /// The truncation of a group's log, or the removal of a replica. If it is lost, removed entries may reappear.
     Truncation = 4,
     /// Any other record that is not an entry, such as a part of a checkpoint.
     Other = 5,
-    /// A replica's record of what the other members of its group have acknowledged. If it is lost, recovery falls back
-    /// to an older such record.
+    /// A replica's record of its commit progress, and of what the other members have acknowledged. If it is lost,
+    /// recovery falls back to an older such record, if there is one.
     Recollections = 6,
     /// Copies of kept entries (see `Keeping`), made so that an old log file can be freed. The replica's checkpoint
     /// lists the kept entries, so recovery can tell whether a lost copy is still needed.
@@ -166,7 +167,7 @@ impl RunClass {
 /// Describes adjacent records of one Raft group in a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Run {
-    /// The group that the records belong to.
+    /// The group that the records belong to, or `GroupId::LOG` for a record about the log as a whole.
     pub group: GroupId,
     /// Term of all the records.
     pub term: Term,
@@ -209,8 +210,8 @@ impl Run {
         self.offset as u64 + self.bytes as u64
     }
 
-    /// Merges `next` into this run if both consist of entries and `next` directly continues this run. Returns whether
-    /// the runs were merged.
+    /// Merges `next` into this run if both consist of entries of the same class, group and term, and `next` directly
+    /// follows this run by index and by offset. Returns whether the runs were merged.
     pub fn extend(&mut self, next: &Run) -> bool {
         let can_merge = self.class.is_entries()
             && self.class == next.class
@@ -260,8 +261,8 @@ pub enum DirectoryError {
         /// The length of the input, in bytes.
         given: usize,
     },
-    /// The directory is damaged, or its checksum is not the one in the batch's header. Use the copy in the witness
-    /// record of a later batch.
+    /// The directory is damaged, or its checksum is not the one in the batch's header. The witness record of a later
+    /// batch may have a copy.
     #[error("directory checksum mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Checksum {
         /// The checksum in the directory.
@@ -337,7 +338,7 @@ impl Directory {
     /// Parses the directory of batch `sequence` at the start of `bytes`.
     ///
     /// # Errors
-    /// Fails if the bytes are not an intact directory, or the directory belongs to another batch.
+    /// Fails if the bytes are not an intact and valid directory, or the directory belongs to another batch.
     pub fn parse(bytes: &[u8], sequence: u64) -> Result<Self, DirectoryError> {
         let length_error = |runs| DirectoryError::Length {
             runs,

@@ -2,8 +2,8 @@
 //!
 //! A log is a series of *batches*. Each batch is one durable write, and is numbered by its *sequence*. Batches are
 //! stored in files of a fixed size, the *segments*. The manifest tells recovery which files must exist. It lists the
-//! segments in use, and the *spares*: preallocated segments that are still empty. The manifest is stored twice, in two
-//! files.
+//! segments in use, and the *spares*: segments that are ready for use. A spare is either a new file, or a freed segment
+//! whose old contents no longer count. The manifest is stored twice, in two files.
 //!
 //! ```text
 //!  0        4         8                16              24
@@ -22,9 +22,9 @@
 //! A spare is listed before it is used, so the log can switch to it without writing the manifest. The sequences and the
 //! hash in its entry are zero at first. Once the segment is full, the next write of the manifest fills them in.
 //!
-//! The header of every batch and segment contains the log id. The id is chosen at random when the log is created, and
-//! is never sent over the network. It must stay secret because recovery scans for batch headers among bytes that
-//! include clients' data. A client that knew the id could store a value that recovery mistakes for a batch.
+//! The header of every batch and segment contains the log id. The id is derived from a random secret when the log is
+//! created, and is never sent over the network. It must stay secret because recovery scans for batch headers among
+//! bytes that include clients' data. A client that knew the id could store a value that recovery mistakes for a batch.
 
 use crate::limits;
 use crate::storage::format::manifest_header::{MANIFEST_HEADER_BYTES, ManifestError};
@@ -35,8 +35,8 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 /// The prefix of the name of a log's directory. The log's number follows it.
 pub const LOG_DIRECTORY_PREFIX: &str = "log-";
 
-/// The newest format of a log's manifest. Its layout is the same as in format 1. The number was raised so that older
-/// binaries refuse a log that may contain records of cluster version 2, which they cannot read.
+/// The newest format of a log's manifest that this version reads. Its layout is the same as in format 1. A new log gets
+/// format 1, and an existing log keeps its format.
 pub const FORMAT: u16 = 2;
 /// The size of each of the manifest's two files, in bytes.
 pub const FILE_BYTES: usize =

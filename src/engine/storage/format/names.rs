@@ -14,7 +14,8 @@ pub const BATCH_HEADER_BYTES: usize = 96;
 pub struct HeaderHash(pub [u8; 16]);
 
 impl HeaderHash {
-    /// The value that the first batch of a log stores as the hash of the previous header.
+    /// The value that a batch stores as the hash of the previous header if there is no such header, or if its hash is
+    /// lost.
     pub const ZERO: Self = Self([0; 16]);
 
     /// Computes the hash of an encoded header.

@@ -7,8 +7,9 @@
 //! must still know which peers to contact. So the manifest has copies of two things from group 0:
 //!
 //! * The *genesis* is the cluster's initial configuration: its name and its first nodes. Its hash is the cluster id.
-//!   The original is in the record that created group 0, in the node's first log.
-//! * The *replacements* list the nodes that were replaced since the cluster was formed.
+//!   The original is stored with each replica of group 0.
+//! * The *replacements* list the nodes that were replaced since the cluster was formed. Only older cluster versions
+//!   need this copy.
 //!
 //! The body starts with these fields, which `NodeManifest` explains:
 //!
@@ -85,7 +86,7 @@ const STAMP_BYTES: usize = 8;
 const HAS_RECOVERY: u16 = 1 << 15;
 
 /// The size in bytes of the largest genesis (the cluster's initial configuration) that the manifest stores. A genesis
-/// with seven long node names takes about 2,000 bytes.
+/// with seven long node addresses takes about 2,000 bytes.
 pub const GENESIS_BYTES_MAX: usize = 3 << 10;
 const _: () = assert!(size_of::<LogLayout>() == LOG_BYTES);
 const _: () = assert!(size_of::<HeaderLayout>() == 136);
@@ -118,7 +119,7 @@ pub struct NodeManifest {
     pub placement_epoch: u64,
     /// The number of shards (threads) over which the node distributes its Raft groups.
     pub shard_count: u16,
-    /// The election timeout with which this node starts; 0 means the default.
+    /// The election timeout that this node assumes to have been in force before its start; 0 means the default.
     ///
     /// After hearing from its leader, a follower refuses to vote for other nodes for one election timeout (*leader
     /// stickiness*). The leader's read lease relies on this promise. The stored timeout is at least as long as any
@@ -186,7 +187,8 @@ struct RecoveryLayout {
 }
 
 impl NodeManifest {
-    /// Returns whether this node formed the cluster alone. Such a node has the id 1. Other nodes may have joined since.
+    /// Returns whether the cluster was formed with a single node, and this node has that node's id, which is 1. Other
+    /// nodes may have joined since.
     #[must_use]
     pub fn is_sole_founder(&self) -> bool {
         (self.founders, self.node) == (1, NodeId::new(1))
@@ -216,7 +218,7 @@ impl NodeManifest {
     }
 
     /// Returns how many bytes of the file are left for `replacements`. On a node with up to 128 shards, this is enough
-    /// to list seven replaced nodes with long names.
+    /// to list seven replaced nodes with long addresses.
     #[must_use]
     pub fn replacements_bytes_max(&self) -> usize {
         let other_bytes = size_of::<HeaderLayout>() + self.logs.len() * LOG_BYTES + STAMP_BYTES;
@@ -230,8 +232,8 @@ impl NodeManifest {
     /// Encodes the manifest's body, without the header that all manifests share.
     ///
     /// # Panics
-    /// Panics if there are too many logs for the file, or if the cluster's name or the list of replacements is too
-    /// long.
+    /// Panics if there are more than `LOGS_MAX` logs, if the cluster's name is too long, or if the length of the
+    /// replacements exceeds a `u16`. The caller must keep that length within `replacements_bytes_max`.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         assert!(

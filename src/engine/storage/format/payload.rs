@@ -19,6 +19,8 @@
 //!  Relocated          0                   0                         copies of entry records
 //!  GroupRemoved       0                   0                         empty
 //!  Recollections      0                   0                         encoded by the `raft` crate
+//!  Accepted           0                   first removed index       empty
+//!  Recovered          recovery number     0                         empty
 //!  Restart            0                   `last_kept`               RestartLayout
 //! ```
 //!
@@ -180,10 +182,10 @@ pub struct HeadRecord {
     pub last: Position,
     /// The index of the replica's newest checkpoint; 0 if the `created` record is its checkpoint.
     pub checkpoint: Index,
-    /// The number of checkpoints that the replica has installed from other members; see
+    /// The number of checkpoints that the replica has installed from other members or a backup; see
     /// `CheckpointPointer::stream_epoch`.
     pub stream_epoch: u64,
-    /// The index of the membership configuration that is in force.
+    /// The index of the newest membership configuration in the replica's log, which may be uncommitted.
     pub configuration: Index,
 }
 
@@ -341,7 +343,8 @@ impl ChunkHeader {
         zerocopy::transmute!(layout)
     }
 
-    /// Parses a chunk record, and returns its header and the chunk's data. Returns `None` if the record is not a chunk.
+    /// Parses a chunk record, and returns its header and the chunk's data. Returns `None` if the record has another
+    /// kind or is too short.
     #[must_use]
     pub fn parse<'a>(record: &RecordView<'a>) -> Option<(Self, &'a [u8])> {
         let (layout, bytes) = ChunkLayout::ref_from_prefix(record.payload()).ok()?;
@@ -355,7 +358,7 @@ impl ChunkHeader {
 }
 
 /// What a replica does with its entries after a checkpoint's index, when it installs that checkpoint from another
-/// member.
+/// member or a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TailAction {
     /// The entries stay, because the replica's log matches the checkpoint.
@@ -364,8 +367,8 @@ pub enum TailAction {
     Remove,
 }
 
-/// The record that completes a checkpoint. It is written after the checkpoint's chunks. From then on, the log's owner
-/// may release the entries up to the checkpoint's index.
+/// The record that completes a checkpoint. It is written after the checkpoint's chunks. The entries up to the
+/// checkpoint's index may be freed once a later durable batch has confirmed that this record is durable.
 ///
 /// The concatenated data of the chunks is called the checkpoint's *stream*.
 ///
@@ -374,7 +377,7 @@ pub enum TailAction {
 /// ```text
 ///  offset  size  field
 ///       0     8  stream epoch
-///       8     8  sequence of the first batch after the installation
+///       8     8  install sequence
 ///      16     8  size of the stream
 ///      24     4  number of chunks
 ///      28     2  replica
@@ -392,14 +395,14 @@ pub struct CheckpointPointer {
     /// The term and index of the last entry that the checkpoint includes.
     pub at: Position,
     /// The term and index of the last entry that the log had discarded when the pointer was written. A leader needs
-    /// this term to replicate to a member whose log ends at that entry.
+    /// this term to replicate to a member whose log ends at that entry. Equals `at` in an installed checkpoint.
     pub floor: Position,
-    /// The number of checkpoints that the replica has installed from other members. A checkpoint that the replica takes
-    /// itself leaves the number unchanged. To find the newest checkpoint, recovery compares this number first, and then
-    /// the index.
+    /// The number of checkpoints that the replica has installed from other members or a backup. A checkpoint that the
+    /// replica takes itself leaves the number unchanged. To find the newest checkpoint, recovery compares this number
+    /// first, and then the index.
     pub stream_epoch: u64,
-    /// For a checkpoint that was installed from another member, the sequence of the first batch after the installation.
-    /// In earlier batches, the entries up to `at` are obsolete.
+    /// For a checkpoint that was installed from another member or a backup, the sequence of the first batch that had
+    /// not been started at the installation. In earlier batches, the entries up to `at` are obsolete.
     ///
     /// 0 for a checkpoint that the replica took itself.
     pub install_sequence: u64,
@@ -409,7 +412,7 @@ pub struct CheckpointPointer {
     pub chunk_count: u32,
     /// The replica that the checkpoint belongs to.
     pub replica: ReplicaNumber,
-    /// What happens to the entries after the checkpoint.
+    /// What happens to the entries after an installed checkpoint. `Keep` for a checkpoint that the replica took itself.
     pub tail_action: TailAction,
     /// The 128-bit hash of the chunks' data.
     pub stream_hash: [u8; 16],
@@ -506,7 +509,7 @@ impl CheckpointPointer {
 pub struct RestartRecord {
     /// The sequence of the last batch that recovery accepted as part of the log; 0 if there is none.
     pub last_kept: u64,
-    /// The hash of the header of the batch `last_kept`.
+    /// The hash of the header of the batch `last_kept`; zero if there is no such batch, or its hash is lost.
     pub last_hash: HeaderHash,
     /// The random id of this process run.
     pub boot_id: ProcessLife,

@@ -1,7 +1,7 @@
 //! Encodes and parses records, the checksummed units that a log consists of.
 //!
 //! A record is either a Raft entry or a *metadata record*, such as a vote or a piece of a checkpoint. An entry has the
-//! same bytes on disk and in an append message, so it is never encoded twice.
+//! same bytes on disk and in an append message, so replication does not encode it again.
 //!
 //! ```text
 //!  0        4          7     8        12       16               24               32
@@ -388,8 +388,8 @@ pub fn records(bytes: &[u8]) -> Records<'_> {
     Records { bytes, offset: 0 }
 }
 
-/// Returns an iterator over the consecutive records in `bytes`, without verifying their checksums again. `bytes` must
-/// come from the log, which holds only records that this process created or has already checked.
+/// Returns an iterator over the consecutive records in `bytes`. Only debug builds verify their checksums again. `bytes`
+/// must come from the log, which holds only records that this process created or has already checked.
 ///
 /// # Panics
 /// The iterator panics if `bytes` holds anything but whole records, which would be a bug.

@@ -41,8 +41,8 @@ pub enum RecordKind {
     /// The terms and acknowledged entries of the other members, as this replica remembers them. The `raft` crate
     /// defines the encoding.
     Recollections,
-    /// Records that an operator has accepted the data loss of a damaged replica. At later starts, damage to the
-    /// replica's earlier records is ignored.
+    /// Records that an operator has accepted the data loss of a damaged replica. Later recoveries no longer report
+    /// earlier losses such as a lost vote or truncation. They still report missing entries.
     Accepted,
     /// Records that an operator has forced the group to continue without its quorum. The `term` field of the header
     /// holds the group's new *recovery number*. Clients notice the forced recovery by the change of this number.

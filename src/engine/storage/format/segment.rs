@@ -12,8 +12,8 @@
 //!  └──────────────┴─────────┴─────────┴───────┴─────────────────────────┘
 //! ```
 //!
-//! The header is written together with the first batch, so a segment whose header was never written holds no batches.
-//! `SegmentHeader` explains the header's fields.
+//! The header is written together with the first batch, so a segment whose header was never written holds no
+//! acknowledged batches. `SegmentHeader` explains the header's fields.
 //!
 //! ```text
 //!  offset  size  field
@@ -84,7 +84,7 @@ struct Layout {
 /// The reason why bytes could not be parsed as a segment header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SegmentError {
-    /// The header is all zeros. The segment has not been used yet, or its first write was torn.
+    /// The header is all zeros. For example, the file has not been used yet, or its first write was torn.
     #[error("blank")]
     Blank,
     /// The input is shorter than a header. The value is the length of the input.

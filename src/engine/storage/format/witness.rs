@@ -107,7 +107,8 @@ pub enum WitnessError {
 pub struct Witness {
     /// The sequence up to which all batches are durable.
     pub durable_sequence: u64,
-    /// The batches that became durable since the last witness, in order.
+    /// The batches that became durable since the last witness, in order. The first witness after a restart omits a
+    /// batch whose directory is damaged.
     pub items: Vec<WitnessItem>,
 }
 

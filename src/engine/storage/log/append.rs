@@ -49,7 +49,7 @@ impl<D: Disk> Log<D> {
     /// Fails if the log has already failed, or has no memory or segment left for the record; see [`StorageError`].
     ///
     /// # Panics
-    /// Panics if the entry does not directly follow the group's last entry.
+    /// Panics if the entry does not directly follow the group's last entry, or has a lower term than that entry.
     pub fn append_entry(
         &mut self,
         entry: &NewEntry<'_>,
@@ -69,7 +69,7 @@ impl<D: Disk> Log<D> {
         Ok(self.on_entry_appended(&fields, appended, write))
     }
 
-    /// Appends the group's term and vote, and returns the sequence of the batch that contains them.
+    /// Appends the group's hard state, which includes its term and vote. Returns the sequence of the record's batch.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::append_entry`].
@@ -317,7 +317,8 @@ impl<D: Disk> Log<D> {
     }
 
     /// Does the bookkeeping for an entry that was just added to the open batch: updates the group's last position, and
-    /// adds the entry to the in-memory index. The index's newest item is extended if it has the same batch and term.
+    /// adds the entry to the in-memory index. The group's newest index item is normally extended if it has the same
+    /// batch and term.
     #[inline(always)]
     pub(super) fn on_entry_appended(
         &mut self,

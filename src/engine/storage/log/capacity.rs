@@ -6,8 +6,8 @@
 //! A log on a full disk must still be able to store votes, and to write the checkpoints that free space. So it refuses
 //! less important records first. It also holds back its last spare, which is called *the reserve*.
 //!
-//! The log reports how full it is as a `SpaceLevel`. Once no more segments can be created, the level follows from the
-//! number of ready spares, including the reserve:
+//! The log reports how full it is as a `SpaceLevel`. Once no more segments can be created or recycled, the level
+//! follows from the number of ready spares, including the reserve:
 //!
 //! ```text
 //!   spares      level     effect
@@ -24,9 +24,9 @@
 //!   them out of old segments.
 //! * The log may be configured to set space aside for its next checkpoints.
 //!
-//! The in-memory index of entries has its own limit, because it must fit into memory at the next start. The limit
-//! matters while a member is down, when the index grows with every batch. Near the limit the log reports `Soft`, and at
-//! the limit `Hard`.
+//! The in-memory index of entries has its own limit, because it must fit into memory at the next start. While a member
+//! is down, the log retains the entries that the member lacks, so the index keeps growing. Near the limit the log
+//! reports `Soft`, and at the limit `Hard`.
 
 use crate::limits;
 use crate::storage::batches::open_batch::OpenBatch;
@@ -36,8 +36,8 @@ use crate::storage::format::payload;
 use crate::storage::format::record;
 use crate::storage::log::Log;
 
-/// The minimum number of batches of small records that fit into one memory block. This holds because a new batch starts
-/// in the same block while at least a quarter of that block is left.
+/// The number of batches of small records that are assumed to fit into one memory block. Such a batch fills only a
+/// small part of a block, and the next batch starts in the same block while at least a quarter of the block is left.
 const BATCHES_PER_BLOCK: usize = 3;
 
 /// The number of spares that the level `SpaceLevel::Free` requires, not counting `extra_spares`.
@@ -67,7 +67,8 @@ enum SpacePurpose {
     /// They may use the reserve only if no further segment can be created. Even then they leave the end of the last
     /// segment free for votes and terms. Otherwise a checkpoint that is larger than the reserve would stop the node.
     Reclamation,
-    /// Two kinds of small records without which no segment can be freed. They may always use the reserve.
+    /// Heads and also witnesses: two kinds of small records without which no segment can be freed. They may use the
+    /// reserve even while further segments can be created.
     ///
     /// * A *head* repeats a group's term, vote and log position in each new segment.
     /// * A *witness* confirms that earlier batches are durable.
@@ -112,7 +113,7 @@ impl<D: Disk> Log<D> {
 
     /// Returns whether records with a total size of `bytes` fit in memory and on disk. Evicts old batches from the
     /// cache if that is necessary to make them fit. The records may use neither the reserve nor the memory that is set
-    /// aside for votes and terms.
+    /// aside for votes and terms. Returns `false` if the index is at its limit, or if the log has failed.
     ///
     /// Call this before appending a record that can be postponed or refused, such as a proposal or a received entry.
     #[must_use]
@@ -132,18 +133,19 @@ impl<D: Disk> Log<D> {
         self.has_segment_space(bytes, SpacePurpose::Reclamation) && self.make_memory_space(bytes)
     }
 
-    /// Returns whether `bytes` bytes of entries fit that are needed to repair a damaged replica.
+    /// Returns whether `bytes` bytes of repair data for a damaged replica fit.
     ///
-    /// A damaged replica prevents segments from being freed, so its repair may use half of the reserve. The other half
-    /// is left for replacing the replica, in case the repair runs out of space.
+    /// A damaged replica prevents segments from being freed, so its repair may use part of the reserve. It must leave
+    /// half a segment of `bytes_left_with_reserve` for replacing the replica, in case the repair runs out of space.
     #[must_use]
     pub fn make_space_for_repair(&mut self, bytes: usize) -> bool {
         let leaves_half = self.bytes_left_with_reserve() >= bytes as u64 + self.segment_bytes / 2;
         self.make_space(bytes) || (leaves_half && self.make_space_using_reserve(bytes))
     }
 
-    /// Returns how many bytes of checkpoints still fit, including the reserve, if nothing else is written. Returns
-    /// `u64::MAX` while another segment can be created or recycled.
+    /// Returns how many bytes of checkpoints still fit, including the reserve, if nothing else is written. The end of
+    /// the last segment is not counted, because it stays free for votes and terms. Returns `u64::MAX` while another
+    /// segment can be created or recycled.
     #[must_use]
     pub fn bytes_left_with_reserve(&self) -> u64 {
         let spares = self.spares.state().borrow();
@@ -158,14 +160,15 @@ impl<D: Disk> Log<D> {
     }
 
     /// Informs the log that the next checkpoints need `bytes` bytes. The log keeps extra spares for them if
-    /// `LogOptions::reserves_checkpoints` is set and they need more than half a segment.
+    /// `LogOptions::reserves_checkpoints` is set and they need more than half a segment. Despite this function's name,
+    /// these spares are separate from the reserve.
     pub fn reserve_for_checkpoints(&mut self, bytes: u64) {
         let wants_spares = self.options.reserves_checkpoints && bytes > self.segment_bytes / 2;
         // A record is not split across segments, so up to one record's size may stay empty at the end of each segment.
         let usable_bytes = self.segment_bytes - self.options.record_bytes_max as u64;
         let segments = usize::try_from(bytes.div_ceil(usable_bytes)).unwrap_or(usize::MAX);
-        // Add a margin. Even at the level `Soft`, entries for sessions and deletions are still written. They take some
-        // space before the next checkpoint is worthwhile.
+        // Add a margin for the entries (sessions, deletions) that are still written at the level `Soft` until the next
+        // checkpoint starts.
         let segments =
             segments.min(self.options.segments_max) + limits::SEGMENTS_BEFORE_CHECKPOINT_WHEN_SHORT;
         self.checkpoint_spares = if wants_spares { segments } else { 0 };
@@ -179,7 +182,8 @@ impl<D: Disk> Log<D> {
         self.spares.state().borrow_mut().on_free_space(segments);
     }
 
-    /// Returns the total size of the spares that the log wants to keep for the next checkpoints.
+    /// Returns the total size of the extra spares that the log wants for the next checkpoints. The reserve (the last
+    /// spare) is not among them.
     #[must_use]
     pub fn checkpoint_reserve_bytes(&self) -> u64 {
         self.checkpoint_spares as u64 * self.segment_bytes

@@ -6,7 +6,7 @@
 //!
 //! The log writes records in *batches*, each identified by a `Sequence`. A record is *covered* once a later durable
 //! batch confirms that the record's batch is durable. A checkpoint stays on disk at least until the pointer of the
-//! group's next checkpoint is covered.
+//! group's next checkpoint, or the removal of the replica, is covered.
 //!
 //! A replica can also receive a checkpoint, as in Raft's `InstallSnapshot`. Such a checkpoint is called *streamed*, and
 //! installing it is a *refill*. It too is written as chunks and a pointer.
@@ -28,8 +28,8 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, Term};
 
 impl<D: Disk> Log<D> {
-    /// Appends the next chunk of the group's checkpoint at index `at`, and returns the sequence of its batch. The first
-    /// chunk of a new checkpoint discards any unfinished checkpoint of the group.
+    /// Appends the next chunk of the group's checkpoint at index `at`, and returns the sequence of its batch. If the
+    /// group has an unfinished checkpoint with another index or stream epoch, that checkpoint is discarded.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space. Call [`Log::make_space_using_reserve`] first.
@@ -123,14 +123,14 @@ impl<D: Disk> Log<D> {
     }
 
     /// Completes a streamed checkpoint by appending its pointer. The checkpoint replaces the group's entries up to its
-    /// index, and `pointer.tail` says whether later entries stay. `Log::on_written` reports `write` when the pointer is
-    /// durable.
+    /// index, and `pointer.tail_action` says whether later entries stay. `Log::on_written` reports `write` when the
+    /// pointer is durable.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Log::write_chunk`].
     ///
     /// # Panics
-    /// Panics if chunks are missing.
+    /// Panics if chunks are missing, or if `pointer` belongs to another replica.
     pub fn write_refill(
         &mut self,
         group: GroupId,
@@ -243,8 +243,8 @@ impl<D: Disk> Log<D> {
         Ok(Sequence(address.sequence))
     }
 
-    /// Removes from the in-memory index the entries that a streamed checkpoint replaces. `pointer.tail` says whether
-    /// the entries after the checkpoint stay. `sequence` is the pointer's batch.
+    /// Removes from the in-memory index the entries that a streamed checkpoint replaces. `pointer.tail_action` says
+    /// whether the entries after the checkpoint stay. `sequence` is the pointer's batch.
     fn drop_replaced_entries(
         &mut self,
         id: GroupId,

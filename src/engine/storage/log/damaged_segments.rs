@@ -67,7 +67,8 @@ impl<D: Disk> Log<D> {
     /// checked too. Segments that are held for a repair are not.
     ///
     /// A deleted file stays usable while it is open, so reads and writes do not reveal the deletion. The result may
-    /// include a segment that the log itself removes while the directory is being listed.
+    /// include a segment that the log itself removes while the directory is being listed. It is empty if the directory
+    /// cannot be listed.
     pub fn find_missing(&self) -> impl Future<Output = Vec<SegmentName>> + use<D> {
         let used = self.segments.iter().filter(|it| !it.live.is_held);
         let mut names: Vec<SegmentName> = used.map(|it| it.live.name).collect();
@@ -101,8 +102,9 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Returns whether a damaged or deleted segment is still in use, or may still be listed in the manifest. The
-    /// manifest is the on-disk list of the segments that the next start expects to find.
+    /// Returns whether a segment that is marked as damaged is still in use, or the log has given up a damaged or
+    /// deleted segment that the manifest may still list. The manifest is the on-disk list of the segments that the next
+    /// start expects to find.
     #[must_use]
     pub fn has_damaged_segments(&self) -> bool {
         !self.damaged_segments.is_empty() || !self.spares.state().borrow().pending_unlist.is_empty()

@@ -14,7 +14,7 @@ pub enum EntryLookup {
     /// A nonempty prefix of the requested entries. It ends early at the size limit, or at an entry that is not in
     /// memory.
     Memory(CachedEntries),
-    /// The first requested entry is not in memory. Read it with [`Log::load`].
+    /// The first requested entry cannot be served from memory. Read it with [`Log::load`].
     OnDisk,
     /// The log does not have the first requested entry, for example because a checkpoint has replaced it.
     Absent,

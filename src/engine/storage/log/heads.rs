@@ -1,11 +1,12 @@
-//! Writes *head records*. A head record repeats one group's term, vote and last log position. Each new segment (log
-//! file) gets one for every group.
+//! Writes *head records*. A head record repeats one group's term, vote and last log position. Whenever the log begins a
+//! new segment (log file), it starts writing one for every group.
 //!
 //! A group's term and vote may stay the same for a long time. Without head records, the old segment that stores them
 //! could not be freed.
 //!
 //! A limited number of head records is added to each batch (disk write), until every group has one in the current
-//! segment. An idle log writes extra batches for this purpose.
+//! segment. An idle log writes extra batches for this purpose. A group that is created after that needs no head record
+//! until the next segment.
 //!
 //! A replica's *recollections* are what it remembers of the other members. If it has any, they are repeated too, in a
 //! record before its head record.
@@ -24,8 +25,8 @@ impl<D: Disk> Log<D> {
     /// every group already has one in the current segment. Leaves `reserved_bytes` of the batch free for the record
     /// that the caller is about to append.
     ///
-    /// Called when a batch opens, and again just before an open batch is submitted. The second call alone would not be
-    /// enough, because under load the batch is full by then.
+    /// Called when a batch is opened for a record, and again just before an open batch is submitted. The second call
+    /// alone would not be enough, because under load the batch is full by then.
     pub(super) fn add_heads(&mut self, reserved_bytes: usize) {
         let head_bytes = record::record_bytes(payload::HEAD_BYTES);
         for _ in 0..self.heads_per_batch() {
@@ -79,8 +80,8 @@ impl<D: Disk> Log<D> {
         head_count.min(self.groups.len()) * head_bytes
     }
 
-    /// Returns the number of head records to add per batch. The number is large enough to reach all groups within the
-    /// first half of a segment, even if every batch has the maximum size.
+    /// Returns the maximum number of head records that one call of `add_heads` adds. It is chosen to reach all groups
+    /// within about the first half of a segment, even if every batch has the maximum size.
     fn heads_per_batch(&self) -> usize {
         let batches = self.segment_bytes / self.options.batch_bytes_max as u64;
         let batches = usize::try_from(batches).unwrap_or(usize::MAX);

@@ -30,7 +30,7 @@ use std::ops::Range;
 pub struct LoadedKeptEntries {
     /// The intact records, in the order in which they were requested.
     pub bytes: Vec<u8>,
-    /// The requested entries that are unknown to the log, not durable yet, or unreadable.
+    /// The requested entries that are unknown to the log, not durable yet, damaged or unreadable.
     pub missing: Vec<EntryId>,
     /// The segments in which a requested entry was damaged or unreadable.
     pub damaged: Vec<SegmentName>,

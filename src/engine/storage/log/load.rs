@@ -264,7 +264,8 @@ impl<D: Disk> Log<D> {
     }
 
     /// Reads chunk `number` of the group's checkpoint at index `at`. `address` is the chunk's location, or `None` if
-    /// there is no such chunk. As with `load_items`, the group need not be in `self.groups`.
+    /// there is no such chunk. A chunk whose segment has been freed counts as absent too. As with `load_items`, the
+    /// group need not be in `self.groups`.
     ///
     /// The future returns the same errors as [`Log::load_chunk`].
     pub fn load_chunk_at(

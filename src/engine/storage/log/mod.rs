@@ -31,7 +31,7 @@
 //! * A batch never spans segments. Its segment and offset are fixed when it opens.
 //! * The log writes nothing before the *restart batch* is durable. Recovery writes that batch at each start, before it
 //!   creates the `Log`.
-//! * After a failed write, nothing more is written, and each further attempt to write returns the first error.
+//! * After a failed write, no further batch is submitted, and each attempt to append or submit returns the first error.
 //!
 //! The other methods of `Log` are in these modules:
 //!
@@ -95,7 +95,7 @@ pub(super) struct Segment<F> {
     /// Each read in progress holds a clone of this `Rc`. The file is reused only after all clones have been dropped.
     pub(super) pin: Rc<()>,
     /// The sequence of the batch that completes this segment's head records. `None` until every group has a head record
-    /// in the segment.
+    /// in the segment, and for segments that an earlier run of the process filled.
     pub(super) heads_complete_at: Option<u64>,
     /// Whether the segment's final range of batches has been queued for the next write of the manifest.
     pub(super) is_end_recorded: bool,
@@ -143,7 +143,7 @@ pub struct Log<D: Disk> {
     pub(super) ledger: SegmentLedger,
     /// The addresses of *kept entries*, which state machines retain as part of their state.
     pub(super) kept: KeptEntries,
-    /// The number of extra spares that the log holds for copying kept entries and for large checkpoints.
+    /// The number of extra spares that the log wants for copying kept entries and for large checkpoints.
     pub(super) extra_spares: usize,
     /// The number of spares that the next checkpoints need. It is included in `extra_spares`.
     pub(super) checkpoint_spares: usize,
@@ -155,13 +155,13 @@ pub struct Log<D: Disk> {
     pub(super) frees_in_order: bool,
     /// Numbers of segments with damaged data.
     pub(super) damaged_segments: BTreeSet<u32>,
-    /// The numbers of the segments that are missing, are unreadable, or have lost all their batches. The manifest still
-    /// lists them.
+    /// The numbers of the segments that recovery found to be missing or unreadable, or to have lost all their batches.
+    /// The manifest still lists them.
     pub(super) lost_segments: Vec<u32>,
-    /// Bytes of all groups' checkpoints, including those still being written.
+    /// The total size of each group's newest checkpoint, and of the checkpoints that are still being written.
     pub(super) checkpoint_bytes: u64,
-    /// The size of the largest *recollections* payload among the groups. Recollections are what a replica remembers of
-    /// the other members, and are repeated with its head record.
+    /// The size of the largest *recollections* payload that any group has had since the process started. Recollections
+    /// are what a replica remembers of the other members, and are repeated with its head record.
     pub(super) recollection_bytes_max: usize,
     /// The total number of items in the in-memory indexes of all groups. An item locates entries within one batch.
     pub(super) index_items: usize,
@@ -173,7 +173,7 @@ pub struct Log<D: Disk> {
     /// states, that are appended without a prior call to [`Log::make_space`].
     pub(super) reserved_blocks: usize,
     /// The number of bytes at the end of the last segment that are set aside for unannounced records (see
-    /// `reserved_blocks`). It applies while no spare is ready.
+    /// `reserved_blocks`). It applies while no spare is ready, but another can still be made.
     pub(super) reserved_tail_bytes: u64,
     /// The batch to which records are being appended.
     pub(super) open: Option<PendingBatch>,
@@ -182,14 +182,14 @@ pub struct Log<D: Disk> {
     /// The unused part of the newest batch's block. The next batch may use it.
     pub(super) leftover_block: Option<Block>,
     pub(super) next_sequence: u64,
-    /// Offset in the last segment at which the next batch opens.
+    /// The offset in the last segment at which the open batch begins. If no batch is open, the end of the newest batch.
     pub(super) tail_offset: u64,
     /// The total size of the batches submitted since the process started.
     pub(super) written_bytes: u64,
     /// The hash of the last submitted batch's header. The header of the next batch includes it.
     pub(super) last_hash: HeaderHash,
-    /// The lowest group id that may still lack a head record in the last segment. `None` once every group has a head
-    /// record there.
+    /// The lowest group id that may still lack a head record in the last segment. `None` once the pass over all groups
+    /// is complete.
     pub(super) next_head_group: Option<GroupId>,
     pub(super) failure: Option<StorageError>,
     read_cache: span::ItemReadCache,
@@ -276,8 +276,8 @@ impl<D: Disk> Log<D> {
         (at.index == index).then_some(at.term)
     }
 
-    /// Starts writing the waiting batches while write slots are free. The shard normally calls this once per iteration
-    /// of its event loop.
+    /// Starts writing the waiting batches while write slots are free. Near the end of a segment, the open batch may be
+    /// held back until a spare is ready. The shard normally calls this once per iteration of its event loop.
     ///
     /// # Errors
     /// Fails if the log has failed.
@@ -337,8 +337,8 @@ impl<D: Disk> Log<D> {
     /// group whose appends have just become durable, with the `WriteId` of the latest such append.
     ///
     /// # Errors
-    /// Fails if this disk write or an earlier one failed or was short. After that, only the appends that earlier calls
-    /// returned are known to be durable.
+    /// Fails if this disk write failed or was short, or if the log had already failed. After that, only the appends
+    /// that earlier calls returned are known to be durable.
     ///
     /// # Panics
     /// Panics if no write with this token is in flight.
@@ -388,8 +388,8 @@ impl<D: Disk> Log<D> {
     /// Lets an idle log write the head records that its last segment lacks. If none are needed but a witness is due,
     /// writes a batch with only that witness.
     ///
-    /// `elapsed` is the time for which the shard has had nothing to write. Does nothing if `elapsed` is less than
-    /// `LogOptions::witness_idle`, or if there is no space for the batch.
+    /// `elapsed` is the idle time that the caller reports. Does nothing if `elapsed` is less than
+    /// `LogOptions::witness_idle`, if a batch is waiting or being written, or if there is no space for the batch.
     ///
     /// # Errors
     /// Fails if the log has failed, or if opening the batch fails.
@@ -440,8 +440,8 @@ impl<D: Disk> Log<D> {
         self.pool.bytes() as u64
     }
 
-    /// Evicts most of the cached batches, and returns the free memory to the allocator. The cache grows again with
-    /// later writes.
+    /// Evicts durable batches until the cache is within `1 / SHRUNK_CACHE_DIVISOR` of its usual limit, and returns the
+    /// free memory to the allocator. The cache grows again with later writes.
     pub(crate) fn shrink_cache(&mut self) {
         self.evict_old_batches(self.options.cached_bytes_max / limits::SHRUNK_CACHE_DIVISOR);
         self.pool.trim();

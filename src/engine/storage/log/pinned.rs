@@ -1,5 +1,6 @@
-//! Keeps checkpoints readable while they are being sent to a member or a backup. Also has two queries: for a
-//! checkpoint's divergence hash, and for the space that lagging members cost.
+//! Keeps checkpoints readable while they are being sent to a member or a backup. Two unrelated queries are here too.
+//! One returns the hash with which replicas detect divergence. The other estimates the space that the log retains for
+//! lagging members.
 //!
 //! A checkpoint is stored as *chunks* in segments (log files). If a newer checkpoint replaced it during a transfer,
 //! those segments could be freed. *Pinning* the checkpoint keeps them in use.
@@ -82,8 +83,9 @@ impl<D: Disk> Log<D> {
 
     /// Estimates how many segments the group keeps in use for members that lag behind.
     ///
-    /// Returns 0 if the group itself still needs its oldest entries, because no checkpoint safely replaces them yet.
-    /// Otherwise returns the greater of two counts:
+    /// Returns 0 if the group has no entries. Also returns 0 if it still needs any of its oldest entries (those of its
+    /// oldest term in its oldest segment), because no checkpoint safely replaces them yet. Otherwise returns the
+    /// greater of two counts:
     ///
     /// * The segments that contain entries of the group.
     /// * The unused segments that can be freed only after older segments. They count only if one of those older

@@ -9,7 +9,7 @@
 //!
 //! * No group needs a record in the segment. An entry is needed until a covered checkpoint replaces it and the shard
 //!   *releases* it ([`Log::release`]). A checkpoint, or the record of a replica's creation, is needed at least until a
-//!   newer checkpoint is covered.
+//!   newer checkpoint is covered. Once the removal of a replica is covered, the replica needs none of its records.
 //! * A later segment has covered *head records* of all groups. Head records repeat the groups' terms and votes.
 //! * If the segment contains a record that cancels older records, all older segments have been freed. Until then the
 //!   segment is *blocked*. For example, if the segment with a truncation were freed first, recovery would bring the
@@ -27,7 +27,7 @@
 //! order would then leave a gap that the next recovery could confuse with that loss. In this case segments are freed
 //! oldest first until the process exits, and a held segment blocks all later segments.
 //!
-//! Two situations call for extra checkpoints:
+//! `Log::groups_to_checkpoint` asks for extra checkpoints, for example in these situations:
 //!
 //! * A group that writes little rarely takes a checkpoint, so its entries can keep a segment in use for a long time.
 //!   [`Log::entry_holders`] finds such groups.
@@ -167,7 +167,8 @@ impl<D: Disk> Log<D> {
     }
 
     /// Returns groups that should rewrite their small checkpoints, in order to free segments that hold checkpoints but
-    /// no unreleased entries. The result is empty unless rewriting would free at least `segments_min` segments.
+    /// no unreleased entries. The result is empty unless rewriting would leave at least `segments_min` of these
+    /// segments without a needed checkpoint record.
     ///
     /// The selected checkpoints total at most half a segment. This limit prevents an idle log from rewriting them over
     /// and over.
@@ -352,8 +353,8 @@ impl<D: Disk> Log<D> {
         self.segments.len()
     }
 
-    /// Returns the number of segments in the manifest, the log's on-disk list of segments. This includes the *spares*,
-    /// which are empty segments that are ready for use.
+    /// Returns the number of segments that the manifest (the log's on-disk list of segments) will have at its next
+    /// write. This includes the *spares*, which are empty segments that are ready for use.
     #[must_use]
     pub fn listed_segments(&self) -> usize {
         self.spares.state().borrow().listed_count()

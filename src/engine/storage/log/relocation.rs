@@ -70,12 +70,13 @@ impl RelocationSource {
 /// is the log's last *spare* (an empty, preallocated segment).
 #[derive(Clone, Copy, Debug)]
 pub enum RelocationReason {
-    /// The entries are copied out of this segment in order to free it. They may use the reserve.
+    /// The entries are copied out of this segment in order to free it. They may use the reserve if no further segment
+    /// can be created.
     Freeing(SegmentName),
     /// The entries belong to a checkpoint that this replica is receiving or restoring. They must not use the reserve.
     Stream,
     /// The entries replace damaged entries. Also used for an incoming checkpoint that a full log needs in order to free
-    /// space. The entries may use half of the reserve.
+    /// space. The entries may use part of the reserve; see `Log::make_space_for_repair`.
     Repair,
 }
 
@@ -88,7 +89,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Selects the next source among the segments that `is_ready` accepts. Returns `None` if no copying is needed, or
-    /// if there is no space for the copies.
+    /// if no accepted segment is worth copying and leaves enough space.
     ///
     /// A damaged segment comes first, then the result of `best_source`, then the result of `blocking_source`. The
     /// copying is urgent, among other cases, if the garbage exceeds its limit by one segment plus 1/16 of the kept
@@ -218,8 +219,8 @@ impl<D: Disk> Log<D> {
         (is_blocked && sources.first()?.0.name == oldest).then_some(oldest)
     }
 
-    /// Returns an upper bound on the space that copies of `bytes` bytes take. Three write units are allowed for the
-    /// overhead of each batch.
+    /// Estimates the space that copies of `bytes` bytes take, assuming that they are written in pieces of the maximum
+    /// size. Three write units are allowed for the overhead of each batch.
     fn relocation_bytes_max(&self, bytes: u64) -> u64 {
         let batches = bytes / self.kept_piece_bytes().min(self.options.batch_bytes_max) as u64;
         bytes + (batches + 1) * 3 * WRITE_UNIT_BYTES as u64
@@ -238,8 +239,8 @@ impl<D: Disk> Log<D> {
     /// Recomputes `extra_spares`, the number of spares that the log wants in addition to its usual ones. A log that
     /// lacks these extra spares and cannot grow refuses ordinary commands.
     ///
-    /// There is one extra spare for copies, if the log has had kept entries. The others are for checkpoints. Their
-    /// number is the greater of:
+    /// There is one extra spare for copies, if any of the log's groups has kept entries, or had some since the process
+    /// started. The others are for checkpoints. Their number is the greater of:
     /// * the number of whole segments that the largest checkpoint of a group with kept entries fills;
     /// * `checkpoint_spares`, the number that the next checkpoints of all groups need.
     pub(super) fn update_extra_spares(&mut self) {

@@ -71,7 +71,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Prevents the current segment from being freed, because a damaged replica needs the record that was just
-    /// appended. The log's reference counts do not protect that record, because the replica has not been added yet.
+    /// appended. The log's reference counts do not protect the records of a replica that has not been added.
     fn hold_last_segment(&mut self) {
         let segment = self.segments.back_mut().expect("a log writes to a segment");
         segment.live.is_held = true;

@@ -39,8 +39,8 @@ impl<D: Disk> Log<D> {
     /// Returns a batch with space for a record of `record_bytes` bytes: the open batch if the record fits, otherwise a
     /// new batch.
     ///
-    /// If no batch can be opened, the log fails permanently. The caller has already changed its own state as if the
-    /// record were appended.
+    /// If no batch can be opened, the log fails permanently. The caller may already have changed its own state as if
+    /// the record were appended.
     #[inline(always)]
     pub(super) fn open_for(&mut self, record_bytes: usize) -> Result<&mut OpenBatch, StorageError> {
         self.check_not_failed()?;
@@ -133,9 +133,9 @@ impl<D: Disk> Log<D> {
     /// Returns whether the log should switch to a spare before the current segment is full. It should in two cases:
     ///
     /// * The current segment is damaged, and more than one spare is ready.
-    /// * The current segment was not filled with zeros in advance, and a zero-filled spare is ready. Durable writes to
-    ///   a zero-filled segment are faster. This switch waits until a share of the current segment is used, so that its
-    ///   disk space is not all wasted.
+    /// * The current segment was not filled with zeros in advance, and more than one spare is ready, at least one of
+    ///   them zero-filled. Durable writes to a zero-filled segment are faster. This switch waits until a share of the
+    ///   current segment is used, so that its disk space is not all wasted.
     fn should_leave_segment(&self) -> bool {
         let segment = self.segments.back().expect("a log writes to a segment");
         let is_damaged = self.damaged_segments.contains(&segment.live.name.number);

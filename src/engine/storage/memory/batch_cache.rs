@@ -5,8 +5,8 @@
 //! Entries are *lent*: the caller gets reference-counted slices that share the batch's memory.
 //!
 //! A batch lists its records in *runs*. A run of entries has consecutive indexes of one group and term. An `IndexItem`
-//! describes a group's entries of one term in one batch, which may be spread over several runs. These runs form a
-//! linked list that starts at `IndexItem::first_run` and continues through `next_runs`.
+//! describes consecutive entries of one group and term in one batch, which may be spread over several runs. These runs
+//! form a linked list that starts at `IndexItem::first_run` and continues through `next_runs`.
 //!
 //! To free memory, the log evicts the oldest batches, but only after they are durable. Slices of an evicted batch stay
 //! readable, because they keep its memory alive.

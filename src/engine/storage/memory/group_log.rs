@@ -40,8 +40,8 @@ pub(crate) struct GroupLog {
     /// Which run (range of adjacent records) of the open batch contains the group's newest entry. Meaningless if that
     /// entry is in an older batch. [`NO_RUN`] forces the next entry to start a new item in `tail`.
     pub(crate) last_run: u32,
-    /// The group's position in `PendingBatch::waiting` of batch `write_sequence`. That list holds the writes to report
-    /// when the batch is durable.
+    /// The group's position in `PendingBatch::to_report` of batch `write_sequence`. That list holds the writes to
+    /// report when the batch is durable.
     pub(crate) write_slot: u32,
     /// The sequence of the batch whose completion makes the group's newest write durable.
     pub(crate) write_sequence: u64,
@@ -54,7 +54,8 @@ pub(crate) struct GroupLog {
     /// The position up to which entries have been released. The term is needed to replicate to a member whose log ends
     /// exactly there.
     pub(crate) floor: Position,
-    /// The indexes of the configuration entries, in ascending order.
+    /// The indexes of the configuration entries, in ascending order. The first may be that of a released entry, or 0
+    /// for the group's initial configuration.
     pub(crate) configurations: Vec<Index>,
     /// The newest complete checkpoint.
     pub(crate) checkpoint: StoredCheckpoint,
@@ -65,7 +66,8 @@ pub(crate) struct GroupLog {
     pub(crate) checkpoint_covered: Index,
     pub(crate) next_checkpoint: Option<NextCheckpoint>,
     pub(crate) identity: ReplicaIdentity,
-    /// What the replica remembers about the other members, encoded as in the last `Recollections` record.
+    /// The replica's commit progress and what it remembers about the other members, encoded as in the last
+    /// `Recollections` record.
     pub(crate) recollections: Vec<u8>,
 }
 
@@ -198,8 +200,9 @@ impl GroupLog {
     /// Considers the oldest segment that holds entries of this group, and checks whether a new checkpoint would let the
     /// group release all of them. `next` returns the index that the new checkpoint would have.
     ///
-    /// If so, returns the sequence of the group's first batch in that segment, and the segment's number. Returns `None`
-    /// if the new checkpoint would not include all of these entries, or if the existing checkpoint already does.
+    /// If so, returns the sequence of the batch in which the group's oldest stretch began, and the segment's number.
+    /// Returns `None` if the new checkpoint would not include all of these entries, or if the existing checkpoint
+    /// already does.
     pub(crate) fn freeable_segment(&self, next: impl FnOnce() -> Index) -> Option<(u64, u32)> {
         let oldest = self.tail.stretches().next()?;
         let in_segment = self.tail.stretches();

@@ -2,7 +2,8 @@
 //! two-level array.
 //!
 //! The first level is a list of *pages*. Each page has one slot for each of 64 consecutive ids, and is allocated when
-//! the first of them is inserted. Little space is wasted, because group ids are assigned by counting up from 0.
+//! the first of them is inserted. Pages are never freed. The list is short, because group ids are assigned by counting
+//! up from 0.
 //!
 //! A lookup touches two cache lines: one in the list of pages, and one in the page. With a thousand groups, the list is
 //! small enough to stay in the CPU cache.

@@ -4,8 +4,8 @@
 //! *sequence*. Batches are stored in files called *segments*. Old entries are *released* (forgotten) after a snapshot,
 //! and the remaining entries are the group's *tail*.
 //!
-//! The table has one *item* for the group's entries of one term in one batch. Consecutive items of the same term and
-//! segment form a *stretch*. For example:
+//! An *item* of the table locates consecutive entries of the group that have the same term and are in the same batch.
+//! Consecutive items of the same term and segment form a *stretch*. For example:
 //!
 //! ```text
 //!  entries     5 6 7   │ 8 9     │ 10 11 12 │ 13 14
@@ -13,8 +13,8 @@
 //!  stretches   segment 1, term 4 │ segment 2, term 4
 //! ```
 //!
-//! An item gives the byte range of the segment from its first to its last entry. Records of other groups may lie in
-//! between, so a reader must select records by group and entry index.
+//! An item gives a byte range of the segment that contains its entries. The range may also contain other records, such
+//! as those of other groups or truncated entries, so a reader must select records by group and entry index.
 //!
 //! A batch that is still in memory lists its records in *runs* of adjacent records. An item stores the number of its
 //! first run, from which the batch's own links lead to the item's other runs.
@@ -23,7 +23,7 @@
 //! release. So items are packed into 16 bytes, and the values that they share are stored once in their stretch.
 //!
 //! Invariants: the entries of a stretch are consecutive. In a running group, the whole tail is consecutive, and its
-//! terms never decrease. Only during recovery can there be gaps between stretches.
+//! terms never decrease. Gaps between stretches can occur only during recovery, or in a damaged replica.
 
 use crate::limits::{BATCH_BYTES_MAX, SEGMENT_BYTES_MAX};
 use crate::storage::format::directory::RUNS_MAX;
@@ -35,7 +35,7 @@ use std::collections::VecDeque;
 /// The number of newest items that a lookup checks one by one, before it does a binary search of the older items.
 const LINEAR_SEARCH_ITEMS: usize = 4;
 
-/// The location of the entries of one group and one term in one batch.
+/// The location of consecutive entries of one group and one term in one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexItem {
     /// Index of the first entry.
@@ -50,10 +50,10 @@ pub struct IndexItem {
     pub segment: u32,
     /// Offset of the first entry in the segment.
     pub offset: u32,
-    /// The number of bytes from `offset` to the end of the last entry.
+    /// The size of the byte range that starts at `offset` and contains the entries. A truncation does not shorten it.
     pub length: u32,
     /// The number of the run that contains the first entry, among the runs of the batch. Meaningless once the batch has
-    /// been evicted from memory.
+    /// been evicted from memory, or if recovery or a repair created the item.
     pub first_run: u32,
 }
 

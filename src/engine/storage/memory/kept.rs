@@ -5,7 +5,8 @@
 //! segment, the log *relocates* its kept entries: it appends copies of them.
 //!
 //! An entry is registered here when it is appended or found by recovery, if the state machine might keep it. The entry
-//! then keeps its segment in use until a *sweep* (garbage collection) removes it, or a copy replaces it.
+//! then keeps its segment in use until a *sweep* (garbage collection) removes it, a copy replaces it, or its replica is
+//! removed.
 //!
 //! The log is written in *batches*, numbered by their *sequence*. A batch is *covered* once a later durable batch
 //! confirms that it is durable. A copy replaces its original only when the copy's batch is covered.

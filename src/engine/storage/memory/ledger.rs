@@ -3,11 +3,13 @@
 //!
 //! There are three kinds of uses, which are counted separately because they end in different ways:
 //!
-//! * A Raft group's entries of one term in one segment are one use. It can end once a checkpoint (snapshot) replaces
-//!   the entries.
-//! * Each record of a checkpoint is one use. It can end once a newer checkpoint has been written.
-//! * *Kept* entries are those that state machines retain as part of their state. All kept entries in a segment are one
-//!   use. It ends when they have been garbage-collected or copied elsewhere.
+//! * A Raft group's entries of one term in one segment are one use. It can end once the entries are no longer needed,
+//!   for example because a checkpoint (snapshot) replaces them.
+//! * Each record of a checkpoint is one use. It can end once the checkpoint is no longer needed, for example because a
+//!   newer one has been written.
+//! * *Kept* entries are those that state machines retain as part of their state. The registered kept entries of a
+//!   segment together are one use. It ends when none is left, for example because they were garbage-collected or copied
+//!   elsewhere. `hold_until_covered` adds further, temporary uses.
 //!
 //! The log is written in *batches*, numbered by their *sequence*. A batch is *covered* once a later durable batch
 //! confirms that it is durable. Until then, recovery could still discard it, and would need the older records that it

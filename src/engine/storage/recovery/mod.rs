@@ -2,8 +2,8 @@
 //! a node) has one log for all its replicas.
 //!
 //! A crash can tear the last writes, and a disk can damage older data. Recovery must discard torn writes, which were
-//! never acknowledged. But it must notice any loss of acknowledged data, because Raft is unsafe if a replica forgets a
-//! vote or an entry.
+//! never acknowledged. But it must notice the loss of acknowledged data, because Raft is unsafe if a replica forgets a
+//! vote or an entry. A damaged write counts as torn unless a later write proves that it was durable.
 //!
 //! The log consists of *batches*, each of which is one write to disk. They are stored in files called *segments*, which
 //! the log's *manifest* lists. Recovery has three steps, each with its own module:
@@ -20,8 +20,8 @@
 //!
 //! * The analysis is a pure function of the bytes on disk, and asks no other node. Its result depends neither on the
 //!   order of scanning, nor on an earlier recovery that was interrupted.
-//! * A replica that may have lost a vote or an acknowledged entry does not serve, and none of its data is freed. If it
-//!   lacks only entries, other members can supply them.
+//! * A replica that is found to be damaged may have lost a vote or an acknowledged entry. It does not serve, and none
+//!   of its data is freed while it stays damaged. If it lacks only entries, other members can supply them.
 //! * Intact replicas serve even if others are damaged. The exception is a node without peers, where any damaged replica
 //!   makes recovery fail.
 
@@ -57,17 +57,18 @@ use std::path::Path;
 pub struct RecoveryReport {
     /// The number of batches that are part of the log. A range of consecutive lost batches may count as one.
     pub batch_count: usize,
-    /// The number of batches that were cut off the end of the log. They were never acknowledged.
+    /// The number of batches that were cut off the end of the log. Nothing proves that they were durable, so they count
+    /// as torn writes.
     pub cut_count: usize,
     /// The number of damaged or lost batches. A range of consecutive lost batches may count as one.
     pub damaged_count: usize,
     /// The number of damaged batches whose lost records could not be identified. A range of consecutive lost batches
-    /// may count as one.
+    /// may count as one. The count is one higher if a missing segment may have been the newest.
     ///
     /// If this is not zero, a replica that is absent from the log may have existed, because the record of its creation
     /// may be among the lost records. Such a replica must be treated as lost, and must not be created again.
     pub unidentified_count: usize,
-    /// The sequence number of the restart batch, the first batch that this run of the process wrote.
+    /// The sequence number of the restart batch, the first batch that this run of the process appended.
     pub restart_sequence: u64,
     /// The recovery epoch of this run of the process. Each recovery raises the epoch, and each batch records it.
     pub recovery_epoch: u64,
@@ -164,14 +165,14 @@ async fn contents<D: Disk>(
     segments_with_cancellations: &BTreeSet<u32>,
     groups: &mut [RecoveredGroup],
 ) -> Result<LogContents<D>, StorageError> {
-    // It is unknown which records a damaged replica needs, so no segment that is in use may be freed until it is
-    // repaired.
+    // It is unknown which records a damaged replica needs, so no segment that is in use may be freed while a replica is
+    // damaged.
     let must_keep_segments = groups
         .iter()
         .any(|group| group.status != GroupStatus::Serves);
-    // This is set if a segment is lost, and it is unknown which batches it held. The log must then free segments oldest
-    // first. Freeing another segment would leave a gap in the batch numbers, which the next recovery might attribute to
-    // the lost segment.
+    // This is set if a segment is lost, and it is unknown which batches it held. The next recovery might then blame any
+    // gap in the batch numbers on the lost segment, and report a loss. Freeing the oldest segment leaves no gap, so the
+    // log may free only that one.
     let has_unidentified_loss = outcome.roles.has_unidentified_loss;
     let segments = outcome
         .roles
@@ -188,6 +189,7 @@ async fn contents<D: Disk>(
         covered_sequence: outcome.batch.item.sequence - 1,
         restart_batch: outcome.batch.item,
         segments,
+        // The segments with the role *held* are the lost ones. This is unrelated to `must_keep_segments`.
         lost_segments: outcome.roles.held,
         spares,
         has_unidentified_loss,

@@ -43,8 +43,8 @@ pub(crate) enum FillPace {
 /// Creates a segment file, fills it with zeros and syncs it. `pace` is called after each piece. `FillPace::Stop` is
 /// ignored if the file system cannot allocate space without writing it.
 ///
-/// If a file already exists at `path`, it is removed first. Such a file is left over from an interrupted filling or
-/// removal.
+/// If a file already exists at `path`, it is removed first. For example, an interrupted filling or removal leaves such
+/// a file behind.
 pub(crate) async fn fill<D: Disk>(
     disk: &D,
     path: &Path,
@@ -63,7 +63,7 @@ pub(crate) async fn fill<D: Disk>(
 /// Creates a file, and tries to allocate `size_bytes` for it. Returns the file, and whether the space was allocated. On
 /// a file system without `fallocate`, only writing allocates space.
 ///
-/// Until the file is synced, a crash may undo its creation.
+/// Until the file and its directory are synced, a crash may undo its creation.
 async fn allocate<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result<(D::File, bool)> {
     let folder = path.parent().unwrap_or(path);
     if disk.free_bytes(folder).await? < size_bytes {
@@ -86,8 +86,9 @@ async fn allocate<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result
 /// Writes zeros to a segment file in small pieces, and syncs it. `pace` is called after each piece, and may end the
 /// filling early.
 ///
-/// Pauses are coordinated with other background I/O. So before each pause, this also waits for its turn, unless `pace`
-/// stops asking for a pause meanwhile.
+/// The logs of a node share one schedule for their pauses, which limits their combined rate. So before each pause, this
+/// also waits until the pauses that were booked earlier are over. That wait ends early if `pace` stops asking for a
+/// pause.
 pub(crate) async fn write_zeros<D: Disk>(
     disk: &D,
     file: &D::File,

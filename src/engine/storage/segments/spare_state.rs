@@ -9,8 +9,8 @@
 //!   filled from generation 1 on.
 //! * One spare is the *reserve*. The log does not use it for ordinary entries.
 //! * A segment is *listed* if it is in the *manifest*, the file that names all segments of the log.
-//! * A *review* happens each time the log has taken `SPARES_REVIEW_SEGMENTS` spares. It finds out how many spares were
-//!   not needed since the previous review, and marks them as surplus.
+//! * A *review* happens each time the log has taken `SPARES_REVIEW_SEGMENTS` spares. If the number of ready spares has
+//!   stayed above the wanted number since the previous review, the smallest excess becomes surplus.
 
 use crate::limits;
 use crate::storage::contents::SpareSegment;
@@ -46,12 +46,12 @@ pub(crate) struct SpareState<F> {
     /// recycled. These segments are not recycled.
     deleted: BTreeSet<u32>,
     /// The damaged or deleted segments that the log has stopped using. A name stays here until a manifest without that
-    /// name has been written.
+    /// name has been written. A name includes the generation, so recycling a damaged segment also removes its name.
     pub(crate) pending_unlist: Vec<SegmentName>,
     /// Whether any segment file was ever found to be deleted. If so, the task checks that a file still exists before
     /// making it a spare.
     pub(super) has_deleted_files: bool,
-    /// The number of spares that the task tries to keep ready.
+    /// The number of spares that the task tries to keep ready, including the reserve.
     wanted: usize,
     /// No segment is created while this many are listed.
     segments_max: usize,
@@ -68,7 +68,7 @@ pub(crate) struct SpareState<F> {
     /// The surplus segment that is being removed. Its space is returned to the file system piece by piece, and it is
     /// stored here between two pieces.
     pub(super) shrinking: Option<SurplusSegment<F>>,
-    /// Whether the disk has so little free space that the removal of surplus spares is sped up.
+    /// Whether the disk was short of space when the task last shrank a surplus file. If so, the removal is sped up.
     pub(super) is_space_needed: bool,
     /// Nonzero if the log has recently used segments faster than they could be filled. Filling then stops early. Counts
     /// down as the log uses up segments.
@@ -228,8 +228,8 @@ impl<F: Clone> SpareState<F> {
         self.ready.iter().map(|it| it.name)
     }
 
-    /// Records that the file of a segment was deleted from outside. A spare is dropped from the manifest at once. Any
-    /// other segment is dropped after the log has freed it.
+    /// Records that the file of a segment was deleted from outside. A ready spare is removed from `entries` at once.
+    /// Any other segment is removed after the log has freed it.
     pub(crate) fn on_file_deleted(&mut self, name: SegmentName) {
         self.has_deleted_files = true;
         if let Some(at) = self

@@ -2,16 +2,17 @@
 //! is an empty, preallocated *segment* (file of the log). The *wanted* number is the number of spares that the log
 //! tries to keep ready.
 //!
-//! [`super::spares`] looks for surplus spares only after the log has used several segments. For a quiet log that can
-//! take weeks, and meanwhile the segments from an earlier burst of writes would stay on disk. So this module adds three
-//! rules:
+//! The regular check for surplus spares (see [`super::spares`]) happens only after the log has used several segments.
+//! For a quiet log that can take weeks, and meanwhile the segments from an earlier burst of writes would stay on disk.
+//! So this module adds three rules:
 //!
-//! * A quiet log shrinks to the wanted spares plus a few segments. It cycles through those few between two checkpoints
-//!   (snapshots) if the checkpoints are small, so it would soon have to create them again.
+//! * A quiet log removes spares until it has only the wanted spares plus a few segments. It keeps those few because it
+//!   uses them between two checkpoints (snapshots), and would soon have to create them again.
 //! * For a while after groups were deleted, a quiet log removes all spares beyond the wanted number.
-//! * For a while after groups were deleted, a busy log removes as many spares as those groups filled.
+//! * For a while after groups were deleted, a busy log removes up to as many spares as the state of those groups would
+//!   fill.
 //!
-//! The last two rules apply only if the deleted groups together filled at least one segment.
+//! The last two rules apply only if the state of the deleted groups adds up to at least one segment.
 
 use crate::limits::SEGMENTS_BEFORE_CHECKPOINT;
 use std::time::Duration;
@@ -97,7 +98,7 @@ impl SpareTrimmer {
         }
     }
 
-    /// Returns whether the log is quiet, and the recently deleted groups together filled at least one segment.
+    /// Returns whether the log is quiet, and the state of the recently deleted groups adds up to at least one segment.
     pub(crate) fn is_quiet_after_deletions(&self) -> bool {
         let deletions = self.deletions.as_ref();
         self.is_quiet() && deletions.is_some_and(|it| it.deleted_segments > 0)

@@ -27,15 +27,15 @@
 //! * The first segments of a new log start unfilled. The log soon switches to a filled segment. The remaining unfilled
 //!   spares are filled once there are enough spares.
 //! * Filling stops early if the log uses segments faster than they can be filled. See [`super::filling`].
-//! * Filling stops if the disk becomes full while an existing, unfilled segment is being filled.
+//! * The disk becomes full, or the process ends, while an existing, unfilled segment is being filled.
 //!
 //! The number of segments in use grows between checkpoints (snapshots), and falls after each. If the extra spares were
 //! removed at once, they would soon have to be created and filled again, which would double the amount written. So a
-//! spare is surplus only if it was not needed during many switches. A quiet log rarely switches, so
+//! spare normally becomes surplus only if it was not needed during several switches. A quiet log rarely switches, so
 //! [`super::spare_trimmer`] finds its surplus by time instead. That module also finds the surplus after Raft groups are
 //! deleted.
 //!
-//! Removing a file takes seconds, so the task does other work between the pieces: see [`super::surplus`].
+//! Removing a file can take seconds, so the task does other work between the pieces: see [`super::surplus`].
 //!
 //! The log and the task share [`SpareState`]. The task runs only while there is work.
 
@@ -223,8 +223,8 @@ impl<D: Disk> Spares<D> {
         Ok(())
     }
 
-    /// Starts to remove one *orphan*, if there is any. An orphan is an unlisted file that an earlier run of the process
-    /// left behind.
+    /// Starts to remove one *orphan*, if there is any. An orphan is an unlisted segment file that starts with zeros. An
+    /// interrupted creation or removal leaves such a file behind.
     async fn remove_orphan(&self, manifest: &mut ManifestFiles<D>) -> Result<(), StorageError> {
         let is_listed = |number| self.state.borrow().entries.contains_key(&number);
         let Some(orphan) =
@@ -262,7 +262,7 @@ impl<D: Disk> Spares<D> {
         }
     }
 
-    /// Creates, fills and lists a new spare. If the disk becomes full during the filling, this sets `is_disk_full` and
+    /// Creates, fills and lists a new spare. If the disk has no space for the file, this sets `is_disk_full` and
     /// returns `Ok`.
     async fn create_spare(
         &self,

@@ -1,6 +1,6 @@
 //! Enforces role-based access control. A *principal* is the name in a TLS certificate, and a *grant* gives it a role in
 //! some keyspaces. A request is checked here before its handler sees it. Nodes, and the principals in the setting
-//! `security.admin`, are exempt from the check.
+//! `security.admin`, are exempt from the check. So are connections without TLS, which have no principal.
 //!
 //! Group 0 (the metadata group) stores the grants. Shard 0 reads them from its replica, and sends them to the other
 //! shards. Each shard compares its requests with the grants, using `required_role`. A request is then allowed, denied,
@@ -10,7 +10,8 @@
 //!
 //! Invariants:
 //! * After a start, a node knows no grants until its replica of group 0 has caught up with a leader, because the grants
-//!   on its disk may be out of date. Meanwhile, requests that need a role are refused with `NotReady`.
+//!   on its disk may be out of date. Meanwhile, requests that need a role are refused with `NotReady`. A node that
+//!   belongs to no cluster denies them instead.
 //! * The grants do not revert to an older state when the node's replica of group 0 is replaced and replays the log.
 
 mod required_role;
@@ -165,7 +166,7 @@ impl Access {
     }
 
     /// Checks a request against the roles of its principal. Fails with `DENIED` if a role is missing, and with
-    /// `NOT_READY` if the request must be retried later.
+    /// `NOT_READY` if the request must be retried later. Also fails if `required_role` cannot determine the role.
     #[inline(never)]
     pub(crate) fn check<S: Environment>(
         &self,
@@ -203,8 +204,8 @@ impl Access {
 }
 
 /// Proposes a grant or revocation of a role in the Raft log of group 0. The requester gets the answer when the entry is
-/// applied. Fails if the cluster's version (`Rules`) is too old for the change: the role `backup` needs a later version
-/// than the others.
+/// applied. Fails, for example, if the change is invalid, or if the cluster's version (`Rules`) is too old for it. The
+/// role `backup` needs a later version than the others.
 pub(crate) fn propose_change<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     to: Requester,

@@ -91,9 +91,9 @@ fn keyspace_of(groups: &Groups, group: GroupId) -> Option<&str> {
     Some(group?.identity.description().keyspace())
 }
 
-/// Returns the permission that a client's request requires. Queries need the role `command_and_host`. Commands need
-/// `write`, except for the commands of a session that the state machine allows to readers. A `LooseCommand` is a
-/// command without a session.
+/// Returns the permission that a client's request requires. Commands need the role `write`, and the other requests for
+/// a group need `read`. That role also suffices for a session's command if the state machine allows its operation to
+/// readers. A `LooseCommand` is a command without a session.
 ///
 /// A keep-alive names no group, so it needs no role. That is safe because a connection only has sessions in keyspaces
 /// that its principal may read.

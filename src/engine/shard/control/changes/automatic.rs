@@ -8,8 +8,8 @@
 //! * A change is *open* until the group reports that it has the wanted members.
 //! * A *forced recovery* restarts a group that has lost its quorum, and may lose recent changes. A `Ballot` identifies
 //!   such a recovery.
-//! * A placement is *confirmed* if neither group 0 nor the group has had a forced recovery since the wanted members
-//!   were chosen. `Wanted::made_for` holds the ballots of both at the time of the choice.
+//! * `Wanted::made_for` holds the last ballots of group 0 and of the group at the time when the wanted members were
+//!   chosen. A placement is *confirmed* if that field is set, and neither group has had a forced recovery since.
 //! * A *step* is a message that asks a group to change its members.
 //!
 //! The functions here only compute new wanted members. The leader of group 0 writes them, and `step_queue` then sends
@@ -33,8 +33,8 @@ pub(super) fn system_voters_max(founder_count: u16) -> u16 {
 }
 
 /// Returns a confirmed `Wanted` record whose members are the group's actual members. Learners that pass `is_member`
-/// fill any vacancies among the voters. Used when the stored record (`known`) may be out of date. The counts are never
-/// lowered, so the group can only gain replicas as a result.
+/// fill any vacancies among the voters. Used when the stored record (`known`) may be out of date. The counts are raised
+/// if necessary and never lowered, so the group loses no voter and no passive member as a result.
 ///
 /// `ballot` identifies the last forced recovery of group 0.
 pub(super) fn adopt_actual(
@@ -97,8 +97,9 @@ pub(super) fn actual_differs(placement: &Placement) -> bool {
     actual.members() != *wanted || actual.learners.iter().any(|it| !wanted.has(*it))
 }
 
-/// Returns the groups whose wanted members must change, each with its new record. Updates `layout` to count the new
-/// members.
+/// Returns the groups that need a change of members, each with its new record. Either the wanted members must change,
+/// or the actual members differ from them although no change is open. Skips unconfirmed placements. Updates `layout` to
+/// count the new members.
 pub(super) fn plan_all(
     mirror: &PlacementMirror,
     layout: &mut Layout,
@@ -156,9 +157,9 @@ pub(super) fn busy_nodes(mirror: &PlacementMirror, steps: &StepQueue) -> BTreeSe
 
 /// Returns whether the group should move its wanted replica away from `node`.
 ///
-/// A leaving or dead node always loses the replica. A node that is `Away` (down for a while) or has a constraint loses
-/// it only if the choice was tentative. That means that the node is not an actual member yet, and that no operator
-/// ordered the move.
+/// That is always so if the node is leaving or dead. If the node is `Away` (down for a while), or has a `Constraint`
+/// against this group, it is so only if the choice of the node was tentative. That means that the node is not an actual
+/// member yet, and that the group's change is not a `Move` that an operator ordered.
 pub(super) fn must_move(placement: &Placement, layout: &Layout, node: NodeId) -> bool {
     let undo = placement.wanted.undo.as_ref();
     let is_ordered_move = undo.is_some_and(|(cause, ..)| matches!(cause, Cause::Move(_)));
@@ -287,11 +288,12 @@ pub(super) fn fill_vacancies(
     Members::new(members.voters, members.passive)
 }
 
-/// Returns the members that group 0 should have. Every node is a member, but only some vote.
+/// Returns the members that group 0 should have. Each node is meant to be a member, but only some vote.
 ///
-/// A new node begins as a passive member. A leaving node keeps its vote as long as it is in `busy`, the set of nodes
-/// that may still have replicas of other groups. A voter is replaced if it is dead, or if another node spreads the
-/// voters better over the zones.
+/// A new node begins as a passive member, once it is reachable. A leaving node gives up its vote when it is no longer
+/// in `busy`, the set of nodes that may still have replicas of other groups. If another node can vote, it replaces a
+/// voter that is dead, or that spreads the voters worse over the zones. Finally, voters are dropped if that lets the
+/// group survive the loss of any one zone.
 pub(super) fn system_members(
     system: &Placement,
     layout: &Layout,
@@ -344,9 +346,9 @@ pub(super) fn system_members(
 /// Returns the largest subset of `voters` that keeps a majority after the loss of any one zone, or `None` if there is
 /// no such subset.
 ///
-/// Removes one voter at a time from the most crowded zone, unreachable voters first. Among the rest, being a wanted
-/// voter counts for more than being an actual voter. The actual voters lag behind, so preferring them would undo a
-/// change that is in progress.
+/// Removes one voter at a time from the most crowded zone, unreachable voters first. A node that is not a wanted voter
+/// is removed before one that is merely not an actual voter yet. The opposite order would undo a change that is in
+/// progress.
 fn zone_tolerant_subset(
     layout: &Layout,
     voters: &[NodeId],

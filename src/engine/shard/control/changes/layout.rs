@@ -24,7 +24,7 @@ pub(super) enum Liveness {
     /// The node is reachable, but is out of log space or memory.
     Full,
     Down,
-    /// The node has been down for longer than a restart takes.
+    /// The node has been down for `AWAY_TICKS`, which is longer than a usual restart takes.
     Away,
     /// The node has been down for the time in the setting `dead_after`, or is gone from the cluster.
     Dead,
@@ -235,8 +235,8 @@ impl Layout {
 
     /// Returns the cost that a new replica of the group would have on `node`.
     ///
-    /// If this is lower than the `cost` on the replica's current node, moving the replica makes the cluster more even.
-    /// A series of such moves therefore terminates.
+    /// If this is lower than the `cost` on the replica's current node, moving the replica spreads the group over more
+    /// zones, or makes the load more even.
     pub(super) fn cost_if_added(
         &self,
         node: NodeId,
@@ -311,8 +311,8 @@ impl Layout {
         }
         nodes.sort_unstable();
         // The node at a certain position in the list becomes the preferred leader, and the group id determines that
-        // position. Put the node whose shard leads the fewest groups there. If the group is on all candidate nodes,
-        // skip this: consecutive group ids then spread the leaders evenly.
+        // position. Among the nodes with the best liveness, put the one whose shard leads the fewest groups there. If
+        // the group is on all candidate nodes, skip this: consecutive group ids then spread the leaders evenly.
         if self.first_member_candidates().count() > count {
             let preferred = self.leader_position(group, &nodes);
             let leads = |at: &usize| {
@@ -391,7 +391,7 @@ impl Layout {
         }
     }
 
-    /// Updates this layout's counts for a change of a group's members from `before` to `after`.
+    /// Updates this layout's counts of replicas for a change of a group's members from `before` to `after`.
     pub(super) fn shift_members(&mut self, group: GroupId, before: &Members, after: &Members) {
         let before = before.nodes().map(|node| (node, -1));
         for (node, delta) in after.nodes().map(|node| (node, 1)).chain(before) {

@@ -13,8 +13,7 @@
 //!
 //! `requests` is the entry point for operators. `mirror` caches the state of group 0, `layout` models the load of the
 //! nodes, and `constraints` tracks which nodes cannot take a group. `leaders` chooses preferred leaders, and `listing`
-//! lists the changes in progress. While the wanted and the actual members agree, the driver only watches which nodes
-//! are reachable.
+//! lists the changes in progress.
 //!
 //! `layout`, `automatic`, `growth`, `orders`, `leaders` and `listing` only compute, and send nothing.
 //!
@@ -56,8 +55,8 @@ use step_queue::StepQueue;
 
 pub(crate) use first_members::check_consecutive_placement;
 
-/// A node counts as down after this many ticks (of 10 ms) without a heartbeat from it. The time is extended if the
-/// cluster has a longer election timeout.
+/// A connected node counts as down after this many ticks (of 10 ms) without a heartbeat from it. The time is extended
+/// if the cluster's election timeout is longer than the default. A disconnected node counts as down at once.
 const DOWN_TICKS: u64 = 100;
 /// A node counts as `Liveness::Away` after it has been down for this many ticks. A replica that was to move to such a
 /// node goes to another node instead, unless an operator chose the target.
@@ -114,8 +113,9 @@ struct PlacementDriver {
 }
 
 impl Changes {
-    /// Runs one round of the driver, if this shard leads group 0: sends steps, plans if anything has changed, and
-    /// writes the groups' reports to the log. Called periodically.
+    /// Runs one round of the driver: sends steps, plans if that is due, and writes the plan and the groups' reports to
+    /// the log. Called periodically. Acts only if this shard leads group 0, and the cluster version supports membership
+    /// changes.
     pub(crate) fn drive<S: Environment>(&mut self, system: &mut SystemGroup<'_, S>) {
         if !system.replica().is_some_and(Group::is_leading) {
             self.driver = None;
@@ -129,8 +129,9 @@ impl Changes {
 }
 
 impl PlacementDriver {
-    /// Returns the driver of the current term, with its mirror refreshed from group 0. The first call in a term creates
-    /// the driver, and stores it in `slot`. Fails unless this replica is a leader that is ready to serve.
+    /// Returns the driver of the current term, with its mirror refreshed from group 0. Fails if this replica is not the
+    /// leader. The driver is created, and stored in `slot`, by the term's first call at which the leader is ready to
+    /// serve.
     fn current<'a, S: Environment>(
         slot: &'a mut Option<Box<Self>>,
         system: &mut SystemGroup<'_, S>,

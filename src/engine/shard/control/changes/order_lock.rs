@@ -1,4 +1,5 @@
-//! A lock that admits one operator's change at a time, to replica placement or to cluster settings.
+//! A lock that lets operators make one change at a time. It covers orders about the placement of replicas, and changes
+//! of cluster settings.
 //!
 //! An operator's client repeats a request until the answer shows that the change is in force. Two clients with
 //! conflicting requests would overwrite each other's change forever. To prevent that, a change takes the lock when it

@@ -3,7 +3,7 @@
 //!
 //! A plan lists the new *wanted* members of the affected groups: the nodes on which each should have replicas. Nothing
 //! is written here. The module `requests` proposes the plan to group 0 (the metadata group), or shows it to the
-//! operator as a dry run.
+//! operator as a dry run. The plan for a leave is only a forecast: the module `automatic` makes those moves.
 //!
 //! A group's *placement* is its record in group 0, with its wanted members and the *actual* members that it last
 //! reported. After a forced recovery, or an upgrade from a version without placements, the record may be stale. It is
@@ -32,8 +32,9 @@ const PASSES_MAX: usize = 6;
 /// The groups that an order changes, each with its new wanted members, or the reason why the order is refused.
 pub(super) type Plan = Result<Vec<(GroupId, Wanted)>, ChangeRefusal>;
 
-/// Checks that a group can start a new change. Fails with `Busy` if its placement is not confirmed, or if it is in the
-/// middle of a cancellable change. A change with the cause `allowed_cause` is not an obstacle.
+/// Checks that a group can start a new change. Fails with `Busy` if its placement is not confirmed, in which case the
+/// cause is `Survey`. Also fails with `Busy` if the group is in the middle of a change that has an `undo` record,
+/// unless the cause of that change is `allowed_cause`.
 fn require_not_busy(
     mirror: &PlacementMirror,
     placement: &Placement,
@@ -193,8 +194,8 @@ pub(super) fn is_stable(mirror: &PlacementMirror, layout: &Layout, placement: &P
         && nodes.all(|node| layout.is_reachable(node))
 }
 
-/// Plans moves that spread the replicas over more zones, or that even out the load of the shards. Groups whose members
-/// are changing or unreachable are left alone.
+/// Plans moves that spread the replicas over more zones, or that even out the load of the shards. A *shard* is one
+/// core's share of a node's replicas. Group 0 is left alone, and so are the groups that fail `is_stable`.
 pub(super) fn rebalance(mirror: &PlacementMirror, layout: &mut Layout) -> Vec<(GroupId, Wanted)> {
     let stable = mirror
         .user_groups()
@@ -239,7 +240,8 @@ fn improve_by_one_move(layout: &Layout, group: GroupId, members: &Members) -> Op
     })
 }
 
-/// Plans to cancel the change `cause`. Each group that has not finished that change returns to its earlier members.
+/// Plans to cancel the change `cause`. Each group that has not finished that change returns to its earlier members, if
+/// its placement is confirmed.
 pub(super) fn cancel(mirror: &PlacementMirror, cause: &Cause) -> Plan {
     use Cause::{Alter, Leave, Move, Rebalance};
     if !matches!(cause, Move(_) | Alter(_) | Rebalance | Leave(_)) {
@@ -265,6 +267,7 @@ pub(super) fn leave(mirror: &PlacementMirror, layout: &mut Layout, node: NodeId)
         }
         Some(_) => layout.suppose_leaving(node),
     }
+    // Refuse if no other node is active or draining.
     if layout.first_member_candidates().next().is_none() {
         return Err(ChangeRefusal::LastNode);
     }

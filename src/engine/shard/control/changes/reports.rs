@@ -9,10 +9,10 @@
 //! a group's *history* lists its recoveries. After a recovery the wanted members may be stale, so group 0 *adopts* the
 //! reported members as the wanted ones.
 //!
-//! If two replicas were recovered separately, the group has two *forks*. Group 0 follows the fork with the greater
-//! ballot, called the *known* fork. An operator may nevertheless keep the other fork and stop the known one. When the
-//! other fork reports, group 0 therefore *probes* the known fork by asking its voters for a report. If their nodes are
-//! reachable but no leader answers, group 0 switches to the other fork.
+//! If two replicas were recovered separately, the group has two *forks*. The fork whose members group 0 has recorded is
+//! the *known* fork. Normally that is the one with the greater ballot. An operator may nevertheless keep the other fork
+//! and stop the known one. When a fork with a lower ballot reports, group 0 therefore *probes* the known fork by asking
+//! its voters for a report. If fewer than half of their nodes are down but no leader answers, group 0 switches forks.
 
 use super::automatic::adopt_actual;
 use super::mirror::PlacementMirror;
@@ -190,8 +190,8 @@ impl Changes {
 }
 
 impl PlacementDriver {
-    /// Queues a group's edits for the next log entry. They replace the group's queued edits, unless those record a
-    /// newer configuration, or record the same one and are more numerous.
+    /// Queues a group's edits for the next log entry. They replace the group's queued edits, unless those have
+    /// priority. The edits whose `Edit::Note` has the newer configuration have priority. In a tie, the longer list has.
     fn queue_edits(&mut self, group: GroupId, edits: Vec<Edit>) {
         let priority = |edits: &[Edit]| {
             let rank = match edits.first() {

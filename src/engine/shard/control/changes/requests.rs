@@ -213,7 +213,7 @@ impl Changes {
         Some(reason(ShardId::FIRST, Code::TooFewReplicas, None, text))
     }
 
-    /// Returns a health warning for each change that is stuck.
+    /// Returns a health warning for each change that was stuck when the driver last planned.
     pub(crate) fn stuck_warnings(&self) -> impl Iterator<Item = HealthReason> {
         let stuck = self.driver.iter().flat_map(|driver| &driver.stuck);
         stuck.filter_map(|change| {

@@ -24,7 +24,8 @@ use margay_wire::admin::{NodeState, Obstacle};
 use margay_wire::peer::{Hold, Report, Step, Wishes};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The maximum number of active steps in which one node gains or loses a replica. Further groups wait.
+/// The maximum number of active steps that put load on one node (see `loaded_nodes`). Further groups wait. The step of
+/// group 0 is exempt from the limits per node.
 /// Test: `each_node_has_a_bounded_number_of_steps`.
 pub(super) const STEPS_PER_NODE_MAX: usize = 64;
 /// The maximum number of steps that start for one node in one call of `StepQueue::start`. `LEFT_BYTES_MAX` does not
@@ -94,8 +95,8 @@ struct ActiveStep {
 /// The groups that have an active step, or that wait for one.
 #[derive(Debug, Default)]
 pub(super) struct StepQueue {
-    /// The waiting groups. Each is queued under the first node that `loaded_nodes` returns for it, so that `start` can
-    /// skip the whole queue of a busy node.
+    /// The waiting groups. Each group except group 0 is queued under the first node that `loaded_nodes` returns for it,
+    /// so that `start` can skip the whole queue of a busy node.
     waiting: BTreeMap<NodeId, VecDeque<GroupId>>,
     active: BTreeMap<GroupId, ActiveStep>,
     fills: BTreeMap<GroupId, FillProgress>,
@@ -105,8 +106,8 @@ pub(super) struct StepQueue {
     is_changed: bool,
 }
 
-/// Returns the step that a group needs, as a value for [`ActiveStep::at`]: `Some(Some(index))` for a change of members,
-/// `Some(None)` for a query step, and `None` if the group needs no step.
+/// Returns the step that a group needs, as a value for `ActiveStep::wanted_index`: `Some(Some(index))` for a change of
+/// members, `Some(None)` for a query step, and `None` if the group needs no step.
 fn needed_step(mirror: &PlacementMirror, placement: &Placement) -> Option<Option<Index>> {
     if !mirror.is_confirmed(placement) {
         return Some(None);
@@ -154,8 +155,9 @@ impl StepQueue {
         self.active.get(&group)?.filling
     }
 
-    /// Rebuilds the queues from the groups that need a step and can currently carry it out. Groups that were stuck go
-    /// last. Forgets the active steps of all other groups.
+    /// Rebuilds the queues from the groups that need a step, with the stuck groups last. Leaves out a change of members
+    /// that cannot be carried out at present, except for group 0. A group that is not queued also loses its active
+    /// step.
     pub(super) fn rebuild_queues(&mut self, mirror: &PlacementMirror, layout: &Layout) {
         let is_due = |it: &Placement| match needed_step(mirror, it) {
             Some(Some(_)) if it.group != GroupId::SYSTEM => {
@@ -206,7 +208,8 @@ impl StepQueue {
         to_requeue.into_iter().for_each(|it| self.queue(it));
     }
 
-    /// Starts as many waiting steps as the limits allow. The queues are served round-robin.
+    /// Starts waiting steps, within the limits. The queues are served round-robin. If a limit holds back the first
+    /// group of a queue, the rest of that queue waits too.
     pub(super) fn start(&mut self, mirror: &PlacementMirror, tick: u64) {
         let mut loads: BTreeMap<NodeId, (usize, usize, u64)> = BTreeMap::new();
         for active_step in self.active.values() {

@@ -47,8 +47,8 @@ impl Departure {
     /// Transfers leaderships if the node table says that this node is draining or leaving. If the node is leaving, also
     /// reports the remaining replicas. Called periodically.
     ///
-    /// `is_creating_replica` is true while this shard is creating a replica at the request of a group's leader. That
-    /// replica counts as remaining.
+    /// `is_creating_replica` is true while this shard is creating a replica at the request of a group's leader, or to
+    /// restart a lost group. That replica counts as remaining.
     pub(crate) fn drain_or_leave<S: Environment>(
         &mut self,
         groups: &mut Groups,

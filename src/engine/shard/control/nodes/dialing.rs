@@ -113,7 +113,7 @@ impl<D: Disk> NodeTableCopy<D> {
     /// * `rows`: the current nodes, including this one.
     /// * `given_up`: former nodes that may have missed a forced recovery, and could still form a quorum among
     ///   themselves.
-    /// * `moves` and `own_moves`: how often data directories have been moved (see the module `moves`).
+    /// * `moves` and `own_move_count`: how often data directories have been moved (see the module `moves`).
     ///
     /// `rows` and `given_up` are empty if this node is no longer in the cluster.
     fn node_states<S: Environment<Disk = D>>(

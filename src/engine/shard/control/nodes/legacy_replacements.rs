@@ -74,7 +74,8 @@ impl<D: Disk> NodeTableCopy<D> {
         replacements
     }
 
-    /// Adopts the replacements that a peer has sent. The peer may be ahead of the local replica of group 0.
+    /// Adopts the replacements that a peer has sent, if this is shard 0. The peer may be ahead of the local replica of
+    /// group 0.
     pub(crate) fn on_peer_replacements<S: Environment<Disk = D>>(
         &mut self,
         system: &mut SystemGroup<'_, S>,

@@ -234,8 +234,8 @@ pub(crate) fn find_copied_node<S: Environment>(
             .any(|it| !is_member_in_table(&it))
             .then_some(own),
         Some(keeper) => Some(keeper).filter(is_heard),
-        // The keeper is not in this node's table. If `table` keeps this node as a member, adopting it is harmless.
-        // Otherwise, suspect any member of `table` that was heard recently.
+        // There is no new recovery, or its keeper is not in this node's table. If `table` keeps this node as a member,
+        // adopting it is harmless. Otherwise, suspect any member of `table` that was heard recently.
         None if !is_excluded => None,
         None => nodes.rows.iter().filter(is_member_in_table).find(is_heard),
     };
@@ -249,10 +249,11 @@ fn was_heard_recently<S: Environment>(context: &ShardContext<S>, node: NodeId) -
     )
 }
 
-/// Returns whether a process that connects as `node` may be a copy from a rehearsal. Both of these must hold:
+/// Returns whether a process that connects as `node` may be a copy from a rehearsal. All of these must hold:
 ///
 /// * Its `counts` show more moves or recoveries than this node knows.
 /// * `node` was heard recently.
+/// * The cluster version is at least `Rules::TRUST`.
 pub(crate) fn is_suspect<S: Environment>(
     context: &ShardContext<S>,
     node: NodeId,

@@ -65,8 +65,8 @@ impl<D: Disk> NodeTableCopy<D> {
                 return JoinOutcome::Answered(NodeReplaced::OtherCluster { cluster, name });
             }
             if system.replica().is_none() && !self.has_table() {
-                // The node has restarted since it joined, and has lost the addresses of its peers. Take them from the
-                // request.
+                // The node has just joined, or has restarted since, and has no other source for the addresses of its
+                // peers. Take them from the request.
                 let rows = welcome.nodes.iter().map(NodeRow::from).collect();
                 self.announce_nodes(
                     system.context,

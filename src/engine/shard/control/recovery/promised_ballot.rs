@@ -2,9 +2,9 @@
 //! unique number, its *ballot*. As in Paxos, a node promises to reject runs whose ballot is lower than the greatest
 //! that it has seen.
 //!
-//! Shard 0 writes the promised ballot into the node's manifest file before it answers. The other shards learn the
-//! ballot from the run's first requests, which only inspect replicas. An older format of the manifest has no field for
-//! the ballot. With that format, a restart forgets the promise.
+//! Shard 0 writes the promised ballot into the node's manifest file before it answers the run's `RecoveryPromise`. The
+//! other shards learn the ballot from the run's first requests, which only inspect replicas. An older format of the
+//! manifest has no field for the ballot. With that format, a restart forgets the promise.
 
 use crate::limits::NOT_READY_RETRY_MS;
 use crate::shard::control::SystemGroup;

@@ -23,6 +23,8 @@ pub struct PeerId {
 
 /// A peer to which a shard keeps a connection, with its address. Of two nodes, the one with the smaller id opens the
 /// connection.
+///
+/// `NodeLocations` also uses this type for addresses to check. There, `peer` is only a key, and names no real node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAddress {
     /// The shard at the other end.
@@ -55,11 +57,11 @@ pub struct NodeLocations {
     /// Whether any node was ever moved. If so, this node withholds its table from those nodes in `given_up` that run an
     /// old binary. Such a binary would accept even the table of a copy.
     pub has_moves: bool,
-    /// The addresses of the nodes that a forced recovery excluded. If such a node runs again, it exits when it receives
-    /// the table of nodes.
+    /// The addresses of the former nodes that may have missed a forced recovery, such as those that it excluded. If
+    /// such a node runs again, it exits when it receives the table of nodes. Only shard 0 lists them.
     pub given_up: Vec<PeerAddress>,
-    /// The addresses of the nodes for which two processes appear to be connecting. The process that answers at the
-    /// address is the real node.
+    /// The addresses of the nodes in whose name a process was recently refused. The process that answers at the address
+    /// is the real node.
     pub contested: Vec<PeerAddress>,
     /// The peers to disconnect. Either the peer's handshake had an outdated count of moves, or another process answers
     /// at its node's address.

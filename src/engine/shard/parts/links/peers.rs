@@ -1,10 +1,10 @@
 //! Tracks a shard's connections to its *peers* (the shards of other nodes), and sends messages to them.
 //!
 //! Many Raft groups share each connection. To avoid a frame for each small Raft message, the messages for one peer are
-//! collected during a *turn* (one iteration of the shard's event loop). They are sent in one frame at the end of the
-//! turn. An *append* (AppendEntries with log records) is a frame of its own, and its records are sent directly from
-//! the log's batch buffers. Messages for a peer that is not connected are dropped, because Raft repeats every message
-//! that matters.
+//! collected during a *turn* (one iteration of the shard's event loop). They are sent at the end of the turn, in one
+//! frame if they fit. An *append* (AppendEntries with log records) is a frame of its own. Records that are still in
+//! memory are sent directly from the log's batch buffers. Messages for a peer that is not connected are dropped,
+//! because Raft repeats every message that matters.
 //!
 //! Idle groups become *quiescent*, and send no Raft heartbeats. They rely on the *shard heartbeat* instead, which a
 //! shard sends to each peer for all groups together.
@@ -400,8 +400,8 @@ impl Peers {
         }
     }
 
-    /// Sends a message about *kept entries*, such as a request for some, or the entries themselves. These are log
-    /// entries that a state machine keeps as part of its state.
+    /// Sends a message about *kept entries*, or about rebuilding a state machine. Kept entries are log entries that a
+    /// state machine keeps as part of its state.
     pub(crate) fn send_kept(
         &mut self,
         (peer, envelope): (PeerId, Envelope),

@@ -32,7 +32,7 @@ impl Principal {
 pub(crate) struct Origin {
     /// The remote `host:port`.
     pub(crate) address: String,
-    /// The authenticated identity, or `None` without TLS.
+    /// The authenticated identity, or `None` if the remote end has not authenticated, for example without TLS.
     pub(crate) principal: Option<Principal>,
 }
 

@@ -23,8 +23,8 @@ use std::collections::BTreeMap;
 pub(crate) enum SequencePosition {
     /// The command has the expected number, and can be appended.
     Next,
-    /// A command with this number was already appended, so this one is usually a retry. The retry gets the output of
-    /// the original, and waits for it if the original is still in flight.
+    /// A command with this number was already appended, so this one is usually a retry. A retry gets the output of the
+    /// original if that is still cached. It waits if the original is still in flight.
     Earlier,
     /// Earlier commands are missing. The client must resend its commands in order, starting with `next`.
     Gap {
@@ -99,8 +99,8 @@ pub(crate) struct Sequencing {
 }
 
 impl Sequencing {
-    /// Creates the state for a leader that could not read its unapplied tail. The sequence numbers are unknown until
-    /// the leader has applied all entries up to `tail_last`.
+    /// Creates the state for a leader that has not read its unapplied tail. The sequence numbers are unknown until the
+    /// leader has applied all entries up to `tail_last`.
     pub(crate) fn with_unread_tail(tail_last: Index) -> Self {
         Self {
             cached: None,
@@ -178,7 +178,8 @@ impl Sequencing {
         self.output_bound.record(output_bytes_max);
     }
 
-    /// Returns an upper bound for the total size of the outputs of a session's unapplied commands.
+    /// Returns the cache space to reserve for the outputs of a session's unapplied commands: their number times the
+    /// bound for a single output.
     #[inline(always)]
     pub(crate) fn reserved_bytes(&mut self, session: SessionId, applied: SequenceNumber) -> u64 {
         let Some(counter) = self.counter(session, || None) else {
@@ -189,8 +190,9 @@ impl Sequencing {
         in_flight.saturating_mul(counter.output_bound.bytes(applied, next))
     }
 
-    /// Returns an upper bound for the total size of the outputs of all unapplied commands. `applied` is the index of
-    /// the last applied entry, and `last` the index of the last appended entry.
+    /// Returns the cache space to reserve for the outputs of all unapplied entries: their number times the bound for a
+    /// single output. `applied` is the index of the last applied entry, and `last` the index of the last appended
+    /// entry.
     pub(crate) fn reserved_bytes_of_all(&mut self, applied: Index, last: Index) -> u64 {
         let largest_bytes = self
             .output_bound
@@ -200,8 +202,8 @@ impl Sequencing {
 
     /// Discards the counter of a session, so that its next number is taken from the applied state again.
     ///
-    /// This is needed when the session has ended. It is also needed when the state machine refuses an appended command,
-    /// because a refusal does not advance the applied number.
+    /// This is needed when the session has ended. It is also needed when an appended command is refused without using
+    /// up its sequence number, for example because the cache of outputs is full.
     ///
     /// Commands that are still in flight are forgotten too, so a retry of one may be appended a second time. That
     /// command is still applied only once, because both entries have the same sequence number.

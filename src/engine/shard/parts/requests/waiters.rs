@@ -142,7 +142,7 @@ impl Waiters {
         taken
     }
 
-    /// Removes and returns all requests. Called when this replica stops leading.
+    /// Removes and returns all requests. Called when this replica stops leading, or when its state machine stops.
     pub(crate) fn take_all(&mut self) -> Vec<Requester> {
         let mut all: Vec<Requester> = self
             .appended

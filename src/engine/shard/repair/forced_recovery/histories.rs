@@ -80,7 +80,7 @@ impl OtherHistories {
         self.removed.insert(group);
     }
 
-    /// Forgets the conflicts of a replica that no longer exists.
+    /// Forgets the conflicts of a group. Called when its local replica is deleted, and when a replica of it starts.
     pub(crate) fn forget(&mut self, group: GroupId) {
         self.conflicts.remove(&group);
         self.rivals.remove(&group);
@@ -215,7 +215,8 @@ impl OtherHistories {
     /// Returns whether an invitation from `node` must be refused under an older cluster version. `count` is the number
     /// of recoveries that the group has had on that node.
     ///
-    /// An invitation is refused in two cases:
+    /// The result is `false` unless the local replica is running and still counts as part of its group (it is not
+    /// `Standing::Split`). There are two reasons to refuse:
     ///
     /// * The node is a rival, and is then recorded as one. Neither side may delete the other's replica.
     /// * The node has had fewer recoveries than the local replica.

@@ -1,9 +1,10 @@
 //! Carries out the steps of a forced recovery, in which an operator lets a group continue without its quorum.
 //!
 //! The operator's command chooses one replica. It first tells the other replicas to *stand aside*, which means that
-//! they never vote again. It then tells the chosen replica to *take over*: that replica becomes the only voter, and
-//! adds new replicas on the other nodes. The command repeats each request as long as the answer is `NotReady`. A
-//! damaged replica can be chosen too. Its log is then cut off at the first gap.
+//! they stop voting. Only a later take-over gives such a replica its vote back. The command then tells the chosen
+//! replica to *take over*: that replica becomes the only voter, and adds new replicas on the other nodes. The command
+//! repeats each request as long as the answer is `NotReady`. A damaged replica can be chosen too. Its log is then cut
+//! off at the first gap.
 //!
 //! Each run of the command has a unique number, its *ballot*. A take-over adds the ballot to the group's *history* (the
 //! list of its recoveries). Older versions of the command send no ballot, so the replica draws a random one. If two
@@ -243,7 +244,7 @@ impl TakeOvers {
             }
             _ if survivor.is_unknown => ReplicaRecovered::NoReplica,
             _ if survivor.is_taking_over => return Err(NOT_READY),
-            // The replica is already the only voter, so it took over before the process restarted.
+            // The replica is already the only voter, for example because it took over before the process restarted.
             RecoverStep::TakeOver { .. }
                 if is_only_voter && remains.state == RemainsState::Whole && ballot.is_none() =>
             {
@@ -425,12 +426,12 @@ fn may_support_lease<S: Environment>(
     }
 }
 
-/// Ensures that a replica never votes again, even if it is damaged and other members repair it later. `chosen` is the
-/// replica with which the group continues. Returns `false` if the change cannot be written to the log now.
+/// Takes the vote away from a replica. This also holds if the replica is damaged, and is repaired later. `chosen` is
+/// the replica with which the group continues. Returns `false` if the change cannot be written to the log now.
 ///
-/// Writes nothing, and returns `true`, in these cases:
+/// Nothing has to be written in these cases:
 ///
-/// * The replica is already excluded from all quorums (`Standing::Split`).
+/// * The replica is running, and is already excluded from all quorums (`Standing::Split`).
 /// * The replica is quarantined (`Group::is_set_aside`).
 /// * The replica is damaged, and the details of the damage are unknown.
 pub(crate) fn stand_aside<S: Environment>(

@@ -80,8 +80,8 @@ impl CatchUp {
         }
         let mut previous = self.remaining.previous;
         let last = self.remaining.last;
-        // The Raft core sets `may_shorten` only if it has no other request in flight. The follower has then
-        // acknowledged all entries before this request, so skip them.
+        // The Raft core sets `may_shorten` only if it has no other request in flight. It is then not waiting for any
+        // entries before this request, so skip them.
         if append.may_shorten && previous.index < begin {
             previous = append.previous;
         }

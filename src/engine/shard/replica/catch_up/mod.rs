@@ -312,10 +312,10 @@ impl Leader<'_> {
         }
     }
 
-    /// Called when a piece has been read from disk. Sends the piece if both of these hold:
+    /// Called when a piece has been read from disk. Drops the piece unless both of these hold:
     ///
     /// * This replica still leads in the same term, so these entries have not been overwritten.
-    /// * The catch-up has not started over during the read.
+    /// * The piece is still the next one to send. A request during the read may have changed that.
     pub(crate) fn on_piece_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

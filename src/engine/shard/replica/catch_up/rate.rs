@@ -83,8 +83,8 @@ impl CatchUpRate {
         }
     }
 
-    /// Evaluates a complete sample. If a catch-up was active, raises or lowers the speed by a quarter. Otherwise moves
-    /// the baseline a quarter of the way towards the sample's mean.
+    /// Evaluates a complete sample. If a catch-up was active, raises or lowers the speed by a quarter, within fixed
+    /// limits. Otherwise moves the baseline a quarter of the way towards the sample's mean.
     fn adjust(&mut self) {
         let mean_ns = self.sample.duration_ns / self.sample.writes;
         let baseline_ns = *self.baseline_ns.get_or_insert(mean_ns);

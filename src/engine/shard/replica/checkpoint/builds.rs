@@ -1,11 +1,12 @@
 //! Builds large state machines from their checkpoints in the background, after a node has started.
 //!
 //! Decoding a large state is slow, and small groups on the same shard should not have to wait for it. So a replica with
-//! a large state starts without its machine, and meanwhile only votes and stores entries. The shard decodes such states
-//! one at a time, the smallest first. `repacking`, which rebuilds a machine to defragment its memory, uses the same
-//! queue.
+//! a large state starts without its machine. Meanwhile it takes part in Raft, but applies no entries. The shard decodes
+//! such states one at a time, the smallest first. `repacking`, which rebuilds a machine to defragment its memory, uses
+//! the same queue.
 //!
-//! A build has one of these outcomes:
+//! A build is dropped if the replica is removed, or receives its leader's state first. Otherwise it has one of these
+//! outcomes:
 //!
 //! * The machine is restored, and applies entries.
 //! * The state does not fit into memory, so the machine stays unloaded.
@@ -27,9 +28,9 @@ use std::collections::BTreeMap;
 /// The queue of a shard's replicas whose machines have yet to be built.
 #[derive(Debug, Default)]
 pub(crate) struct MachineBuilds {
-    /// The waiting replicas, ordered by the size of their state in bytes. If memory is short, this order prevents a
-    /// large state from displacing many smaller ones. Each value is the time, in nanoseconds, at which the replica next
-    /// reports the pending build to its leader.
+    /// The replicas whose build is queued or in progress, ordered by the size of their state in bytes. If memory is
+    /// short, this order prevents a large state from displacing many smaller ones. Each value is the time, in
+    /// nanoseconds, at which the replica next reports the pending build to its leader.
     waiting: BTreeMap<(u64, GroupId), u64>,
     /// Whether a checkpoint is being read and decoded.
     is_decoding: bool,
@@ -126,6 +127,8 @@ impl Group {
     /// * It is being built from its checkpoint.
     /// * It is reloading old log entries that are part of its state.
     /// * It is replaying the log.
+    ///
+    /// Returns `false` if the machine has stopped, or the replica is set aside (quarantined).
     pub(crate) fn is_starting(&self) -> bool {
         !self.machine.has_stopped()
             && !self.is_set_aside()

@@ -71,7 +71,7 @@ pub(crate) enum DecodeFailure {
     NoMemory,
     /// A chunk or the header could not be read, or the decoding thread panicked.
     Unreadable(String),
-    /// This binary cannot decode or run the state in the checkpoint.
+    /// The state in the checkpoint is malformed, or this binary cannot decode or run it.
     Unsupported(HostError),
 }
 

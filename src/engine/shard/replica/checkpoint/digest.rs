@@ -3,8 +3,8 @@
 //! The hash covers the bytes as the encoder produced them, so the backup can detect corruption both on the disk and on
 //! the network.
 //!
-//! A checkpoint begins with a *preamble*, which lists the group's members. The preamble is not part of a backup, so the
-//! size and the hash exclude it.
+//! A checkpoint begins with a *preamble*, which describes the group's creation and its members. The preamble is not
+//! part of a backup, so the size and the hash exclude it.
 
 use margay_raft::Position;
 use margay_types::History;

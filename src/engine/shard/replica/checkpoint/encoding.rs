@@ -6,16 +6,16 @@
 //! If the encoding or the trial fails, the checkpoint is not completed, and the entries stay in the log. The group's
 //! state machine then stops with an error that gives the reason.
 //!
-//! A small state is encoded directly on the shard's thread. A large state takes seconds, so it goes through these
+//! A small state is encoded directly on the shard's thread. A large state can take seconds, so it goes through these
 //! steps:
 //!
 //! 1. An encoder thread cuts the encoded state into chunks. It sends each chunk both to the shard, which writes it to
-//!    the log, and to a trial thread. The encoder blocks while either lags behind, so the encoded state is never in
-//!    memory as a whole.
+//!    the log, and to a trial thread. The encoder blocks while either lags behind, so only a few chunks are queued at a
+//!    time.
 //! 2. When the trial has ended, the encoder thread sends the result as `EncodedPiece::End`.
 //! 3. If the trial has passed, the shard writes a record that completes the checkpoint.
 //!
-//! A *piece* (`EncodedPiece`) is one message to the shard: either a chunk, or the final result.
+//! A *piece* (`EncodedPiece`) is one message to the shard: a chunk, the final result, or a notice of cancellation.
 
 use crate::limits::CHECKPOINT_CHUNK_BYTES;
 use crate::shard::parts::Environment;
@@ -31,7 +31,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use std::{fmt, io, thread};
 
-/// The minimum pause between two `EncodedPiece`s of a checkpoint, even if the checkpoint is urgent.
+/// The minimum pause between two `EncodedPiece`s from an encoder thread, even if the checkpoint is urgent.
 const URGENT_PAUSE: Duration = Duration::from_millis(1);
 
 /// The flags by which the shard controls the task that delivers the pieces of a checkpoint.
@@ -39,8 +39,8 @@ const URGENT_PAUSE: Duration = Duration::from_millis(1);
 pub(super) struct FlowControl {
     /// Whether the latest piece has yet to be written to the log. The task delivers no further piece while this is set.
     pub(super) is_piece_pending: Cell<bool>,
-    /// Whether the pieces must be delivered faster. Possible reasons are that the group's log grows quickly, that disk
-    /// space is short, or that another group waits for the encoder.
+    /// Whether the pieces must be delivered faster, for example because the group's log grows quickly, disk space or
+    /// memory is short, or another group waits for the encoder.
     pub(super) is_urgent: Cell<bool>,
     /// Whether the checkpoint was cancelled.
     pub(super) is_cancelled: Cell<bool>,

@@ -27,9 +27,10 @@ use margay_types::{GroupId, Index};
 enum FetchPass {
     /// The pass has found no entry missing so far, and continues at `next`.
     Checking { next: Index },
-    /// The pass has requested missing entries, and continues at `next`. `has_received` is whether any have arrived.
+    /// The pass has requested missing entries, and continues at `next`. `has_received` is whether any have been stored.
     Requesting { next: Index, has_received: bool },
-    /// All missing entries have been requested. Another pass follows when the responses have arrived or timed out.
+    /// All missing entries have been requested. Another pass follows once no request is in flight, and the stored
+    /// copies are covered. If none were stored, it waits for the request timeout instead.
     Waiting { has_received: bool },
     /// The log has all entries of the live set, so the state can be installed.
     Complete,
@@ -38,7 +39,7 @@ enum FetchPass {
 impl FetchPass {
     const BEGINNING: Self = Self::Checking { next: Index::ZERO };
 
-    /// Returns whether any entries have arrived in this pass, or `None` if the pass has requested none.
+    /// Returns whether any entries have been stored in this pass, or `None` if the pass has requested none.
     fn has_received(self) -> Option<bool> {
         match self {
             Self::Requesting { has_received, .. } | Self::Waiting { has_received } => {
@@ -60,7 +61,7 @@ impl FetchPass {
 pub(super) struct EntryFetch {
     live: LiveSet,
     pass: FetchPass,
-    /// Whether requests go to all members instead of only the leader. Set if the previous pass received no entries.
+    /// Whether requests go to all members instead of only the leader. Set if the previous pass stored no entries.
     asks_all_members: bool,
     /// The number of unanswered requests. It is reset to 0 when the latest request times out.
     in_flight: usize,
@@ -197,8 +198,8 @@ impl Group {
         StepTiming::Soon
     }
 
-    /// Writes the entries from a member's response to the log. Entries that do not fit on the disk are dropped, and the
-    /// next pass requests them again.
+    /// Writes the missing entries from a member's response to the log, and ignores the others. Entries that do not fit
+    /// on the disk are dropped, and the next pass requests them again.
     pub(crate) fn on_fetched<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

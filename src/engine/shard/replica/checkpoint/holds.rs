@@ -2,11 +2,11 @@
 //!
 //! Groups have independent logs. Checkpoints that are taken separately could therefore contain a later write to one
 //! group, but lack an earlier write to another. To prevent that, each leader begins a *hold*: it appends a checkpoint
-//! entry, and then appends nothing until the operator's backup command releases the hold. The command releases no hold
-//! until all groups have committed their checkpoint entries.
+//! entry, and then appends nothing until the operator's backup command releases the hold, or the hold times out. The
+//! command releases the holds once all groups have committed their checkpoint entries.
 //!
-//! One execution of the backup command is called a *run*. For each run, the leader reserves a *pin*, which keeps the
-//! checkpoint available for download.
+//! One attempt of the backup command is called a *run*, and has a random id. For each run, the leader reserves a *pin*,
+//! which keeps the checkpoint available for download.
 //!
 //! A leader reports its hold as *unbroken* if two conditions are met:
 //!
@@ -44,8 +44,8 @@ pub(crate) struct BackupHold {
     until_ns: u64,
     /// The id of the backup run that requested the hold.
     run: u64,
-    /// The end of the preparation that precedes a hold. While it prepares, the leader postpones its own checkpoints,
-    /// and does not transfer leadership to balance the load.
+    /// The time at which the preparation for a hold ends, or 0. While it prepares, the leader normally postpones other
+    /// checkpoints, and does not transfer leadership to balance the load.
     prepare_until_ns: u64,
 }
 
@@ -180,10 +180,10 @@ impl Group {
         state.is_some_and(|it| it.backup_hold.blocks_appends(context.now_ns))
     }
 
-    /// Returns whether the leader must postpone its own checkpoints for a backup. It must while it prepares or holds,
-    /// unless disk space is short.
+    /// Returns whether the leader must postpone other checkpoints for a backup, including those that members ask for.
+    /// It must while it prepares or holds, unless disk space is short.
     ///
-    /// Without this rule, many busy groups would never be ready to hold at the same time, because one of them would
+    /// Without this rule, many busy groups might never be ready to hold at the same time, because one of them would
     /// always be writing a checkpoint.
     pub(super) fn postpones_checkpoints_for_backup<S: Environment>(
         &self,

@@ -48,7 +48,7 @@ impl StreamNumber {
     }
 }
 
-/// A stream that is being received. Each chunk is written to the log when it arrives.
+/// A stream that is being received. Its chunks are written to the log in order, as they arrive.
 pub(super) struct IncomingStream {
     pub(super) number: StreamNumber,
     /// The log position of the checkpoint.
@@ -72,9 +72,9 @@ pub(super) struct IncomingStream {
     stored_bytes: u64,
     /// The time at which the latest chunk was stored.
     stored_ns: u64,
-    /// The time of the latest retry, or of the start of the stream.
+    /// The time of the latest retry or keep-alive, or of the start of the stream.
     retried_ns: u64,
-    /// The time since which the stream has been blocked by a lack of space.
+    /// The point in time at which a lack of space began to block the stream, or `None` if it is not blocked.
     pub(super) without_space_ns: Option<u64>,
     /// The memory that was available for the state when decoding began.
     pub(super) free_memory_bytes: u64,
@@ -141,8 +141,8 @@ impl IncomingStream {
         now_ns.saturating_sub(since_ns) > STREAM_REPEAT_NS
     }
 
-    /// Returns whether an offer of another checkpoint may replace this stream. It may if no chunk has arrived yet, or
-    /// if receiving the chunks or fetching the kept entries has stalled.
+    /// Returns whether an offer of another checkpoint may replace this stream. It may if no chunk has been stored yet,
+    /// or if storing the chunks or fetching the kept entries has stalled.
     pub(super) fn is_replaceable(&self, now_ns: u64) -> bool {
         let is_stuck = now_ns.saturating_sub(self.stored_ns) > STREAM_REPEAT_NS;
         let is_fetch_stuck = |it: &EntryFetch| now_ns - it.progress_ns > 2 * STREAM_REPEAT_NS;

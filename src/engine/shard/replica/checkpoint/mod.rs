@@ -105,7 +105,7 @@ pub(crate) struct Checkpoints {
     /// The time until which offers of a checkpoint are ignored, for example because the last stream ran out of disk
     /// space.
     ignore_offers_until_ns: u64,
-    /// The reason why the last received checkpoint could not be used.
+    /// The most recent reason why a received checkpoint could not be used. A restore from a backup reports it.
     unusable_reason: Option<Box<str>>,
 }
 
@@ -114,10 +114,10 @@ pub(crate) struct Checkpoints {
 pub(crate) struct CheckpointTriggers {
     /// The number of bytes that the group has appended to the log since the last checkpoint began.
     appended_bytes: u64,
-    /// Whether a skip entry was applied since the last checkpoint began. With such an entry, an operator makes the
-    /// machine omit a failing callback.
+    /// Whether an operator has made the machine skip something since the last checkpoint began: a failing callback, or
+    /// kept entries that are lost.
     has_applied_skip: bool,
-    /// The largest state size that the machine has reported since the last checkpoint began.
+    /// The largest state size that was sampled since the last checkpoint began.
     peak_bytes: u64,
     /// Whether the state is much smaller than `peak_bytes` (see `on_size`).
     has_shrunk: bool,
@@ -132,7 +132,8 @@ impl CheckpointTriggers {
         self.appended_bytes += record_bytes as u64;
     }
 
-    /// Records that a skip entry was applied, which makes a checkpoint due.
+    /// Records that the machine has skipped a callback or lost entries, as an operator ordered. A checkpoint is then
+    /// due.
     pub(crate) fn on_skip(&mut self) {
         self.has_applied_skip = true;
     }
@@ -237,7 +238,7 @@ impl Checkpoints {
         self.newest_bytes.max(self.abandoned_bytes)
     }
 
-    /// Creates the bookkeeping for a replica that has no checkpoint.
+    /// Creates the bookkeeping without a checkpoint. If the replica has one on disk, call `on_restored` next.
     pub(crate) fn new(are_versions_stored: bool) -> Self {
         Self {
             are_versions_stored,
@@ -295,7 +296,8 @@ impl Group {
         self.state_bytes_at_checkpoint() + self.bytes_since_checkpoint()
     }
 
-    /// Returns the number of bytes that the group has appended since the last checkpoint began.
+    /// Returns the number of bytes that the group has appended since the last checkpoint began, or since the machine
+    /// was created, if that was later.
     pub(crate) fn bytes_since_checkpoint(&self) -> u64 {
         self.machine.triggers.appended_bytes
     }

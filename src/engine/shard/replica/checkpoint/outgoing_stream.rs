@@ -143,7 +143,8 @@ impl OutgoingStream {
     }
 
     /// Records the member's request for `count` chunks from `first` on. A request normally begins where the previous
-    /// request ended. If it does not, a message was lost, and sending restarts at `first`.
+    /// request ended. If it does not, for example because the member retries after a lost message, sending continues at
+    /// `first`.
     pub(crate) fn on_request(&mut self, first: u32, count: u32, now_ns: u64) {
         if first != self.requested_end {
             self.next_chunk = first;
@@ -242,7 +243,8 @@ struct StreamBackoff {
 }
 
 impl StreamBackoffs {
-    /// Starts a backoff for `member`, twice as long as its previous backoff, up to `STREAM_BACKOFF_NS_MAX`.
+    /// Starts a backoff for `member`. The first lasts `STREAM_BACKOFF_NS_MIN`, and each further one twice as long as
+    /// the previous, up to `STREAM_BACKOFF_NS_MAX`.
     pub(crate) fn add(&mut self, member: ReplicaNumber, now_ns: u64) {
         let at = self.0.iter().position(|backoff| backoff.member == member);
         let previous_ns = at.map(|at| self.0.swap_remove(at).pause_ns);

@@ -4,8 +4,8 @@
 //! there is a newer one. A *pin* prevents that. It also retains the checkpoint's *live set*: the log entries that the
 //! state machine keeps as part of that state.
 //!
-//! Each pin belongs to one *run*, which is one execution of the operator's backup command. A pin goes through these
-//! steps:
+//! Each pin belongs to one *run*: an attempt by the operator's backup command to save one or more groups. A pin goes
+//! through these steps:
 //!
 //! 1. The leader reserves the pin, and appends a `Checkpoint` entry.
 //! 2. When that entry is applied, the checkpoint is written. It is pinned together with the write of its final record,
@@ -15,9 +15,9 @@
 //! The checkpoint is taken at a committed entry that was appended after the backup's request arrived. So the state
 //! contains every command that any leader acknowledged before the request, and no command that could still be lost.
 //!
-//! A pin survives the loss of leadership. It ends early if the backup sends no more requests, or if the log needs the
-//! pinned space. It also ends if the replica is removed or *set aside* (left on disk, but no longer taking part in its
-//! group).
+//! A pin survives the loss of leadership. It ends early, for example, if the backup sends no more requests, or if the
+//! log needs the pinned space. It also ends if the replica is removed or *set aside* (left on disk, but no longer
+//! taking part in its group).
 
 use crate::limits::{BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX, NOT_READY_RETRY_MS};
 use crate::shard::parts::{Environment, Requester};

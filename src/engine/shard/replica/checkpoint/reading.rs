@@ -1,6 +1,6 @@
 //! Reads a pinned checkpoint from disk for a backup, one piece per request.
 //!
-//! A *pin* keeps a checkpoint available for one run of the backup command (see `pins`). A piece is either a chunk of
+//! A *pin* keeps a checkpoint available for one *run* (attempt) of a backup (see `pins`). A piece is either a chunk of
 //! the checkpoint, or some of its *kept entries*, which are log entries that the state machine keeps as part of its
 //! state.
 //!
@@ -38,8 +38,9 @@ pub(super) struct PinReader {
 #[derive(Clone, Copy)]
 pub(super) enum BackupPiece {
     Chunk(u32),
-    /// As many kept entries as fit into one response. The checkpoint sorts its kept entries by the state machine's
-    /// operation that they invoke, and then by index. The read starts after the given operation and index.
+    /// The next kept entries, up to a limit on their number and size. The checkpoint sorts its kept entries by the
+    /// state machine's operation that they invoke, and then by index. The read starts after the given operation and
+    /// index.
     Entries(OperationId, Index),
 }
 

@@ -1,9 +1,10 @@
-//! Receives a checkpoint (a snapshot) from the leader. Such a transfer is called a *stream*.
+//! Receives a checkpoint (a snapshot) from the leader. Such a transfer is called a *stream*, and a `StreamWord` is one
+//! of its messages. An operator's upload of a backup is received as a stream too (see `restoring`).
 //!
 //! A member needs a checkpoint if it lacks entries that the leader has discarded, or if its state machine has stopped.
 //! The leader offers the checkpoint, and the member requests its chunks and writes them to its log. The member's stored
-//! state stays valid meanwhile. When all chunks are durable, the member decodes them in the background, and
-//! `installing` switches to the new state.
+//! state stays valid meanwhile. When all chunks are durable, the member decodes them in the background. Then `fetching`
+//! gets any old log entries that the state refers to, and `installing` switches to the new state.
 //!
 //! The member may first have to *unload* its machine, which drops the old state from memory to make room for the new
 //! state.
@@ -54,8 +55,8 @@ impl Group {
     /// only helps a machine that has stopped at or before `at`.
     fn should_install(&self, at: Position) -> bool {
         let stopped = self.machine.state.stopped();
-        // If this binary does not support the machine, another state would not help. A new replica is an exception,
-        // because its machine may only be waiting for its first state.
+        // If this binary has refused to run the machine, another state would not help. But a replica that cannot start
+        // without a checkpoint, and has never had one, must still accept its first.
         let is_refused =
             self.machine.state.is_unsupported_by_binary() && !self.needs_first_checkpoint();
         let is_refused = is_refused || self.is_log_mixed();
@@ -73,7 +74,8 @@ impl Group {
     }
 
     /// Returns whether this replica needs a checkpoint to get started. That is the case if it has applied nothing, and
-    /// cannot replay the log from the first entry because it was created without the necessary information.
+    /// cannot build the group's initial state. Either the group is restored from a backup, or the replica joined later
+    /// and was not given the group's initial settings.
     fn needs_first_checkpoint(&self) -> bool {
         let own = self.replica.number();
         let can_replay = self.identity.description().can_replay_from_start(own);
@@ -81,7 +83,7 @@ impl Group {
     }
 
     /// Handles the leader's offer of the checkpoint at `at`. Starts or resumes a stream, if this replica can use the
-    /// checkpoint and has space for it.
+    /// checkpoint. A lack of memory or disk space may also make it ignore the offer.
     fn on_offer<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -89,9 +91,8 @@ impl Group {
         at: Position,
         offer: StreamOffer,
     ) {
-        // Older binaries must not open a log that contains a received checkpoint. So wait until the node's on-disk
-        // format version has been raised, which locks those binaries out. `Rules::HEALING` is the version that is
-        // required.
+        // Older binaries must not open a log that contains a received checkpoint. So ignore offers until the node's
+        // on-disk format has been raised to the version that introduced streams, `Rules::HEALING`.
         if !context.format.request(Rules::HEALING) {
             return;
         }
@@ -123,8 +124,8 @@ impl Group {
             return;
         }
         let now_ns = context.now_ns;
-        // Start no stream on a full disk. No chunk would fit, and the stream would block a local checkpoint that may be
-        // about to free space.
+        // On a full disk, start no stream unless it replaces another. No chunk would fit, and the stream would block a
+        // local checkpoint that may be about to free space.
         let is_disk_full = context.log.space_level() >= SpaceLevel::Hard
             && !self.may_use_reserve_for(context, offer.bytes);
         let is_refused = match &self.checkpoints.incoming {
@@ -201,9 +202,9 @@ impl Group {
     ///
     /// A full log accepts no entries. In two cases, the replica can then only free space by installing a newer state:
     ///
-    /// * The machine keeps many log entries as part of its state. Without new entries, the replica cannot learn that
-    ///   the kept entries are obsolete. The reserve may be used if the kept entries are larger than the incoming state
-    ///   by more than a log segment.
+    /// * The state refers to many old log entries. These *kept entries* stay on disk until later commands release them,
+    ///   and a full log cannot receive those commands. The reserve may be used if the kept entries are larger than the
+    ///   incoming state by more than a log segment.
     /// * The replica cannot apply its entries, and so cannot discard them. Either its machine is unloaded, or the
     ///   entries are not known to be committed. The reserve may be used if the incoming state fits into half a segment.
     pub(super) fn may_use_reserve_for<S: Environment>(
@@ -417,9 +418,9 @@ impl Group {
             reason,
         ));
         self.checkpoints.unusable_reason = Some(reason.into());
-        // Ignore the leader's offers for a while, unless the unusable state is known to come from an operator's backup.
-        // A damaged backup says nothing about the leader's checkpoint. `incoming` is `None` if the caller is
-        // `try_install`.
+        // Ignore the leader's offers for a while, unless the state came from an operator's backup, which says nothing
+        // about the leader's checkpoint. If `try_install` has already taken the stream, its source is unknown here.
+        // Assume the leader then.
         let incoming = self.checkpoints.incoming.as_ref();
         if incoming.is_none_or(|it| it.source == StreamSource::Leader) {
             self.ignore_offers(context);
@@ -427,8 +428,10 @@ impl Group {
     }
 
     /// Removes and returns the incoming stream and its decoded state, if the state is ready to be installed. Drops the
-    /// stream if its checkpoint is no longer useful. If log entries that the state refers to must be fetched first,
-    /// schedules that fetch.
+    /// stream if its checkpoint is no longer useful.
+    ///
+    /// If log entries that the state refers to must be fetched first, calls `queue_cleaning`. That schedules the
+    /// group's work on kept entries, which includes this fetch.
     pub(super) fn take_decoded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

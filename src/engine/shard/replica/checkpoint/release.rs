@@ -70,8 +70,9 @@ impl Group {
 
     /// Returns whether this replica should release entries although some members lack them. It should in two cases:
     ///
-    /// * The entries that are retained for those members exceed the normal allowance.
-    /// * Those entries occupy at least one log segment, and disk space is short or the group uses a damaged segment.
+    /// * The log segments that hold the group's entries exceed the normal allowance.
+    /// * Disk space is short, or the group uses a damaged segment. Space also counts as short if fewer segments are
+    ///   left than twice the number that the group's entries occupy.
     ///
     /// Always returns `false` while the cluster version is older than `Rules::HEALING`.
     fn stops_waiting_for_members<S: Environment>(&self, context: &ShardContext<S>) -> bool {
@@ -112,9 +113,9 @@ pub(crate) fn flag_groups_for_checkpoint<S: Environment>(
 
 /// Returns the groups that prevent log segments from being freed and should take a checkpoint, ordered by id.
 ///
-/// While the log has space, a group qualifies only if its checkpoint is no larger than the total size of the log's
-/// entries. If space is short, or the group uses a damaged segment, the checkpoint must instead fit into the remaining
-/// space.
+/// While the log has space, a group qualifies only if its checkpoint is expected to be no larger than the total size of
+/// the log's entries. If space is short, or the group uses a damaged segment, the checkpoint must instead fit into the
+/// remaining space.
 ///
 /// The closure gives the log each group's applied index. Zero stands for a group that cannot take a checkpoint. A
 /// removed replica has no applied index, so it reports 1 if it has a tombstone.

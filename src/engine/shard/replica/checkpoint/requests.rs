@@ -14,7 +14,7 @@ use margay_types::{GroupId, Index, ReplicaNumber, Rules};
 impl Group {
     /// Returns whether a checkpoint is needed to record the group's current machine version and cluster version
     /// (`Rules`) on disk. Without that record, a restart would use older versions, or the versions of the restarted
-    /// binary.
+    /// binary. Always returns `false` for group 0, the metadata group.
     pub(crate) fn needs_versioned_checkpoint(&self) -> bool {
         self.machine.host.rules() > Rules::FIRST
             && !self.checkpoints.are_versions_stored
@@ -25,7 +25,7 @@ impl Group {
     /// these conditions is met:
     ///
     /// * The log has grown enough, or the state has shrunk.
-    /// * The machine has applied an operator's instruction to skip a failing callback.
+    /// * An operator has made the machine skip a failing callback, or lost log entries.
     /// * `needs_versioned_checkpoint` is true.
     /// * `is_requested` is set, typically because this group prevents a log from freeing space. A checkpoint then helps
     ///   even without new entries, because the old checkpoint itself may occupy the space.
@@ -64,6 +64,8 @@ impl Group {
     /// * The log is full. It has no space for the entry, but it has a reserve for the checkpoint itself.
     /// * The group uses a damaged log segment, and the entry would be delayed. The causes of a delay are an election, a
     ///   leadership transfer, and another entry that the leader must apply first.
+    ///
+    /// Does nothing unless the machine is running and its state is complete.
     pub(super) fn checkpoint_locally_if_stuck<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -92,8 +94,8 @@ impl Group {
         }
     }
 
-    /// Called when a `Checkpoint` entry was applied. Starts the checkpoint, and clears the pending requests for one. A
-    /// member that still needs a checkpoint afterwards asks again.
+    /// Called when a `Checkpoint` entry was applied. Starts the checkpoint, unless another is being written or
+    /// received, and clears the pending requests for one. A member that still needs a checkpoint afterwards asks again.
     pub(crate) fn on_checkpoint_entry<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -107,8 +109,9 @@ impl Group {
         self.begin_checkpoint(context, at);
     }
 
-    /// Returns whether a checkpoint that would only free space should be postponed, because the machine has overdue
-    /// timers. The postponement lasts at most `CHECKPOINT_DELAY_NS_MAX`, and only while the log has space to grow.
+    /// Returns whether a checkpoint that is requested but not due should be postponed, because the machine has overdue
+    /// timers. The postponement lasts at most `CHECKPOINT_DELAY_NS_MAX`, and only while the log has space to grow and
+    /// the group uses no damaged segment.
     ///
     /// The checkpoint would write data that the timers are about to delete. It would also slow the timers down when the
     /// CPU core is busiest: the state is copy-on-write during a checkpoint, so each timer must copy the part that it
@@ -140,6 +143,7 @@ impl Leader<'_> {
     /// * The machine is not running, or has applied no entry of this term.
     /// * An earlier *housekeeping entry* is still unapplied. That is an entry that the leader appended on its own
     ///   initiative.
+    /// * The log has no space, or the append is refused, for example during a leadership transfer.
     pub(super) fn propose_checkpoint<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.has_pending_housekeeping()
             && self.has_applied_own_term()

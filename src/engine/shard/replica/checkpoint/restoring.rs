@@ -195,7 +195,8 @@ impl Group {
         self.step(context, |core, effects| {
             core.adopt_snapshot_term(at, effects)
         });
-        // The two hashes, `hash` and `effect_chain`, are filled in once the whole state has arrived.
+        // The two hashes are filled in later: `hash` when the last chunk is stored, and `effect_chain` when the state
+        // is installed.
         let offer = StreamOffer {
             chunks: chunks.saturating_add(1),
             bytes: bytes.saturating_add(preamble.len() as u64),
@@ -212,7 +213,8 @@ impl Group {
             .inspect_err(|_| self.drop_incoming(context))
     }
 
-    /// Writes the next chunk to the log. Fails with `NOT_READY` if `on_chunk` did not store it.
+    /// Writes the next chunk to the log. Fails if `require_space` does, and with `NOT_READY` if `on_chunk` did not
+    /// store the chunk.
     fn store_restored_chunk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

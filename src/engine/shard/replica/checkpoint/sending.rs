@@ -33,8 +33,9 @@ impl Group {
         streams.map(OutgoingStream::needs_log_after).min()
     }
 
-    /// Sends a chunk that was read from disk for the member `to`. If the read failed, ends the stream and tries to
-    /// transfer leadership, because only another replica can send the state.
+    /// Handles the result of reading a chunk from disk, and sends the chunk to the member `to`. If the read failed
+    /// without being cancelled, ends the stream and tries to transfer leadership, so that another replica can send the
+    /// state.
     pub(crate) fn on_chunk_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -147,8 +148,8 @@ impl Leader<'_> {
     /// Offers a checkpoint to the member `to`, if an offer is due.
     ///
     /// If the member has no stream and is not in a backoff, starts a stream with the newest checkpoint. A stream with
-    /// an older checkpoint is ended first, if it is replaceable. The offer waits until the voters have confirmed the
-    /// checkpoint's state, or the confirmation is overdue.
+    /// an older checkpoint is ended first, if it is replaceable. The offer waits until `confirm_checkpoint` allows it,
+    /// normally once a majority of the voters has confirmed the checkpoint's state.
     fn offer_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -279,9 +280,9 @@ impl Leader<'_> {
         // request.
         let is_reachable = self.routing().route_for_append(context, to).is_some();
         let group = self.id();
-        // Bypass the rate limit in three cases. Disk space is short, or the log that is retained for lagging members is
-        // already long: both get worse while the stream lasts. Or the group cannot commit until a voter has its
-        // checkpoint.
+        // An urgent stream bypasses the rate limit. It is urgent if disk space is short, or if the log that is retained
+        // for lagging members is already long: both get worse while the stream lasts. It is also urgent if too few
+        // voters can acknowledge entries.
         let is_urgent = context.log.space_level() > SpaceLevel::Free
             || self.lag(context) > Lag::Normal
             || lacks_replicating_quorum(&self.replica);
@@ -351,10 +352,10 @@ impl Leader<'_> {
 }
 
 /// Returns whether this replica is the leader, and too few voters can acknowledge entries to form a majority. Nothing
-/// can be committed then, so a stream to a voter is urgent.
+/// can be committed then, so streams are urgent.
 ///
-/// A voter does not count if it needs a checkpoint, is silent, or is *fenced* (excluded from quorums after a data
-/// loss).
+/// A voter does not count if the leader has discarded its next entries, if it is silent, or if it is *fenced* (excluded
+/// from quorums after a data loss).
 pub(crate) fn lacks_replicating_quorum(replica: &Replica) -> bool {
     let can_acknowledge = |voter: &&Member| {
         let progress = replica.progress().find(|it| it.number == voter.number);

@@ -36,7 +36,8 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use xxhash_rust::xxh3::Xxh3;
 
-/// States up to this size are encoded on the shard's thread. That takes about a tenth of a millisecond.
+/// A state up to this size is encoded on the shard's thread, unless the previous checkpoint was larger. Encoding this
+/// many bytes takes about a tenth of a millisecond.
 const INLINE_ENCODE_BYTES_MAX: u64 = 64 << 10;
 
 /// How long a checkpoint waits for space on a full disk before it is abandoned.
@@ -67,8 +68,8 @@ pub(super) struct CheckpointWrite {
     kept: (LiveSet, u64),
     /// The time since which the log has had no space for the next piece.
     pub(super) no_space_since_ns: Option<u64>,
-    /// Whether the checkpoint records the group's machine version and cluster version. It is copied to
-    /// [`Checkpoints::is_versioned`] when the checkpoint is complete.
+    /// Whether the checkpoint records the group's current machine version and cluster version. It is copied to
+    /// `Checkpoints::are_versions_stored` when the checkpoint is complete.
     pub(super) is_versioned: bool,
     /// The running size and hash of the state. Present only if a backup is waiting for this checkpoint.
     digest: Option<Digest>,
@@ -79,9 +80,9 @@ impl Group {
         self.checkpoints.writing.is_some()
     }
 
-    /// Returns whether the group can take a checkpoint now, and that checkpoint is expected to fit into `bytes_max`
-    /// bytes. The machine must be running, and must have loaded its kept entries. The group must neither be receiving a
-    /// checkpoint nor writing a large one.
+    /// Returns whether a checkpoint may be requested now, and is expected to fit into `bytes_max` bytes. The machine
+    /// must be running, and must have loaded its kept entries. The group must neither be receiving a checkpoint nor
+    /// writing a large one.
     pub(crate) fn can_take_checkpoint(&self, bytes_max: u64) -> bool {
         let bytes = self.checkpoints.bytes();
         let is_writing_large = self.is_writing_checkpoint() && bytes > CHECKPOINT_TRIGGER_BYTES;
@@ -315,7 +316,8 @@ impl Group {
         }
     }
 
-    /// Writes the next piece of the current checkpoint, if there is one and the log has space for it.
+    /// Writes the next piece of the current checkpoint, if there is one and the log has space for it. May cancel the
+    /// checkpoint instead if disk space is short.
     pub(crate) fn write_next_piece<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let group = self.id();
         if self.would_waste_reserve(context) {

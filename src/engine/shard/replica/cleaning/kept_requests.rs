@@ -98,8 +98,8 @@ pub(crate) fn on_kept_message<S: Environment>(
     None
 }
 
-/// Starts the disk reads for queued requests, and returns when to call this again. The reads count against the rate
-/// limit for sending entries to followers that are far behind.
+/// Starts the disk reads for queued requests, and returns when to call this again. The reads normally count against the
+/// rate limit for sending entries to followers that are far behind.
 pub(super) fn step_kept_requests<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -111,11 +111,11 @@ pub(super) fn step_kept_requests<S: Environment>(
         let Some(local_group) = groups.get(&group) else {
             continue;
         };
-        // Bypass the rate limit in three cases. The first two matter because the log after a checkpoint is retained,
-        // and grows, while a member is fetching the kept entries of that checkpoint.
-        // * Disk space is short.
+        // A request is urgent, and bypasses the rate limit, in three cases. The first two matter because the log after
+        // a checkpoint is retained, and grows, while a member is fetching the kept entries of that checkpoint.
+        // * The log is short of space.
         // * The group already retains many log files for members that lag behind.
-        // * The group cannot commit until a lagging voter has received its checkpoint.
+        // * Too few voters can acknowledge entries, for example because one must first receive a checkpoint.
         let is_urgent = log.space_level() > SpaceLevel::Free
             || log.segments_for_laggards(group) > LAG_SEGMENTS_MIN
             || lacks_replicating_quorum(&local_group.replica);

@@ -27,7 +27,8 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default)]
 pub(super) struct MissingKept {
     ids: BTreeSet<EntryId>,
-    /// The start of the timeout after which the missing entries count as lost. The timeout restarts:
+    /// The start of the timeout after which the missing entries count as lost. The timeout starts when a read finds the
+    /// first missing entry. It restarts:
     /// * when a member sends a missing entry,
     /// * when `search_missing` finds another missing entry,
     /// * whenever a request leaves part of a round to do, while `rounds` is below 2. This ensures that every entry is

@@ -59,7 +59,7 @@ pub(crate) enum StepTiming {
     Later,
     /// The next step is due after `STEP_PAUSE`.
     Soon,
-    /// The next step is due in the next iteration of the shard's event loop.
+    /// The next step is due without a pause.
     Now,
 }
 

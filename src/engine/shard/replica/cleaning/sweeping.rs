@@ -30,7 +30,8 @@ const SET_BYTES_PER_ENTRY: u64 = 16;
 pub(super) struct Sweeps {
     /// The live set of the newest checkpoint.
     live: LiveSet,
-    /// Whether the live set is unknown, because this binary cannot decode it. All kept entries then count as live.
+    /// Whether the live set is unknown, for example because this binary cannot decode it. All kept entries then count
+    /// as live.
     is_live_set_unknown: bool,
     /// The total bytes that the machine had released when the newest checkpoint was taken.
     released_bytes: u64,
@@ -44,7 +45,7 @@ pub(super) struct Sweeps {
     pinned: Vec<Index>,
     /// The time until which an interrupted incoming transfer of a checkpoint may resume. Until then, sweeps wait if the
     /// log holds entries that the transfer has fetched, so that they need not be fetched again. Sweeps do not wait if
-    /// disk space is short.
+    /// the log is short of space.
     resume_until_ns: u64,
 }
 
@@ -83,7 +84,7 @@ impl Group {
     }
 
     /// Records the live set of the checkpoint from which the replica starts, and requests a sweep. `live` is `None` if
-    /// this binary cannot read the set.
+    /// the set is unknown.
     pub(crate) fn on_live_set_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -113,8 +114,9 @@ impl Group {
         self.request_sweep(context);
     }
 
-    /// Requests a sweep. The sweep first waits until the newest checkpoint is covered, and also any kept entries that
-    /// were rewritten elsewhere in the log.
+    /// Requests a sweep, if the group has kept entries in the log or the replica is receiving a checkpoint. The sweep
+    /// first waits until the newest checkpoint is covered, and also any kept entries that were rewritten elsewhere in
+    /// the log.
     pub(crate) fn request_sweep<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let has_any = context.log.last_kept(self.id()).is_some();
         if has_any || self.is_receiving_state() {
@@ -227,7 +229,7 @@ impl<S: Environment> ShardContext<S> {
 /// able to start a checkpoint now, and one of these must hold:
 /// * This shard leads the group, and the group has released many bytes.
 /// * This shard leads the group, and the group has released its last entry from an old machine version.
-/// * Disk space is short, and the released entries amount to a quarter of a segment (log file).
+/// * The log is short of space, and the released entries amount to at least a quarter of a segment (log file).
 /// * The group has released entries, and `relocation` is waiting for its checkpoint.
 ///
 /// The usual trigger for a checkpoint counts appended bytes. That is not enough here, because one small command can

@@ -1,25 +1,25 @@
 //! Detects replicas that produced different results from the same entries, and stops the machines of the minority.
 //!
 //! Raft only makes the logs equal. A nondeterministic or faulty state machine can still give each replica a different
-//! state. So each replica maintains an *effect chain*: a running hash of the outputs, events and timer changes of its
-//! machine. The chains are compared with the messages of `ChainSays`:
+//! state. So each replica maintains an *effect chain*: a running hash of its machine's outputs, events and other
+//! effects. The chains are compared with the messages of `ChainSays`:
 //!
-//! 1. A follower reports its chain to the leader (`Mine`) every 4,096 entries, and when it becomes idle.
+//! 1. A follower reports its chain to the leader (`Mine`) from time to time, and when it becomes idle.
 //! 2. If the chain differs from its own, the leader asks the other voters for theirs (`WhatIsYours`).
-//! 3. If a majority has the same chain, the members with another chain are told to stop their machines (`NotYours`).
-//!    The leader stops its own machine if it is in the minority.
-//! 4. If no chain has a majority once all voters have answered or a timeout has passed, all voters stop their machines
-//!    (`Nobodys`).
+//! 3. If a majority has the same chain, the leader stops its own machine if it is in the minority. Members that differ
+//!    from both the majority and the leader are told to stop theirs (`NotYours`).
+//! 4. If no chain has a majority once all voters have answered or a timeout has passed, all voters are told to stop
+//!    their machines (`Nobodys`).
 //!
 //! A chain depends on all earlier entries, so chains that are equal at some index were equal at every earlier index. It
 //! is therefore enough to compare some indexes. A replica remembers its recent chains at multiples of 4,096 and of 64.
 //!
-//! The authors of machines need not implement anything for this check. It costs one small message when a group becomes
-//! idle, and another from time to time while the group is busy.
+//! The authors of machines need not implement anything for this check. It costs each follower a small message when the
+//! group becomes idle, and another from time to time while the group is busy.
 //!
 //! A leader may have to send a member its checkpoint (a snapshot) before a majority has confirmed the leader's chain. A
-//! wrong state would then have two votes. So the leader's own chain does not count until enough other voters, the
-//! *witnesses*, have confirmed it. See `witnesses`.
+//! wrong state would then have two votes. So the sender does not report its chain until enough other voters, the
+//! *witnesses*, have confirmed it. It stops its machine if a witness has a different chain. See `witnesses`.
 
 mod chains;
 mod witnesses;
@@ -46,7 +46,8 @@ const SAMPLE_INTERVAL_NS: u64 = 10_000_000_000;
 /// The state that a replica needs to report its machine's effect chain, and to have it confirmed.
 #[derive(Debug, Default)]
 pub(crate) struct OwnChain {
-    /// The last index whose chain was reported to the leader.
+    /// The last index whose chain was reported to the leader, not counting the additional reports at multiples of 64.
+    /// Reset to zero to have the chain reported again.
     reported: Index,
     /// When the chain at a multiple of 64 was last reported.
     sampled_ns: u64,
@@ -158,8 +159,8 @@ impl Group {
         }
     }
 
-    /// Recreates `witnesses` from the hard state after a restart. The earlier confirmations are lost, so a majority of
-    /// the voters must confirm the chain again, at the newest checkpoint.
+    /// Recreates `witnesses` from the hard state after a restart. The earlier confirmations are lost, so the chain must
+    /// be confirmed again, at the newest checkpoint, by enough voters to form a majority with this replica.
     fn restore_witnesses(&mut self) {
         if self.machine.chain.witnesses.is_none()
             && let Some(copied_to) = self.replica.hard_state().copied_to
@@ -453,11 +454,13 @@ impl Leader<'_> {
     /// Returns whether the checkpoint at index `at` may be sent to the member `to`.
     ///
     /// Normally a majority of the voters must first confirm the chain at `at`. Otherwise a wrong state could gain a
-    /// majority by being copied. If confirmations are lacking, this function requests them.
+    /// majority by being copied. If confirmations are lacking, this function requests them. None are needed if the
+    /// checkpoint's chain is unknown.
     ///
-    /// If `is_overdue` is set, the checkpoint may be sent unconfirmed, but only once the hard state durably records
-    /// that. This replica's chain then does not count until the witnesses have confirmed it. No checkpoint may be sent
-    /// while differing chains await a verdict.
+    /// If `is_overdue` is set, the checkpoint may be sent unconfirmed. The voters that have yet to confirm it, except
+    /// `to`, then become witnesses. If there are any, the hard state must first record durably that they are awaited.
+    ///
+    /// No checkpoint may be sent while differing chains await a verdict.
     pub(crate) fn confirm_checkpoint<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -514,8 +517,8 @@ impl Routing<'_> {
     }
 }
 
-/// Returns the chain at the applied index. Returns `None` if `host`, which normally runs the machine, is only a
-/// placeholder without a machine. A placeholder has an applied index, but no chain.
+/// Returns the chain at the applied index, or `None` if `host` has stopped with the reason `Refused`. Such a host may
+/// be a placeholder without a machine, which has an applied index but no valid chain.
 pub(crate) fn applied_chain(host: &Host) -> Option<Chain> {
     let is_placeholder = host
         .stopped()

@@ -9,8 +9,9 @@
 //! sends its state unconfirmed. The receiver then agrees with the leader, whether the leader is right or wrong. The two
 //! would outvote the third voter when it returns.
 //!
-//! So the sender's own chain does not count until enough witnesses have reported the same chain. This restriction
-//! survives a restart, because the sender saves the receiver's number in its persistent Raft state.
+//! So the sender does not report its own chain until enough witnesses have reported the same chain, and it stops its
+//! machine if a witness reports a different one. This rule survives a restart, because the sender saves the receiver's
+//! number in its persistent Raft state.
 
 use margay_types::{Index, ReplicaNumber};
 

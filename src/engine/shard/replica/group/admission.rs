@@ -11,14 +11,14 @@
 //!   4  the output will fit into the caches of session and group   WindowFull, Overloaded
 //! ```
 //!
-//! The third check bounds the queueing delay, however slow the disk and the CPU are. The fourth is needed because each
-//! output stays cached until its client acknowledges it.
+//! The third check keeps the queue from growing when the disk or the CPU is slow. The fourth is needed because outputs
+//! stay cached until their clients acknowledge them.
 //!
 //! The shard's log has two thresholds of space usage. Above the *soft mark*, commands that need more space are refused.
-//! Above the *hard mark*, the other commands are refused too.
+//! Above the *hard mark*, the other commands of clients are refused too.
 //!
-//! Refusing is cheap, because it only compares a few numbers. `Overloaded` tells the client when to retry. This delay
-//! grows as more commands are refused, so that retries cannot take up all of the leader's time.
+//! `Overloaded` tells the client when to retry. This delay grows as more commands are refused, so that retries cannot
+//! take up all of the leader's time.
 
 use crate::limits::{NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_AGE_MS_MAX, PROPOSALS_MAX};
 use crate::shard::capacity::disk;
@@ -43,8 +43,8 @@ fn is_queue_full(
         || (age_ns > PROPOSAL_AGE_MS_MAX * 1_000_000 && age_ns > age_ns_max())
 }
 
-/// Divides the cache limit of a session to give the size up to which its cached outputs count as small. Part of the
-/// group's cache is reserved for sessions that stay within this size.
+/// A session's cached outputs count as small while they take at most the session's cache limit divided by this number.
+/// Part of the group's cache is reserved for such sessions.
 const SMALL_CACHE_DIVISOR: u64 = 64;
 
 impl Leader<'_> {
@@ -114,9 +114,9 @@ impl Leader<'_> {
         )
     }
 
-    /// Returns whether `command` may be accepted although disk space or memory is short. A command that does not grow
-    /// the state is accepted until the log reaches the hard mark. This lets clients release locks, and delete the data
-    /// that fills the disk or the memory.
+    /// Returns whether `command` may be accepted although disk space or memory is short. Until the log reaches the hard
+    /// mark, the machine decides. It normally accepts commands that do not grow the state. This lets clients release
+    /// locks, and delete the data that fills the disk or the memory.
     #[cold]
     fn may_pass_shortage<S: Environment>(
         &self,
@@ -145,8 +145,8 @@ impl Leader<'_> {
 
     /// Checks that the log has space for one more entry, and that fewer than `PROPOSALS_MAX` entries are unapplied.
     ///
-    /// This check suffices for entries that manage sessions, and for entries that the leader appends on its own
-    /// initiative. `admit` adds stricter checks for clients' commands, so that commands cannot crowd out those entries.
+    /// Entries that manage sessions, and entries such as ticks that the leader appends on its own, use this check
+    /// instead of `admit`. `admit` is stricter, so that clients' commands cannot crowd out those entries.
     pub(crate) fn admit_entry<S: Environment>(
         &self,
         context: &mut ShardContext<S>,

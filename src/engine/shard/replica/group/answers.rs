@@ -50,7 +50,7 @@ pub(super) fn respond<S: Environment>(
     }
 }
 
-/// Translates an answer code of the host into a refusal. Returns `None` if the command succeeded, so that `output` is
+/// Translates an answer code of the host into a refusal. Returns `None` for `Code::Output`, in which case `output` is
 /// the response.
 pub(crate) fn refusal_of(code: Code, output: &[u8]) -> Option<Refusal> {
     Some(match code {

@@ -30,7 +30,7 @@ use std::cell::Cell;
 /// Whether a group can apply entries, or what it is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LoadState {
-    /// No load is in progress, and committed entries can be applied.
+    /// The group waits for none of the things below.
     Idle,
     /// Committed entries are being loaded, or the load waits for a slot. Applying continues when the entries arrive.
     Loading,
@@ -74,8 +74,8 @@ impl Group {
             && self.machine.host.applied_index() < self.replica.commit_index()
     }
 
-    /// Applies as many committed entries as the turn's budget allows, and answers the queries that were waiting for
-    /// them.
+    /// Applies the next batch of committed entries as far as the budget allows, and answers the queries that were
+    /// waiting for them. Schedules the group again if it has more to apply or to answer.
     pub(crate) fn apply_committed<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         // Memory can be short on the whole node (*exhausted*), or for this group's checkpoint (*slowed*).
         let memory = &context.memory;
@@ -87,8 +87,8 @@ impl Group {
         }
         if self.can_apply() {
             self.apply_next_batch(context);
-            // The flag is set when the deadline of a session or a timer may have changed. If a timer is due and no
-            // entries are left to apply, append a *tick* at once. A tick is an empty entry that lets timers fire.
+            // The flag is set when the deadline of a session or a timer may have changed. Once no entries are left to
+            // apply, a leader checks at once whether a *tick* is due. A tick is an empty entry that lets timers fire.
             if self.machine.are_deadlines_dirty && !self.can_apply() {
                 self.append_due_tick(context);
             }
@@ -317,7 +317,7 @@ impl Group {
     /// two cases, so that the delay does not make sessions or timers expire:
     ///
     /// * The machine has paused inside an entry.
-    /// * The machine is working through a backlog of entries after a restart or an election.
+    /// * The machine is working through a backlog of entries, for example after a restart or an election.
     #[cold]
     pub(super) fn sync_log_clock<S: Environment>(&mut self, context: &ShardContext<S>) {
         let should_stop = self.machine.host.is_paused() && self.machine.state.is_running();
@@ -380,8 +380,8 @@ impl Group {
     }
 
     /// For each session that the applied entry has ended, detaches the session from its connection and stops sending it
-    /// events. Followers do this too, because a client may have attached its session to this replica before leadership
-    /// moved.
+    /// events. Followers do this too, for example because a client may have attached its session to this replica before
+    /// leadership moved.
     fn end_attachments<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -22,7 +22,8 @@ const APPLY_NS_PER_BUDGET: u64 = 2_000_000;
 pub(crate) struct ApplyBudget {
     /// The time that state machines may still use, in nanoseconds.
     pub(super) ns_left: u64,
-    /// The bytes of entries that state machines may still apply.
+    /// The bytes of entries that state machines may still apply. Despite its name, `SHARD_APPLY_BYTES_PER_TURN` is the
+    /// amount in one budget, so a turn may apply that much twice.
     pub(super) bytes_left: usize,
     /// The total time that the thread had spent waiting for a CPU, according to the kernel, at the last measurement.
     waited_ns: u64,
@@ -63,7 +64,8 @@ impl ApplyBudget {
         };
     }
 
-    /// Returns whether the budget is used up, so that no more entries may be applied until it is renewed.
+    /// Returns whether `bytes_left` is zero, so that no more entries may be applied until the budget is renewed.
+    /// Queries can use up `ns_left` without making this true.
     pub(crate) fn is_spent(&self) -> bool {
         self.bytes_left == 0
     }
@@ -71,8 +73,8 @@ impl ApplyBudget {
     /// Prepares to measure how long entries take to apply. Returns the start time for the first entry.
     pub(super) fn begin_timing(&mut self, clock: &impl Clock) -> u64 {
         let now_ns = clock.now_ns();
-        // If an entry is slow, all waits for a CPU since the last measurement are subtracted from its duration. Repeat
-        // an old measurement now, so that waits from long before the entry are not subtracted.
+        // If an entry is slow, all waits for a CPU since the last measurement are subtracted from its duration. So if
+        // the last measurement is old, take a new one, which keeps much earlier waits from being subtracted.
         if now_ns - self.measured_at_ns >= SLOW_APPLY_NS {
             self.take_waited_ns(clock);
             return self.measured_at_ns;

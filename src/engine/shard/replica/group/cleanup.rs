@@ -4,12 +4,13 @@
 //! Freeing space takes log entries too, so a full group could stay full. To prevent that, the leader appends two kinds
 //! of entries on its own:
 //!
-//! * The machine's *cleanup* command, if the machine supplies one. Cleanups are at least two seconds apart. They begin
-//!   after three seconds of shortage, or at once if memory is very low.
+//! * The machine's *cleanup* command, if the machine supplies one. A leader's cleanups are at least two seconds apart.
+//!   They begin after three seconds of shortage, or at once if memory is very low.
 //! * *Tick entries*, which are empty and let the machine's timers fire. Machines use timers to finish a large deletion.
 //!
-//! Timers could keep firing and fill the log, so tick entries are rationed during a shortage. Each cleanup refills the
-//! ration. A client's deletion can grant a first ration, but does not refill it. `CleanupBudget` has the details.
+//! Timers could keep firing and fill the log, so the tick entries for timers are rationed during a shortage. Each
+//! cleanup refills the ration. A client's deletion can grant a first ration, but does not refill it. `CleanupBudget`
+//! has the details.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Groups, Leader, ShardContext};
@@ -64,7 +65,7 @@ fn clean_up<S: Environment>(group: &mut Group, context: &mut ShardContext<S>) {
 
 impl Leader<'_> {
     /// Returns whether a tick entry may be appended for a timer that is due. During a shortage, the entry is deducted
-    /// from the ration.
+    /// from the ration. No entry is allowed once the log is nearly full (`SpaceLevel::Hard`).
     pub(super) fn try_take_tick_entry<S: Environment>(
         &mut self,
         context: &ShardContext<S>,

@@ -37,8 +37,9 @@ impl Group {
         }
     }
 
-    /// Queues a *reminder* for each member on `node`. A reminder lists the terms and acknowledgements that this replica
-    /// has seen from the member. If the member no longer remembers them, its disk was rolled back.
+    /// Queues a *reminder* for each member on `node`, once the core's rollback checks are enabled. A reminder lists the
+    /// terms and acknowledgements that this replica has seen from the member. If the member no longer remembers them,
+    /// its disk was rolled back.
     ///
     /// The reminder must precede all other messages. So this function calls the Raft core directly: `Group::step` would
     /// first process elapsed timer ticks, which could send messages.

@@ -175,7 +175,7 @@ impl Group {
     }
 
     /// Handles entries from the leader. The caller has validated each of the `records`. If the log has no space for
-    /// them, the core accepts none, and this replica counts as lagging until there is space again.
+    /// them, or its disk format does not support them yet, the core stores none of them.
     pub(crate) fn on_append<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -226,9 +226,8 @@ impl Group {
     /// Sends the messages that the inputs of this turn have made possible, and sets the alarm. Called at the end of the
     /// turn.
     ///
-    /// Sending may be deferred while new entries wait for the next local disk write. All entries of that write then go
-    /// out in one append. This adds little latency, because a follower could not begin its write any sooner than the
-    /// leader.
+    /// Sending may be deferred while new entries wait for the next local disk write, so that they go out in one append.
+    /// The core allows this only if each follower still has to answer an earlier append, or cannot be sent more anyway.
     pub(crate) fn flush<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
         let is_small = |bytes| bytes < DEFERRED_BYTES_MAX;
@@ -324,7 +323,8 @@ impl Group {
                 context.hurry_write();
             }
             // `memory` is what this replica remembers of the other members, not RAM. With lineages, it needs a newer
-            // disk format. The write is optional, and is dropped if that format is not in effect yet.
+            // disk format. If that format is not in effect yet, or space is short, the write is skipped. The core then
+            // requests it again later.
             Effect::SaveMemory { ref memory } => {
                 let needs_new_format = self.replica.compares_lineages();
                 let lacks_format = needs_new_format && !context.format.request(Rules::MEMBERS);
@@ -466,7 +466,7 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Stamps a new entry of this leader with the group's current time, and appends it to the log.
+    /// Stamps a new entry of this leader with the group's current log time, and appends it to the log.
     #[inline(always)]
     pub(crate) fn store<S: Environment>(
         &mut self,

@@ -115,7 +115,8 @@ pub(crate) struct LeaderState {
     /// The keep-alives that are not logged yet. The leader logs them together in its next *refresh entry*.
     pub(super) keep_alives: KeepAlives,
     /// The index of the last *housekeeping entry* that this leader appended, such as a session expiry, a checkpoint or
-    /// new settings. The next housekeeping entry is appended only after this one is applied.
+    /// new settings. The next housekeeping entry is appended only after this index is applied. `block_until_replayed`
+    /// raises the index without appending an entry.
     pub(super) last_housekeeping: Index,
     /// The index of the last *tick entry*, an empty entry that lets timers fire. It is tracked separately from
     /// `last_housekeeping`, so that busy timers do not delay a checkpoint.
@@ -123,8 +124,8 @@ pub(crate) struct LeaderState {
     /// The index of the last refresh entry. It is tracked separately from `last_housekeeping`, so that frequent
     /// refreshes do not delay a checkpoint.
     pub(super) last_refresh: Index,
-    /// The log time at which this leader applied the first entry of its term, and so began to serve sessions. `None`
-    /// unless that was long after it appended the entry. The delay then does not count towards the expiry of sessions.
+    /// The log time at which this leader applied the first entry of its term. It is set only if that was long after the
+    /// entry was appended, so that the delay does not count towards the expiry of sessions.
     pub(super) serving_since: Option<LogTime>,
     /// The log time before which this leader expires no session.
     pub(super) no_expiry_before: LogTime,
@@ -267,8 +268,8 @@ impl Group {
         }
     }
 
-    /// Drops the `LeaderState`, if there is one. The clients that wait on this leader are refused, and redirected to
-    /// `successor`.
+    /// Drops the `LeaderState`, if there is one. The commands and session renewals that wait on this leader are refused
+    /// with `LeadershipLost`. `successor` is the node to redirect clients to.
     pub(super) fn end_leadership<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -365,8 +366,8 @@ impl Group {
             return;
         };
         self.tick_before_hand_over(context);
-        // The result is ignored. The call fails if a transfer is already in progress, if leadership is lost, or if a
-        // membership change in progress takes away the candidate's vote.
+        // The result is ignored. The call fails, for example, if leadership is lost, or if a membership change in
+        // progress takes away the candidate's vote.
         let _ = self.step_and_mark_ready(context, |core, effects| core.transfer(to, effects));
     }
 }

@@ -2,8 +2,8 @@
 //! contacting a quorum.
 //!
 //! The leader numbers its heartbeats and appends in *rounds*. By confirming a round, a follower *promises* not to help
-//! elect another leader for one election timeout, unless the leader itself transfers leadership. The lease lasts while
-//! a quorum is bound by such promises.
+//! elect another leader for one election timeout, unless the leader itself transfers leadership. The lease requires
+//! that a quorum is bound by such promises.
 //!
 //! The Raft core knows which rounds each member has confirmed, but has no clock. So this file records when each round
 //! started. The leader counts a promise from that time, which is before the follower received the round. It also
@@ -30,7 +30,7 @@ use std::collections::VecDeque;
 /// follower may count three ticks at once: the current tick and two overdue ticks.
 const LEASE_EARLY_TICKS: u32 = 3;
 /// The maximum number of start times that a leader stores. The stored times are far enough apart that the oldest is
-/// dropped only after its lease has ended.
+/// dropped only after about one election timeout.
 /// Test: `many_rounds_share_few_starts_and_none_is_too_late`.
 const LEASE_STARTS_MAX: usize = 32;
 
@@ -43,8 +43,9 @@ pub(super) struct RoundStarts {
 }
 
 impl RoundStarts {
-    /// Records `now_ns` as the earliest possible start of the round `next_round`. To save space, nothing is added
-    /// within `spacing_ns` of the last recorded time. That earlier time then serves for `next_round` too.
+    /// Records `now_ns` as the earliest possible start of the round `next_round`, replacing an earlier time for the
+    /// same round. To save space, a new round is not added within `spacing_ns` of the last recorded time. That earlier
+    /// time then serves for `next_round` too.
     fn record(&mut self, next_round: Round, now_ns: u64, spacing_ns: u64) {
         match self.starts.back_mut() {
             Some((round, at_ns)) if *round == next_round => *at_ns = now_ns,

@@ -222,8 +222,8 @@ impl Group {
         self.mark_ready(context);
     }
 
-    /// If this replica leads but its machine is not running, transfers leadership to a member whose machine is running.
-    /// If there is no such member, this replica remains the leader, although it can apply nothing.
+    /// If this replica leads but its machine is not running, tries to transfer leadership to a voter whose machine is
+    /// running. If no such voter is available, this replica remains the leader, although it can apply nothing.
     pub(crate) fn hand_over_if_stopped<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         if !self.machine.state.is_running() {
             self.hand_over(context, |member| member.applies);

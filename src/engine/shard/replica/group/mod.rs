@@ -109,7 +109,8 @@ pub(crate) struct Group {
     tail: LogTail,
     /// The waiting queries.
     reads: Reads,
-    /// The time at which the next session refresh, session expiry or timer is due, on the shard's `ObservedTime` clock.
+    /// The time at which the shard next checks whether a session refresh, a session expiry or a timer is due, on the
+    /// shard's `ObservedTime` clock. The check may come earlier than necessary.
     sessions_due_ns: u64,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) machine: MachineInstance,
@@ -138,7 +139,8 @@ pub(crate) struct Group {
 struct LogTail {
     /// The index of the last entry that was appended to the log. The entry need not be durable yet.
     last: Index,
-    /// The highest log time of all entries. Log time is the timestamp that a leader gives to each entry.
+    /// The highest log time of the entries so far, including entries that were later truncated. Log time is the
+    /// timestamp that a leader gives to each entry.
     time_max: LogTime,
 }
 
@@ -265,7 +267,7 @@ impl Group {
         };
     }
 
-    /// Called when the Raft core has replaced its log by a checkpoint from another replica.
+    /// Called when the Raft core has replaced its log by a newly installed checkpoint.
     pub(crate) fn on_log_replaced(&mut self) {
         self.tail.last = self.replica.last_index();
     }

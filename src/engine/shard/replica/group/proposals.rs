@@ -103,7 +103,7 @@ impl Leader<'_> {
     }
 
     /// Compares `sequence` with the number that the leader expects next from `session`. Fails if the session is not
-    /// open, or if a new leader cannot tell yet.
+    /// open, or if the leader must apply more entries before it can tell.
     #[inline(always)]
     fn classify_sequence(
         &mut self,
@@ -140,10 +140,10 @@ impl Leader<'_> {
         header: &CommandView<'_>,
         payload: &[u8],
     ) -> Result<(), Refusal> {
-        // Check admission before the machine decodes the command, so that an overloaded leader is spared that work.
+        // Check admission before validating the command, so that an overloaded leader is spared that work.
         //
         // A client sends the operation `SKIP` to abandon a sequence number, which unblocks its later commands. So
-        // `SKIP` only has to pass the basic admission check.
+        // `SKIP` gets the lenient `admit_entry` instead of `admit`.
         if header.operation == SKIP {
             self.admit_entry(context, payload.len())?;
         } else {
@@ -231,8 +231,8 @@ impl Leader<'_> {
 
     /// Proposes an entry to the Raft core, appends it to the log, and schedules its replication. Returns its index.
     ///
-    /// Refuses the entry while a backup has paused the group, so callers need not check that. Entries that the core
-    /// creates itself, such as configurations, do not pass through this function.
+    /// Refuses the entry while a backup has paused the group or leadership is being transferred, so callers need not
+    /// check that. Entries that the core creates itself, such as configurations, do not pass through this function.
     pub(crate) fn append<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

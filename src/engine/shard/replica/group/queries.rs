@@ -72,7 +72,7 @@ impl Group {
             return;
         }
         if self.replica.standing() != Standing::Intact {
-            // A replica that is not `Intact` has lost data, or has diverged from its group. It might answer from an
+            // A replica that is not `Intact` may have lost data, or diverged from its group. It might answer from an
             // older state than it did before.
             let refusal = self.routing().not_leader();
             context.refuse(to, self.head(), &refusal);

@@ -84,7 +84,8 @@ impl Group {
     }
 
     /// Records the leader's commit index, which may be beyond the end of the local log. If it is ahead of the local
-    /// commit index, schedules `apply_committed`. That function also calls `maintain_readers`, which notices the lag.
+    /// commit index, schedules `apply_committed`. If readers listen here, that function calls `maintain_readers`, which
+    /// notices the lag.
     pub(super) fn on_leader_commit<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -45,8 +45,8 @@ pub(crate) struct PendingQuery {
 }
 
 impl PendingQuery {
-    /// Creates a pending request with no query for the machine, to ask for the map or the identity. It waits for at
-    /// most `wait_ms`.
+    /// Creates a pending request with no query for the machine, to ask for the map or the identity. Its deadline is
+    /// `wait_ms` after `now_ns`.
     pub(super) fn plain(to: Requester, now_ns: u64, wait_ms: u64) -> Self {
         Self {
             to,
@@ -307,7 +307,8 @@ impl Task for Reads {
 /// The postponed responses to reads, for all groups of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct DeferredReads {
-    /// The requests for the map. They are answered together, at the end of the current iteration of the event loop.
+    /// The requests for the map that need not wait in a group any longer. `gather_for_maps` takes them, and collects
+    /// the data for all of them at once.
     pub(super) map_requests: Vec<Requester>,
     /// Whether the current group has skipped a query because the connection's send buffer was full. `note_blocked`
     /// resets it.

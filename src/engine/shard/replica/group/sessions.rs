@@ -8,7 +8,7 @@
 //! replica checks the timeout when it applies that entry.
 //!
 //! Logging each keep-alive would be expensive. So the leader collects them, and logs them together in a *refresh
-//! entry*. It normally does so four times per shortest session timeout.
+//! entry*. A keep-alive normally waits for at most a quarter of its session's timeout.
 //!
 //! Some behaviour depends on the group's *rules*, the cluster version that is in force in it. With access control, a
 //! session has an *owner*: the principal (the authenticated identity) that may use it.
@@ -243,9 +243,9 @@ impl Group {
         self.schedule_visit(context);
     }
 
-    /// Returns whether this replica is a serving leader that may append a *housekeeping entry*. That is an entry for
-    /// which no client waits, such as an expiry. Returns `false` while the previous housekeeping entry is unapplied,
-    /// because its outcome is not known yet.
+    /// Returns whether this replica may append a *housekeeping entry*, such as a session expiry, a checkpoint or new
+    /// settings. It must be a leader whose machine is running and has applied an entry of the current term. The
+    /// previous housekeeping entry must be applied too, so that its outcome is known.
     pub(crate) fn may_append_housekeeping(&self) -> bool {
         let applied = self.machine.host.applied_index();
         let is_previous_applied = |state: &LeaderState| state.last_housekeeping <= applied;
@@ -398,7 +398,8 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Records when this leader begins to serve sessions, and starts the grace period `TERM_GRACE_NS`.
+    /// Records when this leader begins to serve sessions. From `Rules::READERS` on, also starts the grace period
+    /// `TERM_GRACE_NS`.
     ///
     /// The no-op entry that begins a term extends the sessions, counting from the time at which it was appended. But
     /// clients cannot attach until it is applied. If that took long, `serving_since` is set, so that the delay does not
@@ -419,7 +420,8 @@ impl Leader<'_> {
     /// Appends the refresh entry if it is due, and then an entry that expires the sessions that have timed out. Expires
     /// nothing during the grace period, or if the refresh entry could not be appended.
     fn refresh_and_expire<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        // An entry that tells the machine to skip a failed callback must be appended again. It goes first.
+        // A *skip entry* tells the machine to skip a failed callback. If one must be appended again, append only that
+        // entry, and leave the sessions for a later call.
         if let Some(callback) = self.state.skips.take_repeat() {
             return self.append_housekeeping(context, EntryKind::Skip, callback.as_bytes());
         }

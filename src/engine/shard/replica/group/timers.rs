@@ -6,13 +6,11 @@
 //!
 //! A new leader continues from the log time of the last entry, so the time since that entry is lost when a leader
 //! fails. Frequent changes of leader could thus postpone a deadline forever. To prevent that, an idle leader also
-//! appends *periodic* tick entries: one second after its election, and then at doubling intervals of up to a minute. It
-//! also appends a tick entry before it transfers leadership.
+//! appends *periodic* tick entries: one second after its election, and then at doubling intervals of up to a minute. If
+//! they are committed on time, a failure loses at most one second, or half of the time for which the leader has led,
+//! whichever is more. A leader also tries to append a tick entry before it transfers leadership.
 //!
-//! The leader does this only while timers exist. From cluster version `Rules::READERS` on, open sessions count too.
-//!
-//! So a leader that fails after its first second loses at most half of the time for which it has led, provided that its
-//! tick entries were committed.
+//! Tick entries are appended only while a timer exists or, from cluster version `Rules::READERS` on, a session is open.
 
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Leader, ShardContext};
@@ -27,8 +25,9 @@ const TICK_INTERVAL_NS_MIN: u64 = 1_000_000_000;
 const TICK_INTERVAL_NS_MAX: u64 = 60_000_000_000;
 
 impl Group {
-    /// Returns the log time at which this leader must append its next tick entry. Returns `None` if none is needed, if
-    /// this replica is not a serving leader, or while the previous tick entry is unapplied.
+    /// Returns the log time at which this leader must append its next tick entry, or `None` if none is needed. Also
+    /// returns `None` while the previous tick entry is unapplied, and unless this replica is a leader whose machine is
+    /// running and has applied an entry of the current term.
     pub(crate) fn tick_entry_due(&self) -> Option<LogTime> {
         if mutant::is(Mutant::NoTicks) {
             return None;
@@ -52,8 +51,9 @@ impl Group {
             .map(|it| it.clock.now(context.observed_time))
     }
 
-    /// Returns when the next periodic tick entry is due, or `None` if no timer or session needs it. The interval equals
-    /// the time for which this leader had led at its last entry, so it doubles each time.
+    /// Returns when the next periodic tick entry is due, or `None` if no timer or session needs it. If the leader
+    /// appended its last entry after leading for 8 s, the tick entry is due another 8 s later. The interval is at least
+    /// a second and at most a minute.
     fn periodic_tick_due(&self) -> Option<LogTime> {
         let (host, last_entry_time) = (&self.machine.host, self.tail.time_max);
         let led_ns = last_entry_time.since_ns(self.leader_state()?.clock.inherited());
@@ -65,16 +65,17 @@ impl Group {
 
     /// Appends a tick entry if one is due.
     ///
-    /// While disk space or memory is short, tick entries for timers are rationed. They are not stopped entirely,
-    /// because timers may free space (see the module `cleanup`). Periodic tick entries are rare, and are not rationed.
+    /// While disk space or memory is short, tick entries for timers need a ration, which a deletion or a cleanup grants
+    /// (see the module `cleanup`). Periodic tick entries are rare, and normally need no ration.
     pub(super) fn append_due_tick<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now = self.log_time_now(context);
         if self.tick_entry_due().is_none_or(|due| Some(due) > now) {
             return;
         }
         self.advance_ticks(context);
-        // Append no periodic tick entry while the entry that logs keep-alives is overdue. Advancing log time would
-        // bring sessions closer to expiry, although their clients have sent keep-alives.
+        // Keep-alives are logged in a *refresh entry*. While that entry is overdue, advancing log time would bring the
+        // sessions of live clients closer to expiry. A periodic tick entry is then treated like one for a timer, so it
+        // needs a ration if space is short.
         let refresh_due = self.leader_state().and_then(|it| it.keep_alives.due_at());
         let is_periodic =
             self.periodic_tick_due() <= now && refresh_due.is_none_or(|due| Some(due) > now);
@@ -86,8 +87,9 @@ impl Group {
     }
 
     /// Appends a tick entry before a leadership transfer, so that the next leader continues from the current log time.
-    /// Does nothing if no timer or session needs that. Also does nothing if a peer is short of space, because the
-    /// successor would have to store the entry before it could take over.
+    /// Does nothing if `tick_entry_due` returns `None`, for example because no timer or session needs the entry. Also
+    /// does nothing if a peer is short of space, because the successor would have to store the entry before it could
+    /// take over.
     pub(crate) fn tick_before_hand_over<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         self.advance_ticks(context);
         if self.tick_entry_due().is_some()

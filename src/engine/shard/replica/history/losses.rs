@@ -21,8 +21,8 @@ impl Group {
         context.rollback.acknowledge(self.id()) || had_any
     }
 
-    /// Called before this replica's machine is replaced by the state of another member. Records a possible loss if the
-    /// machine had stopped, with two exceptions:
+    /// Called before this replica's machine is replaced by a checkpoint that it has received. If the machine had
+    /// stopped, warns of a possible loss and passes it to the Raft core to record. There are two exceptions:
     ///
     /// * The stop reason is `Refused`: the binary cannot run the group, or the state is not in memory, as on a new
     ///   replica.

@@ -86,9 +86,9 @@ impl Group {
         LogEnd { term, index }
     }
 
-    /// Returns whether the group's last forced recovery kept the log exactly up to `last`.
+    /// Returns whether the group's last forced recovery kept the log exactly up to the index of `last`.
     ///
-    /// Older cluster versions only counted their recoveries, so the position is unknown for those. If the history is
+    /// Older cluster versions only counted their recoveries, so the index is unknown for those. If the history is
     /// empty, this returns whether that count is above 0.
     pub(crate) fn was_recovered_at(&self, last: LogEnd) -> bool {
         let recovery = self.history().recoveries().last();
@@ -97,8 +97,8 @@ impl Group {
 }
 
 /// Returns the history that has this `number`, as far as it can be built from the `known` list. If `known` does not
-/// reach that number, one placeholder recovery at the log position `last` is appended. It stands for all missing
-/// recoveries.
+/// reach that number, one placeholder recovery at the log position `last` is appended, unless the list is full. The
+/// placeholder stands for all missing recoveries.
 pub(crate) fn full_history(known: &History, number: u32, last: LogEnd) -> History {
     let is_incomplete = known.recoveries_since(number).is_none();
     let with_placeholder = known.and_at(Ballot::new(number.into()), last.term, last.index);

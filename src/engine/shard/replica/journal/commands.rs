@@ -128,10 +128,8 @@ pub(crate) fn note_proposed<S: Environment>(context: &mut ShardContext<S>) {
     }
 }
 
-/// Handles the reuse of a request id. Called for a newly arrived `request`, before it is answered.
-///
-/// If a waiting command has the same connection and request id, records that command now. Otherwise the response to the
-/// new request would be mistaken for the command's outcome.
+/// If a waiting command has the same connection and request id as the newly arrived `request`, records that command
+/// now. Otherwise the response to the new request would be mistaken for the command's outcome.
 pub(crate) fn flush_on_id_reuse<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,
@@ -217,8 +215,8 @@ fn record_command<S: Environment>(
     write_line(context, records, command, outcome);
 }
 
-/// Writes the command's line and adds its audit record to `records`, unless it duplicates the last line within
-/// `JOURNAL_WINDOW_NS`.
+/// Writes the command's line, subject to the rate limit, and adds its audit record to `records` if it has a date. Does
+/// neither if the line duplicates the last one within `JOURNAL_WINDOW_NS`.
 fn write_line<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,

@@ -69,7 +69,7 @@ pub(super) struct LeaderlessGroups {
 
 impl Journal {
     /// Queues a change of `group` for the next batch of lines. Merges it with the same change in other groups if
-    /// possible.
+    /// possible. Otherwise drops it if the queue is full.
     fn add(&mut self, code: Code, text: String, group: &Group) {
         let (id, term, pending) = (
             group.id(),
@@ -132,8 +132,8 @@ impl Group {
         journal.add(Code::LeaderChanged, text, self);
     }
 
-    /// Called when the configuration entry at `index` is applied. Reports the new members, unless they are unchanged or
-    /// the configuration is joint.
+    /// Called when the configuration entry at `index` is applied. Reports the new members if `must_report` holds,
+    /// unless they are unchanged or the configuration is joint.
     pub(crate) fn note_members<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -159,8 +159,8 @@ impl Group {
         context.journal.add(Code::MembersChanged, text, self);
     }
 
-    /// Called when the entry at `index`, which changes the group's settings, is applied. Reports the entry if it raised
-    /// the version of the state machine, or the version of Margay's own behaviour (the *rules*). An entry that only
+    /// Called when the entry at `index`, which changes the group's settings, is applied. If `must_report` holds,
+    /// reports a raised version of the state machine, or of Margay's own behaviour (the *rules*). An entry that only
     /// changes options is not reported here, because the operator's command has its own line.
     pub(crate) fn note_versions<S: Environment>(
         &self,

@@ -1,5 +1,5 @@
-//! Rate-limits the lines that a shard writes to the node's text log about events, so that a flood of events cannot fill
-//! that log.
+//! Rate-limits a shard's *journal*, the lines in the node's text log that record events such as elections. A flood of
+//! such events could otherwise fill that log.
 //!
 //! Each line has a `Code`, which names its kind of event. At most `JOURNAL_LINES_MAX` lines of each code are written in
 //! each time window. At the end of a window, one line for each affected code reports how many lines were dropped.

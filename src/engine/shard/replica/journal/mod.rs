@@ -78,8 +78,9 @@ impl<S: Environment> ShardContext<S> {
     }
 }
 
-/// Describes the differences between two versions of the cluster's table of nodes, with one text for each new or
-/// changed node. Omits a node that is absent from `before` and has already left in `after`.
+/// Describes the differences between two versions of the cluster's table of nodes, with one text for each node that is
+/// new, or whose address or state has changed. Omits a node that is absent from `before` and has already left in
+/// `after`.
 pub(crate) fn describe_node_changes(before: &[NodeRow], after: &[NodeRow]) -> Vec<String> {
     let describe = |row: &NodeRow| {
         let end = row.end.map(|end| format!(": {end}")).unwrap_or_default();

@@ -12,8 +12,8 @@
 //! 1. Add a learner on each requested node that has no member, and remove the learners that are not requested.
 //! 2. Let a replacement that has caught up take over the vote of the voter on its node.
 //! 3. When all joining learners have caught up, promote them and remove the leaving voters, in one step of joint
-//!    consensus. A majority of the resulting voters must be up to date. If the leader is leaving, it first transfers
-//!    its leadership.
+//!    consensus. A majority of the resulting voters must be up to date. If the leader is leaving, it normally transfers
+//!    its leadership first.
 //!
 //! Leaving voters that have stopped responding may be removed earlier; see `voter_step`.
 

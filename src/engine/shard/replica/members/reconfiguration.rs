@@ -1,19 +1,19 @@
-//! Carries out membership changes on a Raft group's leader, and reports each committed configuration to group 0.
+//! Carries out membership changes on a Raft group's leader, and reports the committed configuration to group 0.
 //!
 //! Group 0 stores the cluster's metadata, and decides on which nodes each group should have replicas. But only the
 //! group's own leader can change its Raft configuration, and that takes several steps:
 //!
-//! 1. Group 0 sends a *request* (`Wishes`) with the desired members. The leader keeps the request until it is
-//!    fulfilled.
+//! 1. Group 0 sends a *request* (`Wishes`) with the desired members. The leader keeps the request until it is fulfilled
+//!    or superseded.
 //! 2. Whenever the previous step is committed, the leader asks `next_step` for the next step, and passes it to the Raft
 //!    core.
 //! 3. The leader *invites* the nodes of new learners, which means that it asks them to create their replicas. Nodes
 //!    whose member was removed get a proof of the removal.
-//! 4. The leader reports each committed configuration to group 0, until group 0 acknowledges it.
+//! 4. The leader reports the committed configuration to group 0, until group 0 acknowledges it.
 //!
-//! The leader forgets the request when its term ends, so group 0 repeats it. Each request has a version, `wanted_at`,
-//! which is a position in the log of group 0. The configuration stores that version, so that later leaders can refuse
-//! outdated requests.
+//! The leader forgets the request when it stops leading, so group 0 repeats it. Each request has a version,
+//! `wanted_at`, which is a position in the log of group 0. The configuration stores that version, so that later leaders
+//! can refuse outdated requests.
 //!
 //! In a *forced recovery*, an operator lets a group continue without its quorum. That begins a new *history* of the
 //! group.
@@ -27,17 +27,18 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Revision, Rules};
 use margay_wire::peer::{Filling, Hold, Report, StepWord, Wishes};
 
-/// For this long after an invitation, the leader probes the new replica at every tick instead of only with its
-/// heartbeats.
+/// For this long after an invitation, `poll_change` probes the new replica at each call while there is a request.
+/// Otherwise only the leader's heartbeats would probe it.
 const FAST_PROBE_NS: u64 = 20 * TICK_NS;
 /// For this many ticks after a new request or configuration, the leader checks at every tick whether the next step is
 /// possible.
 /// Test: `an_empty_group_moves_in_a_few_round_trips`.
 const FAST_POLL_TICKS: u64 = 100;
-/// The number of ticks between two reports of a configuration that group 0 has not acknowledged.
+/// The number of ticks after which the leader repeats a report that group 0 has not acknowledged.
 const REPORT_INTERVAL_TICKS: u64 = 100;
-/// An upper bound on the size of an encoded configuration. It allows for the maximum number of members, and of recorded
-/// forced recoveries.
+/// The log space that is allowed for an encoded configuration. It is enough for the maximum number of members and one
+/// history of the maximum length. A configuration can be larger if the history of group 0, which `wanted_at` contains,
+/// is long too.
 const CONFIGURATION_BYTES_MAX: usize = 9 << 10;
 /// The assumed size of a log entry, for estimating the progress of a new replica. The leader does not know the real
 /// sizes of old entries.
@@ -49,10 +50,10 @@ pub(crate) struct Reconfiguration(Option<Box<MembershipChange>>);
 
 #[derive(Debug, Default)]
 struct MembershipChange {
-    /// The accepted request of group 0, until it is fulfilled.
+    /// The accepted request of group 0, until it is fulfilled or superseded.
     request: Option<Wishes>,
-    /// The tick at which the request arrived. The nodes in the request's `renew` list may have lost their data
-    /// directories, so only their responses after this tick show that their replicas still exist.
+    /// The tick since which the leader has had a request with the current `renew` list. The nodes in that list may have
+    /// lost their data directories, so only their responses after this tick show that their replicas still exist.
     requested_tick: u64,
     /// Whether group 0 still has to acknowledge the current configuration.
     is_unacknowledged: bool,
@@ -438,7 +439,7 @@ impl Leader<'_> {
         }
     }
 
-    /// Invites the nodes of unresponsive learners to create these replicas, unless invitations were sent recently.
+    /// Calls `invite_all`, unless invitations were sent recently.
     fn invite_if_due<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now_ns = context.now_ns;
         let invited_ns = self.ensure_change(context).invited_ns;

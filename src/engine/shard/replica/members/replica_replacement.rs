@@ -40,7 +40,7 @@ const NOT_READY: Refusal = Refusal::NotReady {
 /// A replacement in progress: the new replica, and the old replica on the same node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PendingReplacement {
-    /// The replica that is being replaced. It is `None` in these cases:
+    /// The replica that is being replaced. It is `None`, for example, in these cases:
     ///
     /// * A forced recovery, in which an operator lets the group continue without its quorum, has removed the old voter.
     /// * `new` is an ordinary learner that is being promoted.
@@ -111,7 +111,7 @@ impl Group {
     }
 
     /// Handles a node's report that its replica of this group is damaged. If this replica is the leader, and the member
-    /// on that node has been silent for an election timeout, begins to replace it. Refusals are ignored, because the
+    /// on that node has been silent for an election timeout, tries to replace it. Refusals are ignored, because the
     /// node repeats its report.
     pub(crate) fn replace_damaged<S: Environment>(
         &mut self,
@@ -395,8 +395,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Invites the nodes of unresponsive learners to create these replicas. Returns whether any learner needs an
-    /// invitation.
+    /// Invites the nodes of unresponsive learners to create these replicas. Skips former voters (`Demoted`), and
+    /// replacements that wait for a newer one. Returns whether any learner needs an invitation.
     pub(super) fn invite_all<S: Environment>(&self, context: &mut ShardContext<S>) -> bool {
         let configuration = self.replica.configuration();
         let is_missing = |new: &&Member| {

@@ -91,8 +91,8 @@ impl PeerStamps {
         !self.is_trusted(node) && self.mismatches.iter().all(|(other, _)| *other != node)
     }
 
-    /// Called when a forced recovery continues the group from this replica's log, which begins a new history. Forgets
-    /// all reports, because the other nodes still belong to the old history.
+    /// Called when this replica adopts a new history, after a forced recovery. Forgets all reports, because they were
+    /// compared with the old history.
     pub(crate) fn on_recovered(&mut self, history: u32) {
         self.history = history;
         self.matching.clear();
@@ -218,7 +218,7 @@ pub(crate) fn send_all_stamps<S: Environment>(
 }
 
 /// Called when the replicas in `ids` have been created or started. Sends their stamps to the nodes of their members,
-/// and asks for the stamps of those nodes.
+/// and asks for the stamps of those nodes. Skips groups that have the stamp 0 and were never recovered.
 pub(crate) fn ask_for_stamps<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
@@ -299,8 +299,8 @@ fn send_stamps<S: Environment>(
     }
 }
 
-/// Handles the stamps that a peer has sent for groups that were never recovered. Responds with the local stamps where
-/// the peer asks for them, or where a new mismatch is found.
+/// Handles stamps that a peer has sent without a history. For the groups that run on this shard, responds with the
+/// local stamp if the peer asks for it, or if a new mismatch is found.
 pub(crate) fn on_peer_stamps<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

@@ -1,12 +1,14 @@
 //! Checks whether the disk has enough free space for the next checkpoints (snapshots) of a shard's groups.
 //!
-//! Only a checkpoint lets the log free old entries, and the checkpoint is written while those entries are still on
-//! disk. So the log can no longer shrink once the free space is smaller than the checkpoints. This file periodically
-//! computes the ratio of the free space to the size of the next checkpoints:
+//! A group's old entries can be freed only after a checkpoint, which is written while those entries are still on disk.
+//! So the log may be unable to shrink once the free space is smaller than the checkpoints. If the next checkpoints are
+//! larger than one segment (log file), this file acts on the ratio of the free space to their size:
 //!
 //! * Below 1.5, checkpoints are taken early, while they still fit.
 //! * Below 1.25, the node's health report shows a warning, and no checkpoints are taken to defragment memory.
-//! * Below 1, the log refuses ordinary commands, if the setting `log.reserve_checkpoints` is on.
+//!
+//! If the setting `log.reserve_checkpoints` is on, the log also sets aside space for the checkpoints, plus a margin. It
+//! refuses ordinary commands rather than use that space for them.
 
 use crate::codes::Code;
 use crate::limits::HEADROOM_POLL_TICKS;
@@ -47,8 +49,8 @@ impl Headroom {
         self.last_update = (tick, log.written_bytes());
         self.needed_bytes = groups.values().map(|it| it.next_checkpoint_bytes()).sum();
         log.reserve_for_checkpoints(disk::reserve_bytes(self.needed_bytes, grown_bytes));
-        // Every log keeps a segment in reserve, so checkpoints of up to one segment always have space. For those, skip
-        // measuring the disk, and report unlimited space.
+        // Every log keeps a segment in reserve, which is enough for checkpoints of up to one segment. For those, skip
+        // measuring the disk and report unlimited space, unless the log sets aside further space for checkpoints.
         if self.needed_bytes > log.segment_bytes() || log.checkpoint_reserve_bytes() > 0 {
             measure_free_bytes(context);
         } else {

@@ -5,10 +5,10 @@
 //! * If no quorum has space, the leader refuses commands at once, because they could not be committed.
 //!
 //! A log fills up in stages. At its *soft mark* it refuses ordinary commands. At its *hard mark* it also refuses the
-//! entries that leaders send.
+//! entries that leaders send, except those of the metadata group.
 //!
 //! Nodes exchange these reports only if the cluster's version (`rules` in the code) is at least 2. Before that, a
-//! leader considers only its own shard.
+//! leader does not know whether its peers are full.
 
 use crate::codes::Code;
 use crate::limits::{FULL_MEMORY_HAND_OVER_NS, RECENTLY_FULL_NS};
@@ -222,9 +222,9 @@ impl Leader<'_> {
 
 /// Returns a warning for the health report if the log is full.
 ///
-/// The text names the groups that keep the log from freeing its oldest segment. Damaged groups come first, because the
-/// log may keep segments for their repair. For the other groups, the text also names the member that lags most, if
-/// known.
+/// The text names groups that keep the log from freeing its oldest segment. Up to `BLOCKING_GROUPS_MAX` damaged groups
+/// come first, because the log may keep segments for their repair. Up to as many other groups follow, each with the
+/// member that lags most, if known.
 pub(crate) fn little_space_reason<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,
@@ -273,8 +273,8 @@ pub(crate) fn little_space_reason<S: Environment>(
     Some(reason(context.facts.shard, Code::LittleSpace, None, text))
 }
 
-/// Describes the member that is furthest behind, not counting passive (non-voting) members. Returns `None` if no member
-/// is behind, or if this replica is not the leader.
+/// Describes the member that is furthest behind, not counting passive members (permanent learners). Returns `None` if
+/// no such member is behind, or if this replica is not the leader.
 fn describe_slowest_member(group: &Group) -> Option<String> {
     let slowest = group
         .replica

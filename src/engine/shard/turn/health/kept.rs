@@ -4,8 +4,8 @@
 //! *live*. After a restart, the machine is rebuilt from its kept entries. The binary must therefore still support the
 //! machine versions that wrote those entries.
 //!
-//! The report on the logs names the oldest such version of each machine. It also lists the shards whose logs were
-//! recently full.
+//! The report on the logs names the oldest such version of each machine. It also lists the shards whose log or memory
+//! was recently full.
 
 use crate::limits::KEPT_IDS_MAX;
 use crate::shard::parts::Environment;
@@ -43,8 +43,8 @@ pub(crate) fn report_kept<S: Environment>(
     Ok(report)
 }
 
-/// Returns this shard's part of the node's report: whether its log was recently full, and the oldest version of each
-/// state machine that its kept entries need.
+/// Returns this shard's part of the node's report: whether its log or memory was recently full, and the oldest version
+/// of each state machine that its kept entries need.
 pub(super) fn logs_part<S: Environment>(
     groups: &Groups,
     context: &ShardContext<S>,

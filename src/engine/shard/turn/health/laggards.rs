@@ -1,11 +1,11 @@
 //! Detects members that are connected, but lack entries that were committed a while ago.
 //!
-//! Such a member is catching up after an absence, or is too slow to keep up. Until it has caught up, its group
-//! tolerates fewer failures than the number of members suggests.
+//! Such a member is catching up after an absence, or is too slow to keep up. While a voter is behind, its group
+//! tolerates fewer failures than the number of voters suggests.
 //!
 //! Once a second, each leader on this shard samples its commit index. A follower is *behind* if its match index is
-//! below an earlier sample. `margay health` reports how many entries each node lacks, and how long the node needs to
-//! catch up.
+//! below an earlier sample. `margay health` reports how many entries each node lacks. If the lag is shrinking, it also
+//! estimates how long the node needs to catch up.
 
 use crate::codes::Code;
 use crate::shard::parts::Environment;
@@ -78,9 +78,10 @@ const SILENT_TICKS: u32 = 200;
 impl Health {
     /// Runs the following at most once in `CHECK_INTERVAL_NS`:
     ///
-    /// * Measures the lag of the followers in the groups that this shard leads.
-    /// * Writes new lasting problems to the node's text log. A *lasting problem* is a member that is behind, a hung
-    ///   disk, or a shortage of disk space.
+    /// * Measures the lag of the followers in the groups that this shard leads, and samples these groups' commit
+    ///   indexes.
+    /// * Writes a *lasting problem* to the node's text log, unless the previous check found one with the same code. A
+    ///   lasting problem is a member that is behind, a hung disk, or disk space that may soon run out.
     pub(super) fn check_lasting_problems<S: Environment>(
         &mut self,
         groups: &mut Groups,

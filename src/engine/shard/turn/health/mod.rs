@@ -12,7 +12,7 @@
 //! | `laggards` | periodically | members that are behind |
 //! | `status` | on request | the state of the shard and its replicas |
 //! | `usage` | on request | memory and disk use |
-//! | `quorums` | on request | connections to other nodes, and joint configurations |
+//! | `quorums` | mostly on request | connections to other nodes, and joint configurations |
 //! | `kept` | on request | log entries that state machines retain as part of their state |
 //! | `samples` | on request | the numbers behind the node's metrics |
 //! | `scatter_gather` | on request | asks all shards of the node, and merges their answers |
@@ -112,7 +112,7 @@ impl Health {
 }
 
 impl<S: Environment> Shard<S> {
-    /// Returns all current problems of this shard.
+    /// Returns the current problems of this shard.
     fn health_reasons(&mut self) -> Vec<HealthReason> {
         let mut reasons: Vec<HealthReason> = Vec::new();
         let shard = self.context.facts.shard;
@@ -242,7 +242,7 @@ fn stalled_reason(shard: ShardId, group: &Group) -> Option<HealthReason> {
 
 impl<S: Environment> Shard<S> {
     /// Takes the notices (events for the node's text log) that have accumulated since the last call. If the shard has
-    /// failed or is ready to stop, first flushes its audit records.
+    /// failed or is ready to stop, first adds all pending lines about elections, operator commands and the like.
     pub fn take_notices(&mut self) -> Vec<Notice> {
         if self.has_failed() || self.is_ready_to_stop() {
             self.audit

@@ -41,13 +41,14 @@ pub struct ShardSample {
     /// The number of requests that other shards have forwarded to this one.
     pub forwarded_requests: u64,
     pub connections: u64,
-    /// The disk space that the log uses.
+    /// The total size of the log's segment files, not counting spare ones.
     pub log_bytes: u64,
     pub written_bytes: u64,
     pub memory: Option<MemoryUse>,
     /// The earliest expiry time of the node's certificates, in seconds since 1970. Only shard 0 fills this in.
     pub expiry_seconds: Option<u64>,
-    /// Whether the node uses TLS, but does not know yet which roles are granted to its clients.
+    /// Whether the node uses TLS, but does not know yet which roles are granted to its clients. Only shard 0 fills this
+    /// in.
     pub lacks_grants: bool,
     /// The nodes that have stopped sending heartbeats, each with the length of its silence. Only shard 0 fills this in.
     pub silent_ms: BTreeMap<NodeId, u64>,
@@ -80,8 +81,8 @@ pub struct Inventory {
     pub keyspaces: BTreeMap<String, KeyspaceInventory>,
     /// The time of the last backup of each keyspace in the cluster. Only shard 0 fills this in.
     pub backups: Vec<LastBackup>,
-    /// The groups that have or had a replica here. A present replica is paired with `None`. A removed replica is paired
-    /// with the greatest replica number that its group had issued at the removal.
+    /// The groups that have a replica here, or a record of its removal. A present replica is paired with `None`. A
+    /// removed replica is paired with the greatest replica number that its group had issued at the removal.
     pub known: Vec<(GroupId, Option<ReplicaNumber>)>,
 }
 
@@ -216,7 +217,8 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Visits this shard's replicas, and returns their totals.
+    /// Visits this shard's replicas, and returns their totals. Damaged and quarantined replicas count only in `known`
+    /// and `reasons`.
     #[doc(hidden)]
     pub fn inventory(&mut self) -> Inventory {
         let mut inventory = Inventory {

@@ -48,7 +48,7 @@ impl fmt::Display for LogHolder {
 #[derive(Clone, Copy, Debug)]
 struct LogSize {
     at_ns: u64,
-    /// The total size of the log's segment files.
+    /// The total size of the log's segment files, not counting spare ones.
     used_bytes: u64,
     /// The number of bytes written to the log since the process started.
     written_bytes: u64,

@@ -3,8 +3,8 @@
 //! Shard 0 first queries the free disk space in the background. It then sends a `GatherQuery` to all shards of the
 //! node, and merges their answers into one report.
 //!
-//! *Free space* here is the number of bytes that the log can still write before leaders refuse ordinary commands. That
-//! point is called the *soft mark*.
+//! *Free space* here is the number of bytes that the log of shard 0 can still write before leaders refuse ordinary
+//! commands. That point is called the *soft mark*.
 
 use super::Health;
 use crate::shard::parts::links::gather_query::GatherQuery;

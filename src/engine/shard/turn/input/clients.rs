@@ -3,8 +3,8 @@
 //! A frame is decoded, and forwarded if it belongs to another shard of the node. Otherwise the sender's role is
 //! checked, and the request is passed to its group or to the handler of operator requests.
 //!
-//! A client *attaches* a session to its connection, and receives an attachment number. Later requests carry that
-//! number, which identifies the session and its group.
+//! A client *attaches* a session to its connection, and receives an attachment number. The session's later requests
+//! carry that number, which identifies the session and its group.
 //!
 //! Throughout this file, `to` identifies the requester, to which the response goes. If the handler of a request returns
 //! a `Refusal`, `dispatch_client_frame` sends it to the requester.
@@ -105,7 +105,8 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    /// Looks up the group that a client's request names. Refuses two kinds of groups:
+    /// Looks up the group that a client's request names. Fails like `group_for_request`, and also for two kinds of
+    /// groups:
     ///
     /// * Group 0, which holds the cluster's metadata. It is accessed through dedicated requests.
     /// * A group that is being restored from a backup. Its state machine is *closed* until the restore ends.
@@ -260,7 +261,8 @@ impl<S: Environment> Shard<S> {
         group.on_reader_attach(context, to, &attach)
     }
 
-    /// Handles a request that asks a replica for its `Identity`, and checks that the group has reached a log index.
+    /// Handles a request for a group's `Identity`. The request names a log index. If the replica has not applied that
+    /// index, it catches up with its leader before it responds.
     fn on_identify(&mut self, to: Requester, identify: Identify) -> Result<(), Refusal> {
         let (group, context) = self.client_group(identify.group)?;
         group.on_identify(context, to, identify.index)

@@ -1,6 +1,6 @@
 //! Receives the inputs of a shard, and passes each input to the component that handles it.
 //!
-//! The inputs are frames from clients, operators and peers (shards of other nodes), messages from siblings (other
+//! This folder handles frames from clients, operators and peers (shards of other nodes), messages from siblings (other
 //! shards of this node), and clock ticks.
 
 pub(crate) mod clients;

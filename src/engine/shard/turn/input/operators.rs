@@ -320,8 +320,8 @@ impl<S: Environment> Shard<S> {
 
     /// Handles an operator's request to show or raise the versions of the cluster protocol and the state machines.
     ///
-    /// If some nodes lack support for the requested versions, the response names those nodes. Otherwise each shard is
-    /// first asked how many of its replicas still use older versions.
+    /// If some nodes are not known to support the requested protocol version, the response names those nodes. Otherwise
+    /// each shard is first asked how many of its replicas still use older versions.
     fn on_upgrade(&mut self, to: Requester, request: &UpgradeRequest) -> Result<(), Refusal> {
         let lacking_nodes = match &request.raise {
             Some(raise) => upgrade::raise(&mut self.system(), raise)?,

@@ -61,8 +61,8 @@ impl<S: Environment> Shard<S> {
         Ok(())
     }
 
-    /// Returns the addresses and counters that the runtime needs to distinguish two processes that claim to be the same
-    /// node. The runtime polls this.
+    /// Returns the addresses that the runtime should probe, the peers that it must disconnect, and the counters for
+    /// this node's handshakes. The runtime polls this.
     pub fn node_locations(&self) -> NodeLocations {
         nodes::node_locations(&self.context, &self.twins)
     }
@@ -126,7 +126,7 @@ impl<S: Environment> Shard<S> {
         self.context.peers.take_damaged_append()
     }
 
-    /// Handles a frame from a peer. Ignores a frame that is malformed, or of a kind that peers do not send.
+    /// Handles a frame from a peer. Ignores a frame that cannot be decoded, or is of a kind that peers do not send.
     pub fn on_peer_frame(&mut self, peer: PeerId, frame: &Frame<'_, impl Copy + Into<AnyKind>>) {
         let Ok(frame) = PeerFrame::decode(&frame.any()) else {
             return;
@@ -170,7 +170,8 @@ impl<S: Environment> Shard<S> {
             PeerFrame::Chains(body) => divergence::on_chains(groups, context, peer, body),
             // Whether the peer has free space for commands.
             PeerFrame::Room(body) => space::on_peer_space(context, peer, body),
-            // The heartbeat of the peer, with the idle groups that stop or resume their own heartbeats.
+            // The peer's heartbeat. It also names the groups that become idle and stop their own heartbeats, or resume
+            // them.
             PeerFrame::Rest(body) => quiescence::on_shard_heartbeat(groups, context, peer, body),
             PeerFrame::Invitation(body) => self.on_invitation(peer, body),
             PeerFrame::Stamps(body) => {
@@ -269,8 +270,9 @@ impl<S: Environment> Shard<S> {
             .on_table(system, &self.manifest, &self.repairs, promised, table);
     }
 
-    /// Returns the introduction: a frame with this node's table of nodes. It is sent to a node of this cluster when
-    /// either side has refused the connection. The result is empty if there is no table yet, or if this is not shard 0.
+    /// Returns the introduction: a frame with this node's table of nodes. The runtime sends it after certain refused
+    /// handshakes and probes, before it closes the connection. The result is empty if there is no table yet, or if this
+    /// is not shard 0.
     pub fn introduction(&self) -> Vec<u8> {
         self.nodes.table_frame(&self.context)
     }

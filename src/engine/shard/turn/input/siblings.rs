@@ -12,9 +12,9 @@
 //! A client can avoid the detour by connecting to the right shard. It finds that shard in the *cluster map*, which
 //! lists where the groups are.
 //!
-//! A request is forwarded at most once, because any shard can compute its destination from the frame. A client's frame
-//! names either a group or an *attachment*, which binds a session to the connection. An attachment's number encodes the
-//! shard that has the session.
+//! A request is forwarded at most once, because any shard can compute its destination from the frame. A request about
+//! the whole cluster goes to shard 0. Other requests name a group, or an *attachment*, which binds a session to the
+//! connection. An attachment's number encodes the shard that has the session.
 
 use super::forwarding::STEP_MESSAGE_BYTES;
 use crate::shard::control::{SystemGroup, nodes, timeouts, upgrade};
@@ -149,8 +149,9 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Forwards a frame if it belongs to another shard. Returns `false` if the caller must handle the frame itself. A
-    /// keep-alive for sessions on several shards is split, and this shard's part is handled here.
+    /// Forwards a frame if it belongs to another shard, or lets `map_fallback` hold it until shard 0 has answered a
+    /// ping. Returns `false` if the caller must handle the frame itself. A keep-alive for sessions on several shards is
+    /// split, and this shard's part is handled here.
     ///
     /// # Errors
     /// Fails if a shard that the frame belongs to is not ready or is overloaded.

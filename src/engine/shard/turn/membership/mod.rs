@@ -59,8 +59,7 @@ pub(crate) struct Membership {
     expected_groups: (Index, Rc<[(GroupId, Index)]>),
     /// The groups whose replicas have just started, and have not been announced to the other members yet.
     unannounced: Vec<GroupId>,
-    /// Whether the log lacked the space to remove a replica of a deleted group. All replicas are then checked again
-    /// later.
+    /// Whether the log lacked the space to remove a replica or a tombstone. All replicas are then checked again later.
     has_pending_removals: bool,
     /// The number of replicas that were deleted since this was last reported in the node's text log.
     unreported_deletions: usize,
@@ -198,7 +197,7 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Retries the creations for which the log had no space. Called periodically.
+    /// Retries the creations for which the log had no space or had reached its limit of groups. Called periodically.
     pub(crate) fn retry_creations(&mut self) {
         if !self.sync_with_system_history() {
             return;

@@ -39,9 +39,10 @@ pub(super) struct PendingReplicas {
     pub(super) logged: BTreeMap<GroupId, NewReplica>,
     /// Replicas that the manifest write in flight will cover.
     recording: BTreeMap<GroupId, NewReplica>,
-    /// The index in group 0 up to which all creations have been started or finished.
+    /// On shard 0: the index in group 0 up to which all creations have been started or finished.
     pub(super) started_up_to: Index,
-    /// Whether a creation is waiting for space in the log. The manifest must not advance past that creation.
+    /// Whether a creation is waiting because the log has no space or has reached its limit of groups. The manifest must
+    /// not advance past that creation.
     pub(super) is_stalled: bool,
     /// On a sibling: the groups that `take_unreported` will return, to be reported to shard 0 as logged.
     unreported: Vec<GroupId>,
@@ -49,7 +50,8 @@ pub(super) struct PendingReplicas {
     pub(super) waiting: VecDeque<NewReplica>,
     /// On shard 0: the creations in progress on the siblings.
     pub(super) siblings: SiblingCreations,
-    /// Invited replicas whose `created` records are not durable yet. They need no manifest write.
+    /// Invited replicas whose `created` records are not durable yet. They need no manifest write. The empty replica
+    /// that restarts a lost group also counts as invited.
     invited: BTreeMap<GroupId, (Sequence, NewReplica)>,
 }
 
@@ -167,7 +169,7 @@ impl PendingReplicas {
     }
 
     /// On a sibling: reports `group` to shard 0 as logged without creating a replica, so that shard 0 does not wait for
-    /// it. Used if the sibling already has a damaged or a newer replica of the group, or the record of its removal.
+    /// it. Used if the sibling already has or is creating a replica of the group, or has the record of its removal.
     pub(super) fn skip_creation(&mut self, group: GroupId) {
         self.unreported.push(group);
     }

@@ -3,9 +3,9 @@
 //! groups are created by entries of group 0.
 //!
 //! Group 0 replays its entries after a restart. A replica that was created a second time would have forgotten its
-//! votes. To prevent that, the node's *manifest* file stores the index of the last entry whose creations are done. The
-//! manifest *covers* the creations up to that index, and writing it is called *recording* them. A replica starts only
-//! after that write is durable:
+//! votes. To prevent that, the node's *manifest* file stores the index of the last entry that created replicas on this
+//! node. The manifest *covers* the creations up to that index, and writing it is called *recording* them. A replica
+//! starts only after that write is durable:
 //!
 //! ```text
 //!   entry of group 0 ──> `created` record is durable ──> index in the manifest is durable ──> replica starts

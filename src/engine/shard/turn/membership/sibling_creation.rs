@@ -2,7 +2,7 @@
 //!
 //! New groups are created by entries of group 0, the cluster's metadata group. Those entries are replayed after a
 //! restart, but no replica may be created twice. The node's *manifest* file therefore stores the index of the last
-//! entry that was carried out. The manifest *covers* the creations up to that index.
+//! entry that created replicas on this node. The manifest *covers* the creations up to that index.
 //!
 //! A replica may start only when it is *logged* (its `created` record is durable in its shard's log) and *recorded*
 //! (the durable manifest covers it). Shard 0 has group 0 and the manifest, but each shard has its own log, so the

@@ -131,8 +131,8 @@ pub(crate) fn hurry_changes<S: Environment>(groups: &mut Groups, context: &mut S
     }
 }
 
-/// Passes a step to its group if the local replica is the leader. Otherwise answers with a hint that names the leader,
-/// if it is known.
+/// Passes a step to its group if the local replica is the leader. Otherwise answers with a `Hint`, which names the
+/// leader if the local replica knows it.
 fn deliver_step<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,

@@ -100,8 +100,8 @@ impl Tombstones {
         self.leader_query_count = 0;
     }
 
-    /// Returns the refusal to send for a client's query or sessionless command. If the group has a tombstone here, the
-    /// answer alternates between `UnknownGroup` and `NotLeader`.
+    /// Returns the refusal to send for a client's query or sessionless command. If the group has a tombstone here,
+    /// every second `UnknownGroup` is replaced by `NotLeader`.
     ///
     /// The client libraries that have been released need both answers to find the group. After `UnknownGroup`, they
     /// fetch a new map of the groups but ask the same node again. After `NotLeader`, they try another node but keep
@@ -118,8 +118,8 @@ impl Tombstones {
         }
     }
 
-    /// Sends a removal query for the groups whose local replicas are damaged or know no leader. After a new connection,
-    /// the query also includes the groups that this shard leads. Called periodically.
+    /// Sends a removal query for the groups whose local replicas are damaged or know no leader, except for group 0.
+    /// After a new connection, the query also includes the groups that this shard leads. Called periodically.
     ///
     /// The query also goes to nodes that a replica does not know as members, because all the members that it knows may
     /// have been removed too. A leader does not ask the members of its own configuration.
@@ -178,8 +178,8 @@ impl Tombstones {
         }
     }
 
-    /// Replaces a group's records in the log by `tombstone`. Returns whether the log had space. The write frees more
-    /// space than it takes, so it may use the log's reserve.
+    /// Replaces a group's records in the log by `tombstone`. Returns whether the log had space. The write helps to free
+    /// old segments, so it may use the log's reserve of space.
     fn try_write<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -31,7 +31,7 @@
 //! | --- | --- | --- |
 //! | intact | either | keep it |
 //! | damaged | yes | keep its undamaged records |
-//! | damaged | no | it is torn, so end the log before it |
+//! | damaged | no | treat it as torn, and end the log before it |
 //! | not found, its segment was freed | yes | continue with the next segment |
 //! | not found for another reason | yes | record it as lost, and continue |
 //! | not found | no | end the log |
@@ -50,8 +50,8 @@ use std::collections::BTreeMap;
 pub struct ScannedSegment {
     /// The segment's entry in the manifest.
     pub entry: SegmentEntry,
-    /// The segment's header, if it is intact and has the expected number and generation. The generation counts the
-    /// reuses of the file.
+    /// The segment's header, if it is intact and has the expected log id, number and generation. The generation counts
+    /// the reuses of the file.
     pub(crate) header: Option<SegmentHeader>,
     /// The condition in which the file was found.
     pub condition: SegmentCondition,
@@ -64,15 +64,17 @@ pub enum SegmentCondition {
     Written,
     /// The file looks like an unused segment: it is blank, or has a header from an earlier use.
     Spare,
-    /// The file has an invalid header and no batches. Either its first write was torn, or all of its contents are lost.
+    /// The file has no batches, and its header is damaged or unexpected. For example, its first write was torn, or all
+    /// of its contents are lost.
     Torn,
     /// Parts of the file cannot be read, and the rest has no batches.
     Unreadable,
     /// Parts of the file cannot be read, but it begins like an unused segment. It holds no batches, and must not be
     /// used.
     UnreadableSpare,
-    /// The file is missing or too short, and any batches in it are lost. An interrupted creation cannot be the cause,
-    /// because the manifest lists a segment only after its file is complete.
+    /// The file is missing, cannot be opened, or is too short. The batches that remain in a short file are still used.
+    /// An interrupted creation cannot be the cause, because the manifest lists a segment only after its file is
+    /// complete.
     Missing,
 }
 
@@ -114,7 +116,7 @@ pub(crate) const IN_FLIGHT_WINDOW: u64 = WITNESSED_BATCHES_MAX as u64;
 /// One element of the chain: a batch that was found, or a range of lost batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Link {
-    /// The batch was found. Some of its records may be damaged.
+    /// The batch was found. Some of its records may be damaged, and so may its directory if no witness has a copy.
     Kept(FoundBatch),
     /// One or more consecutive batches that were durable, but whose header or directory cannot be read.
     Lost {
@@ -173,8 +175,8 @@ pub struct Chain {
     pub(crate) links: Vec<Link>,
     /// Where the log continues.
     pub(crate) tail: ChainTail,
-    /// The sequence and location of each batch that was cut off the end of the log. These batches were never
-    /// acknowledged.
+    /// The sequence and location of each batch that was cut off the end of the log. Nothing proves that these batches
+    /// were durable, so recovery treats them as never acknowledged.
     pub(crate) cut_off: Vec<(u64, Extent)>,
     /// The greatest epoch of all batches found, kept or not.
     pub(crate) epoch_max: u64,
@@ -314,7 +316,8 @@ impl<'a> ChainWalk<'a> {
     }
 
     /// Removes and returns the batch that continues the log at `sequence`. The batch must chain to the previous header,
-    /// match any hash that is recorded for it, and not be dead. If several batches qualify, the greatest epoch wins.
+    /// match any hash that is recorded for it, and be neither dead nor of an earlier epoch than `self.epoch`. If
+    /// several batches qualify, the greatest epoch wins.
     fn take_next_batch(&mut self, sequence: u64) -> Option<FoundBatch> {
         let witnessed = self.recorded_hash(sequence);
         let (previous, epoch) = (self.tail.previous, self.epoch);
@@ -474,8 +477,8 @@ impl<'a> ChainWalk<'a> {
     /// Appends a `Link::Lost` that starts at sequence `first`, and advances the walk past it.
     fn skip_lost(&mut self, first: u64) {
         let item = self.witness_item(first).cloned();
-        // If no witness describes batch `first`, skip the whole gap at once. The gap ends before the next sequence that
-        // a batch, a witness or a segment mentions.
+        // If no witness describes batch `first`, and the whole gap is covered, skip it at once. The gap ends before the
+        // next sequence that a batch, a witness or a segment mentions.
         let next_known = [
             self.batches
                 .range(first + 1..)

@@ -32,10 +32,12 @@ pub struct Findings {
     /// sequence. If the newest segment may be missing, the list also has the sequence that follows the last batch of
     /// `chain`.
     pub unidentified: Vec<u64>,
-    /// The number of damaged batches. A range of consecutive lost batches may count as one.
+    /// The number of batches that are lost, or have a damaged directory or damaged records. A damaged witness does not
+    /// count. A range of consecutive lost batches may count as one.
     pub(crate) damaged_count: usize,
     /// The numbers of the segments that contain *cancellations*: records that invalidate older records, such as
-    /// truncations. Damaged records count too, because they might have been cancellations.
+    /// truncations. Damaged records that a batch's directory (its list of records) describes count too, because they
+    /// might have been cancellations.
     pub(crate) segments_with_cancellations: BTreeSet<u32>,
     /// Every replica in the log, by group.
     pub groups: Vec<RecoveredGroup>,
@@ -92,8 +94,8 @@ fn all_unidentified(
     unidentified
 }
 
-/// Returns whether the log continued in another segment after `segment`. If so, `segment` is not the newest, because
-/// the log never returns to an earlier segment.
+/// Returns whether `chain` has a batch in `segment`, and a later batch in another segment. If so, `segment` is not the
+/// newest, because the log never returns to an earlier segment.
 fn has_later_segment(segment: SegmentName, chain: &Chain) -> bool {
     let locations = chain.links.iter().filter_map(Link::segment_and_hash);
     let mut from_there = locations.skip_while(|(name, _)| *name != segment);

@@ -8,8 +8,8 @@
 //! the log).
 //!
 //! In an intact log, each replayed entry goes at the end, because a truncation record has removed any older entry with
-//! its index. In a damaged log, that record may be lost, so an entry may overwrite one in the middle. This case is
-//! supported too, but is slower.
+//! its index. In a damaged log, an entry may go in the middle, because that record is lost or because a repair wrote
+//! the entry again. This case is supported too, but is slower.
 
 use crate::storage::memory::index::{IndexItem, Stretch, TailIndex};
 use crate::storage::recovery::reading::fact::GapCondition;
@@ -68,18 +68,20 @@ impl EntrySpan {
 /// The good and the faulty entries of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FoundEntries {
+    /// The locations of the good entries. This is a lookup table, not an entry's index.
     index: TailIndex,
     faulty: BTreeMap<Index, FaultyEntry>,
-    /// Whether the next entry may be merged into the last item of `index`. It is `false` after entries were removed or
-    /// inserted out of order, because the merged item's byte range could then include a removed entry.
+    /// Whether the next entry may be merged into the last item of `index`. Truncating and overwriting clear it, because
+    /// the merged item's byte range could include a removed entry. Appending a new item sets it again.
     can_extend_last: bool,
 }
 
 impl FoundEntries {
     /// Stores the entries of `item`, replacing earlier entries with the same indexes.
     ///
-    /// If `item` continues the last item within the same batch, the two are merged. `gap` says whether the records
-    /// between them are all readable. If they may be damaged, only items that are adjacent on disk are merged.
+    /// If `item` continues the last item within the same batch and term, and `can_extend_last` is set, the two are
+    /// merged. `gap` says whether the records between them are all readable. If they may be damaged, only items that
+    /// are adjacent on disk are merged.
     pub(crate) fn store(&mut self, item: &IndexItem, gap: GapCondition) {
         if self.last().is_some_and(|last| last.index >= item.first) {
             self.remove_range(item.first, item.last);
@@ -237,7 +239,7 @@ mod tests {
         ]
     }
 
-    /// Steps 0 and 1 are in one batch, steps 2 and 3 in the next, and so on.
+    /// Returns the item that test step number `step` writes. Every two steps share a batch.
     fn item((first, last): (Index, Index), term: Term, step: u32) -> IndexItem {
         IndexItem {
             first,
@@ -309,6 +311,7 @@ mod tests {
         let one = |index| (Index::new(index), Index::new(index));
         found.store(&item(one(1), Term::new(2), 0), GapCondition::Good);
         found.store(&item(one(2), Term::new(2), 1), GapCondition::Good);
+        // The items merge, although other groups' records lie between them.
         assert_eq!(
             found.clone().into_index().len(),
             1,

@@ -34,7 +34,7 @@ use std::path::Path;
 /// The result of scanning all segments that a log's manifest lists.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ScannedLog {
-    /// All batches with a good header, in any order.
+    /// The batches that have an intact header and belong to the current use of their segment, in any order.
     pub(crate) batches: Vec<FoundBatch>,
     /// The segments, in the order of the manifest.
     pub(crate) segments: Vec<ScannedSegment>,
@@ -137,7 +137,7 @@ fn mark_if_header_differs(
     }
 }
 
-/// Saves memory by dropping each witness's copy of a directory if the original batch is intact.
+/// Saves memory by dropping each witness's copy of a directory if the original batch is among `batches`, and is intact.
 fn drop_directory_copies(batches: &mut [FoundBatch]) {
     let intact = batches.iter().filter(|batch| batch.is_intact);
     let intact: BTreeSet<HeaderHash> = intact.map(|batch| batch.hash).collect();
@@ -156,10 +156,11 @@ pub(crate) struct CollectedFacts {
     pub(crate) facts: FactMerger,
     /// The sequences of the batches with unidentified losses.
     pub(crate) unidentified: Vec<u64>,
-    /// The number of batches that are damaged or lost. A range of consecutive lost batches may count as one.
+    /// The number of batches that are lost, or have a damaged directory or damaged records. A damaged witness does not
+    /// count. A range of consecutive lost batches may count as one.
     pub(crate) damaged_count: usize,
     /// The numbers of the segments that contain *cancellations*: records that invalidate older records, such as
-    /// truncations. Damaged records count too, because they might have been cancellations.
+    /// truncations. Damaged records that a directory describes count too, because they might have been cancellations.
     pub(crate) segments_with_cancellations: BTreeSet<u32>,
 }
 

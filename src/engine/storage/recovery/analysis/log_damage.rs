@@ -142,8 +142,8 @@ impl LogDamage {
 
     /// Returns whether the log is known to contain `entry`, readable or not.
     ///
-    /// Returns `false` if any record other than an entry may be lost. The lost record could be a truncation that
-    /// removed `entry`.
+    /// Returns `false` unless the only damage is missing or unreadable entries, with no `Loss` and no unidentified
+    /// loss. A lost record could otherwise be a truncation that removed `entry`.
     #[must_use]
     pub fn is_known_to_contain(&self, entry: Position) -> bool {
         if !self.lacks_only_entries
@@ -170,8 +170,8 @@ impl LogDamage {
         })
     }
 
-    /// Detaches the entries after `hole`, until `reattach` is called. This makes filling the hole cheap, because
-    /// inserting an entry moves all later entries.
+    /// Detaches the readable entries after `hole`, until `reattach` is called. This makes filling the hole cheap,
+    /// because inserting an entry moves all later entries.
     pub fn detach_after(&mut self, hole: Hole) -> EntriesAfterHole {
         EntriesAfterHole(self.merged.entries.take_after(hole.last.index))
     }

@@ -20,12 +20,13 @@
 //!   the entry is truncated later. A later copy of the entry replaces that location.
 //! * *Recollections* record the replica's commit progress, and what the other members have acknowledged. The last such
 //!   record wins.
-//! * An `Accepted` record, written on an operator's decision, clears all earlier losses.
+//! * An `Accepted` record, written on an operator's decision, clears each earlier `Loss`. Unreadable entries stay
+//!   unreadable.
 //! * A *head record* periodically repeats a replica's identity, hard state, last entry and checkpoint index. A mismatch
-//!   with the replayed state reveals a loss.
+//!   with the replayed state can reveal a loss.
 //!
 //! Damaged records are replayed too, if it is known what they were. An unreadable entry occupies its index until a
-//! later truncation or entry replaces it. Losses of unknown records are left to the module `verdict`.
+//! later record replaces or removes it. Losses of unknown records are left to the module `verdict`.
 
 use crate::storage::contents::{RecordAddress, ReplicaIdentity};
 use crate::storage::format::directory::RunClass;
@@ -58,7 +59,8 @@ impl FoundCheckpoint {
     }
 }
 
-/// A loss that no later record has repaired.
+/// A possible loss that the replay has noticed. The module `verdict` decides whether it matters, because a newer
+/// checkpoint can make some losses harmless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Loss {
     /// A term or a vote may be forgotten.
@@ -72,7 +74,7 @@ pub(crate) enum Loss {
     /// the index in that record's header.
     Other(Index),
     /// A head record names the given position as the last entry, but the replayed log ends earlier or with another
-    /// term.
+    /// term. A later truncation may lower the index.
     LastEntry(Position),
     /// A head record names a checkpoint at this index, but that checkpoint was not found.
     Checkpoint(Index),
@@ -256,7 +258,8 @@ impl MergedGroup {
         self.entries.store(&item, gap);
     }
 
-    /// Clears each `Loss::Head` whose entry is in `run`. That entry has been written again, so it is no longer missing.
+    /// Clears each `Loss::LastEntry` whose entry is in `run`. That entry has been written again, so it is no longer
+    /// missing.
     fn clear_rewritten_losses(&mut self, run: &EntryRun) {
         self.losses.retain(|(_, loss)| match loss {
             Loss::LastEntry(claimed) => {
@@ -288,9 +291,9 @@ impl MergedGroup {
     /// Clears the losses that a truncation at `from` makes irrelevant, because the affected entries would be gone
     /// anyway.
     ///
-    /// A `Loss::Head` at or after `from` is cleared only if the log now ends directly before `from`. Otherwise, entries
-    /// before `from` are missing too. (Such a loss can be a false alarm: the truncated entries are absent if their
-    /// segment was freed.)
+    /// A `Loss::LastEntry` at or after `from` is cleared only if the log now ends directly before `from`. Otherwise,
+    /// entries before `from` are missing too. (Such a loss can be a false alarm: the truncated entries are absent if
+    /// their segment was freed.)
     fn clear_losses_from(&mut self, from: Index) {
         let is_complete_before = self.last().index == from.previous();
         self.losses.retain(|(_, loss)| match loss {
@@ -302,7 +305,7 @@ impl MergedGroup {
             | Loss::Checkpoint(_)
             | Loss::Identity => true,
         });
-        // A remaining `Loss::Head` concerns only the entries before `from`.
+        // A remaining `Loss::LastEntry` concerns only the entries before `from`.
         for (_, loss) in &mut self.losses {
             if let Loss::LastEntry(claimed) = loss {
                 claimed.index = claimed.index.min(from.previous());
@@ -335,7 +338,8 @@ impl MergedGroup {
         }
     }
 
-    /// Applies a head record, and records a loss for each mismatch with the replayed state.
+    /// Applies a head record. Records a loss if its identity or last entry differs from the replayed state, or if it
+    /// names a checkpoint beyond the replayed one.
     fn apply_head(&mut self, origin: Origin, head: HeadRecord) {
         let identity = ReplicaIdentity {
             incarnation: head.incarnation,

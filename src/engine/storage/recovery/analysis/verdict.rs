@@ -1,8 +1,9 @@
 //! Decides whether each recovered replica may serve, or is damaged.
 //!
 //! Raft is safe only if a replica remembers its votes and the entries that it has acknowledged. So a replica that may
-//! have lost any of these does not serve until it has been repaired or replaced; see `shard::repair`. The decision is
-//! made locally, without asking other nodes. Intact replicas in the same log do not wait for the repair.
+//! have lost any of these does not serve until it has been repaired or replaced, or an operator has accepted the loss;
+//! see `shard::repair`. The decision is made locally, without asking other nodes. Intact replicas in the same log do
+//! not wait for the repair.
 //!
 //! This file uses these terms:
 //!
@@ -35,7 +36,7 @@ pub enum Damage {
     Entries,
     /// The damaged entries include a membership change. The quorum is unknown until that entry is repaired.
     Configuration,
-    /// Entries are missing, and no record describes them.
+    /// Entries are missing, and no batch's list of records describes them.
     Gap,
     /// A term or a vote may be lost. The replica must not vote, and fetching entries cannot repair it.
     HardState,
@@ -47,7 +48,8 @@ pub enum Damage {
     Truncation,
     /// A part of a checkpoint, or a related record, is lost. Fetching entries cannot repair the replica.
     Checkpoint,
-    /// The identity of the replica is unknown, or two records disagree about it.
+    /// Two records disagree about the replica's identity. Or the `created` record is absent, and there is no head
+    /// record or no checkpoint to replace it.
     Identity,
 }
 
@@ -70,11 +72,12 @@ impl fmt::Display for Damage {
 /// Whether a recovered replica may take part in its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupStatus {
-    /// The replica has all its votes and acknowledged entries, and may serve.
+    /// The replica may serve. No loss of its votes or acknowledged entries was found, except for losses that an
+    /// operator has accepted.
     Serves,
     /// The replica may have lost data, and must not take part in its group until it is repaired.
     Damaged {
-        /// The affected indexes.
+        /// The indexes that may be affected. The range can include intact entries.
         range: RangeInclusive<Index>,
         /// The kind of data that was lost.
         reason: Damage,
@@ -115,8 +118,8 @@ pub struct RecoveredGroup {
     pub group: GroupId,
     /// The identity of the replica, if its `created` record or a head record (a periodic summary) was found.
     pub identity: Option<ReplicaIdentity>,
-    /// The record of the replica's creation and its location, if the log still has it. Otherwise, `head` identifies the
-    /// replica.
+    /// The record of the replica's creation and its location, if the log still has it. Otherwise, only `head` can
+    /// identify the replica.
     pub created: Option<(CreatedRecord, FoundAddress)>,
     /// The latest head record (a periodic summary of the replica), if there is one.
     pub head: Option<HeadRecord>,
@@ -136,7 +139,7 @@ pub struct RecoveredGroup {
     /// If it was found, the last change at or before the floor comes first. It is omitted if the log has an
     /// unidentified loss that no operator has accepted, because a newer change may have been lost.
     pub configurations: Vec<(Index, Vec<u8>)>,
-    /// The newest checkpoint, or `None` if the replica starts from its `created` record.
+    /// The newest checkpoint that was found. Without one, an intact replica starts from its `created` record.
     pub checkpoint: Option<FoundCheckpoint>,
     /// The disk locations of the good entries that the replica retains. The running log takes over this table.
     pub(crate) index: TailIndex,
@@ -151,7 +154,8 @@ pub struct RecoveredGroup {
 
 impl RecoveredGroup {
     /// Returns the locations of the good entries from `first` on, for a backup or an inspection. For a damaged replica,
-    /// this includes old entries that the field `index` omits.
+    /// this includes old entries that the field `index` omits. For an intact replica, the result is empty unless
+    /// `index` contains `first`.
     pub fn readable_items_from(&self, first: Index) -> impl Iterator<Item = IndexItem> {
         let salvaged = self.damage.iter().flat_map(|it| it.merged.entries.items());
         let intact = self.damage.is_none().then(|| self.index.from(first));
@@ -307,8 +311,8 @@ fn drop_replaced_entries(merged: &mut MergedGroup) {
     }
 }
 
-/// Returns the first index of the contiguous entries that end at `last`. A faulty entry at or below `checkpoint` counts
-/// as a gap.
+/// Returns the first index of the contiguous entries that end at `last`, or `last + 1` if there are none. A faulty
+/// entry at or below `checkpoint` counts as a gap.
 fn first_contiguous_index(spans: &[EntrySpan], checkpoint: Index, last: Index) -> Index {
     let mut first_contiguous_index = last.next();
     for span in spans.iter().rev() {
@@ -364,7 +368,7 @@ fn floor(
     (at, first_contiguous_index)
 }
 
-/// The affected indexes, and the kind of damage.
+/// The indexes that may be affected, and the kind of damage.
 type Finding = (RangeInclusive<Index>, Damage);
 
 /// Returns the first damage that the checks find, or `None` if the replica is intact. The checks are, in order: an

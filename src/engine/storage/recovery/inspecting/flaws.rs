@@ -9,8 +9,8 @@
 //!
 //! Some flaws are harmless. For example, a witness is not needed while the batches that it describes are intact.
 //!
-//! Torn data that was never acknowledged is not listed. Examples are a torn batch at the end of the log, and the torn
-//! first write of a segment.
+//! Data that recovery treats as torn and never acknowledged is not listed. Examples are a torn batch at the end of the
+//! log, and the torn first write of a segment.
 
 use crate::storage::device::disk::Disk;
 use crate::storage::format::names::SegmentName;
@@ -55,7 +55,7 @@ pub struct Flaw {
     pub at: Option<(SegmentName, u32)>,
 }
 
-/// Returns all flaws of a log: first those of segments, then those of batches in log order.
+/// Returns the flaws of a log: first those of segments, then those of batches in log order.
 pub async fn flaws<D: Disk>(outline: &Outline, window: &mut ReadWindow<'_, D>) -> Vec<Flaw> {
     let segments_with_batches: BTreeSet<SegmentName> = outline
         .batches

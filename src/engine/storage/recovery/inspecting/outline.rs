@@ -33,12 +33,14 @@ use std::path::Path;
 pub enum BatchOutcome {
     /// The batch is part of the log, and intact.
     Intact,
-    /// The batch is part of the log, but some part of it is damaged.
+    /// The batch is part of the log, but some part of it is damaged. The first batch of a segment can also have this
+    /// outcome if only the segment's header is damaged.
     Damaged,
     /// The batch is part of the log, but its header is unreadable. A later batch's witness may describe it. This
     /// outcome also applies if only the directory is damaged, and a witness has a copy.
     Lost,
-    /// The batch lies after the end of the log. It was never acknowledged, so recovery discards it.
+    /// The batch lies after the end of the log. Nothing proves that it was durable, so recovery discards it as never
+    /// acknowledged.
     CutOff,
 }
 
@@ -85,7 +87,7 @@ pub struct BatchContents {
 /// The state of a batch's witness, which is the record that describes earlier durable batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WitnessState {
-    /// The batch has no witness, or its header is unreadable.
+    /// The batch has no witness, or the batch's header is unreadable.
     None,
     /// The witness is intact, and describes this many batches.
     Good(usize),

@@ -12,7 +12,7 @@ use crate::storage::memory::kept_addresses::EntryId;
 use crate::storage::recovery::reading::runs::{BadRecords, Content, FoundRecord};
 use margay_types::{GroupId, Index, Term};
 
-/// The position in the log at which a record was first written. Origins order all records of a log.
+/// The position of a record in the log. Origins order all records of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Origin {
     /// The sequence number of the batch (the durable write) that contains the record.
@@ -21,7 +21,7 @@ pub struct Origin {
     pub offset: u32,
 }
 
-/// The location of a record on disk.
+/// The location of a record on disk. In `Fact::Entries`, it spans several adjacent records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundAddress {
     /// The segment that contains the record.
@@ -49,7 +49,7 @@ impl FoundAddress {
 /// A statement about a group. It comes from a record or, if the record is damaged, from its batch's list of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fact {
-    /// Readable entries and their location.
+    /// Readable entries other than membership changes, and their location.
     Entries(EntryRun, FoundAddress, GapCondition),
     /// The id and location of an entry that the state machine may keep as part of its state. The entry also appears in
     /// an `Entries` fact.
@@ -64,7 +64,7 @@ pub(crate) enum Fact {
 /// none, a single read can fetch both entries, together with the records between them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GapCondition {
-    /// The batch has no damaged records.
+    /// The gap has no damaged records.
     Good,
     /// The gap may contain damaged records, so only adjacent entries are read together.
     Damaged,

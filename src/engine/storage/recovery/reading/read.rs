@@ -3,8 +3,8 @@
 //! One bad sector should not make the rest of the file unreadable. So if a large read fails, its range is read again in
 //! units of `WRITE_UNIT_BYTES`, and the units that still fail are left as zeros.
 //!
-//! Segment files are reused. A `SegmentName` consists of the file's number and its *generation*, which counts these
-//! uses. A *spare* is a segment that has not been written in its current generation.
+//! Segment files are reused. A `SegmentName` consists of the file's number and its *generation*, which increases with
+//! each reuse. A *spare* is a segment to which the log has written no records in its current generation.
 
 use crate::limits::{SEGMENT_HEADER_BYTES, WRITE_UNIT_BYTES};
 use crate::storage::device::block::Block;

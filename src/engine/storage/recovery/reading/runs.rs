@@ -57,7 +57,8 @@ pub enum Content {
     Entry(EntryKind),
     /// An entry that the state machine may keep as part of its state. The value is the entry's checksum.
     Keeping(u32),
-    /// Copies of `Keeping` entries, which the log has made in order to free the files with the originals.
+    /// Copies of `Keeping` entries. For example, the log makes such copies in order to free the files with the
+    /// originals.
     Relocated(Box<[FoundKeptEntry]>),
     /// An entry that changes the group's membership, with its payload.
     Configuration(Vec<u8>),
@@ -147,7 +148,8 @@ impl Content {
     }
 }
 
-/// Consecutive records that cannot be read, but that their batch's directory (its list of records) describes.
+/// Consecutive records that count as unreadable, but that their batch's directory (its list of records) describes.
+/// Intact records that lie between two damaged records of one run are included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BadRecords {
     /// The group of the records.
@@ -167,7 +169,8 @@ pub struct BadRecords {
 /// The records of one batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FoundRecords {
-    /// The readable records, in order of their offsets.
+    /// The readable records, in order of their offsets. A damaged `Relocated` record is listed both here, with the
+    /// copies that are still intact, and in `bad`.
     pub good: Vec<FoundRecord>,
     /// The damaged records, in order of their offsets.
     pub bad: Vec<BadRecords>,
@@ -267,8 +270,9 @@ fn salvage_relocated(bytes: &[u8], run: &Run, sequence: u64) -> FoundRecord {
     }
 }
 
-/// Returns the good entries that follow the bad record at offset `at`, whose index is `expected`. The result is empty
-/// unless they reach exactly to the end of the run. Their offsets are relative to the start of the run.
+/// Returns the longest series of good entries that ends exactly at the end of the run, and starts after the bad record
+/// at offset `at`. `expected` is the bad record's index. The result may be empty. Its offsets are relative to the start
+/// of the run.
 fn records_after_damage(bytes: &[u8], run: &Run, at: usize, expected: u64) -> Vec<FoundRecord> {
     let candidates = (at + RECORD_ALIGNMENT..bytes.len()).step_by(RECORD_ALIGNMENT);
     let mut suffixes =
@@ -277,7 +281,7 @@ fn records_after_damage(bytes: &[u8], run: &Run, at: usize, expected: u64) -> Ve
 }
 
 /// Returns the entries from `start` to the end of the run. Returns `None` unless all are intact, and have consecutive
-/// indexes above `expected`, the index of the bad record.
+/// indexes above `expected`, the index of the bad record. Also returns `None` for a run of records other than entries.
 fn entries_to_run_end(
     bytes: &[u8],
     run: &Run,

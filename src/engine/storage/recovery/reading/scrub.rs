@@ -19,11 +19,11 @@ const BYTES_BETWEEN_PAUSES: u32 = 256 << 10;
 /// The length of a pause if no disk budget is configured. Pauses keep a scrub to a small share of the disk's bandwidth.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Returns whether the segment's header and all of its batches (durable writes) are intact. A failed read counts as
-/// damage.
+/// Returns whether the segment's header and all of its batches (durable writes) are intact. A failed read or a missing
+/// file counts as damage.
 ///
-/// Returns `None` if the check could not be completed. Either this process cannot open the segment, for example for
-/// lack of permission, or a pause was cancelled during shutdown.
+/// Returns `None` if the check could not be completed. Either this process lacks the permission or the resources to
+/// open the segment, or a pause was cancelled during shutdown.
 pub async fn is_intact<D: Disk>(disk: &D, target: &ScrubTarget) -> Option<bool> {
     // `ReadWindow` takes a manifest, but needs only the log's id and segment size from it.
     let manifest = LogManifest {

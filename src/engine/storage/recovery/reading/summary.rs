@@ -25,7 +25,7 @@ pub(crate) struct BatchSummary {
     /// The entries that a state machine may keep as part of its state. They are in the runs too, but are listed here
     /// with their checksums. Their offsets are relative to the start of the batch.
     keepable: Box<[(GroupId, FoundKeptEntry)]>,
-    /// The intact records that are not part of a run, in order.
+    /// The readable records that are not part of a run, in order.
     uncompressed: Box<[FoundRecord]>,
     /// The damaged records, in order.
     pub(crate) bad: Box<[BadRecords]>,
@@ -78,8 +78,9 @@ impl BatchSummary {
                 .any(|record| record.content.cancels_older_records())
     }
 
-    /// Unpacks the summary into one `Fact` for each run or record, together with its group and its position in the log.
-    /// The result is in no particular order. `batch` is the location of the batch's header.
+    /// Unpacks the summary into `Fact`s, each with its group and its position in the log. There is one fact for each
+    /// run, and one for each element of `keepable`, `uncompressed` and `bad`. The result is in no particular order.
+    /// `batch` is the location of the batch's header.
     pub(crate) fn into_facts(
         self,
         batch: FoundAddress,

@@ -1,7 +1,7 @@
 //! Prepares a recovered log for new writes, and repairs damaged replicas.
 //!
-//! * `restart` writes the *restart batch*, the first write to the log after a start. It marks where the writes of
-//!   earlier runs of the process end.
+//! * `restart` writes the *restart batch*, the first new write that is appended to the log after a start. It marks
+//!   where the writes of earlier runs of the process end.
 //! * `roles` decides how each file of the log is used from then on.
 //! * `files` opens, writes and syncs the log's files.
 //! * `buffered` rewrites data that may exist only in the page cache.

@@ -42,7 +42,7 @@ pub enum RecoveryError {
         /// The damaged groups, each with a description of its loss.
         groups: Vec<(GroupId, GroupStatus)>,
     },
-    /// Recovery has no space for its first write. All of the following hold:
+    /// Recovery has no space for the write that marks the restart in the log. All of the following hold:
     ///
     /// * The write cannot go into the current segment (log file).
     /// * No spare (empty segment) is left.

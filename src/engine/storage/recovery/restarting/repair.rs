@@ -25,7 +25,7 @@ use margay_types::Index;
 
 impl LogDamage {
     /// Writes a missing entry to the log again. Returns the sequence number of the batch (disk write) that contains the
-    /// entry. The entry counts as repaired once that batch is durable.
+    /// entry. That batch must be durable before `finish_repair` is called.
     ///
     /// # Errors
     /// Fails if the log has failed, or is out of space. Call [`Log::make_space_for_repair`] first.
@@ -101,8 +101,8 @@ impl LogDamage {
         Ok(group)
     }
 
-    /// Marks the replica `Standing::Split`, so that it does not vote again even if it is repaired later. Called when an
-    /// operator lets the group continue without this replica.
+    /// Marks the replica `Standing::Split`, so that it counts towards no quorum even if it is repaired later. Called
+    /// when an operator lets the group continue without this replica.
     ///
     /// # Errors
     /// Fails if the log has failed or is out of space, like [`Self::store_entry`].

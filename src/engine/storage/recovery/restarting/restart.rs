@@ -6,7 +6,8 @@
 //!
 //! The restart has three steps:
 //!
-//! 1. Sync the segments that contain the last batches, because data that is readable may not be durable yet.
+//! 1. Sync the segments that contain the last batches, because data that is readable may not be durable yet. With
+//!    buffered I/O, those that may not be durable are first written again (see `buffered`).
 //! 2. Clean the *spares* (unused segments). A torn segment header is overwritten with zeros. A spare with leftovers
 //!    gets a new *generation* number, which invalidates its old contents.
 //! 3. Write and sync the restart batch, either after the last batch of the log or in a spare. If a spare is needed and
@@ -116,6 +117,7 @@ impl<D: Disk> LogFiles<D> {
             let Some(spare) = roles.spares.iter_mut().find(|spare| **spare == name) else {
                 continue;
             };
+            // As a condition, `Spare` means that the scan found no leftovers of the current generation.
             if segment.condition == SegmentCondition::Spare {
                 continue;
             }
@@ -150,6 +152,7 @@ impl<D: Disk> LogFiles<D> {
         recovery_epoch: u64,
         options: &RecoveryOptions,
     ) -> Result<SealedBatch, RecoveryError> {
+        // `chain.tail.sequence` is the sequence of the next batch, not of the last one.
         let sequence = chain.tail.sequence;
         let last_hash = chain.tail.previous.unwrap_or(HeaderHash::ZERO);
         assert!(
@@ -178,6 +181,7 @@ impl<D: Disk> LogFiles<D> {
             group: GroupId::LOG,
             term: Term::ZERO,
             index: Index::new(restart.last_kept),
+            // A record that is not an entry stores the sequence of its batch in `time`.
             time: sequence,
         };
         batch.append(&fields, &[&payload]);
@@ -199,7 +203,8 @@ impl<D: Disk> LogFiles<D> {
     }
 
     /// Returns the content of the restart batch's witness: one item for each batch that no later batch has confirmed as
-    /// durable. An item includes its batch's directory (list of records), which is read from disk again.
+    /// durable. An item includes its batch's directory (list of records), which is read from disk again. A batch whose
+    /// directory is invalid is left out.
     async fn read_witness_items(&self, chain: &Chain) -> Vec<WitnessItem> {
         let found_batches = || chain.links.iter().filter_map(Link::kept);
         let last_durable = found_batches()
@@ -217,8 +222,8 @@ impl<D: Disk> LogFiles<D> {
 
     /// Chooses the segment and offset of the restart batch, and whether a segment header must precede it.
     ///
-    /// The restart batch follows the log's last batch, provided that the end of that batch is known and its segment has
-    /// enough space. Otherwise the restart batch starts a spare.
+    /// The restart batch follows the log's last batch, provided that the end of that batch is known, and its segment is
+    /// still in use and has enough space. Otherwise the restart batch starts a spare.
     async fn choose_address(
         &mut self,
         chain: &Chain,
@@ -242,9 +247,8 @@ impl<D: Disk> LogFiles<D> {
     /// Clears the manifest's mark that `segment` is full, if there is one. A marked segment can become the end of the
     /// log again if recovery has discarded all later batches.
     ///
-    /// The mark names the segment's last batch, so it would be wrong once more batches are appended. If those batches
-    /// were then lost, the next recovery would miss the loss. It would assume that they were in a later segment that
-    /// the log has released as no longer needed.
+    /// The mark says that the segment ends at batch N. Recovery takes a gap after N for a segment that the log has
+    /// freed, not for a loss. So the mark must be cleared before batch N + 1 is appended to this segment.
     async fn clear_full_mark(&mut self, segment: SegmentName) -> Result<(), StorageError> {
         let mut entries = self.manifest.segments.iter_mut();
         let full = entries.find(|entry| entry.name == segment && entry.full.is_some());
@@ -253,8 +257,8 @@ impl<D: Disk> LogFiles<D> {
         self.manifest_files.replace(self.manifest.encode()).await
     }
 
-    /// Creates a spare, in the same way as the running log would. This is necessary if the spares were used up, for
-    /// example while the disk was full. Returns `NoSpare` if there is no space, or if the log already has
+    /// Creates a spare, fills it with zeros, and adds it to the manifest. This is necessary if the spares were used up,
+    /// for example while the disk was full. Returns `NoSpare` if there is no space, or if the log already has
     /// `SEGMENTS_MAX` segments.
     async fn make_spare(&mut self, roles: &mut SegmentRoles) -> Result<(), RecoveryError> {
         let no_spare = || RecoveryError::NoSpare {
@@ -292,7 +296,8 @@ impl<D: Disk> LogFiles<D> {
     }
 }
 
-/// Returns the highest epoch in the log's batches and in the segments' headers.
+/// Returns the highest epoch in the segments' headers and in all batches found, including those cut off the end of the
+/// log.
 fn greatest_epoch(chain: &Chain, scanned: &[ScannedSegment]) -> u64 {
     let headers = scanned.iter().filter_map(|segment| segment.header);
     headers

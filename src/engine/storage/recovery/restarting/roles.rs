@@ -27,10 +27,10 @@ pub(crate) struct SegmentRoles {
     pub(crate) spares: Vec<SegmentName>,
     /// The unused segments that are unreadable, or may have contained data that is now lost.
     pub(crate) held: Vec<SegmentEntry>,
-    /// Whether a held segment may have contained batches whose sequences are unknown.
+    /// Whether a held segment may have contained batches, although no batch of the log is known to belong to it.
     pub(crate) has_unidentified_loss: bool,
-    /// Set if the log ends with lost batches whose segment is unknown. Holds the sequence of the first such batch.
-    /// These batches are counted as part of the segment in which the log continues.
+    /// If the log ends with lost batches whose segment is unknown, the first of their sequences. `record_batch` starts
+    /// the range of the next used segment there.
     first_lost: Option<u64>,
 }
 
@@ -53,7 +53,8 @@ impl SegmentRoles {
 
     /// Opens the used segments for the running log.
     ///
-    /// `must_keep` forbids the log to free these segments for reuse, because a damaged replica may need them.
+    /// `must_keep` forbids the log to free these segments for reuse, because a damaged replica may need them. It sets
+    /// their flag `is_held`, which is unrelated to the role *held*.
     ///
     /// `with_cancellations` has the numbers of the segments in which a record, such as a truncation, cancels older
     /// records. The last used segment counts as such a segment too. It contains the record of this restart, which
@@ -111,8 +112,8 @@ struct BatchSpan {
 
 /// Returns two values:
 ///
-/// * The span of each segment with known batches. A lost batch whose segment is unknown is counted as part of the next
-///   segment.
+/// * The span of each segment with known batches. A lost batch whose segment is unknown is counted as part of the
+///   segment of the next batch whose segment is known.
 /// * If the log ends with such lost batches, the sequence of the first of them.
 fn spans(chain: &Chain) -> (BTreeMap<SegmentName, BatchSpan>, Option<u64>) {
     let mut spans: BTreeMap<SegmentName, BatchSpan> = BTreeMap::new();
@@ -166,6 +167,7 @@ pub(crate) fn assign_roles(chain: &Chain, scanned: &[ScannedSegment]) -> Segment
     };
     for segment in scanned {
         let entry = segment.entry;
+        // Whether the segment may become a spare and be overwritten, if no batch of the log belongs to it.
         let may_be_written = match segment.condition {
             SegmentCondition::Written | SegmentCondition::Spare => entry.full.is_none(),
             SegmentCondition::Torn => entry.full.is_none() && !is_damaged,

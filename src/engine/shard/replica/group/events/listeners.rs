@@ -33,7 +33,7 @@ pub(crate) enum EventRoute {
 /// The current binding of one session, and how far its events have been sent and acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Listener {
-    /// The request that created the binding. When the binding ends, the client is notified by a refusal of this
+    /// The request that created the binding. If this replica ends the binding, it notifies the client by refusing this
     /// request.
     pub(super) requester: Requester,
     pub(super) route: EventRoute,
@@ -60,7 +60,7 @@ pub(crate) struct ReceiptWait {
     pub(super) command: (SessionId, SequenceNumber),
     /// The number of receivers that the command no longer waits for.
     pub(super) receivers_done: usize,
-    /// Whether a receiver has lost its events, or did not acknowledge them in time.
+    /// Whether a receiver may have lost its events, or did not acknowledge them in time.
     pub(super) has_missed_events: bool,
 }
 

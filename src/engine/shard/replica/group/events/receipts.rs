@@ -40,8 +40,8 @@ impl Group {
 }
 
 impl Leader<'_> {
-    /// Saves a receipt for the next refresh entry. If the session is near its limit of pending events, tries to append
-    /// that entry at once.
+    /// Saves a receipt for the next refresh entry. If the receipt is urgent because many events are pending, tries to
+    /// append that entry at once.
     fn record_receipt<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -91,7 +91,7 @@ impl Group {
         Ok(())
     }
 
-    /// Ends all bindings whose route satisfies `is_selected`. Their clients get `refusal`, and then listen elsewhere.
+    /// Ends all bindings whose route satisfies `is_selected`. Their clients get `refusal`, and must make new bindings.
     pub(crate) fn evict_listeners<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -1,11 +1,11 @@
 //! Limits the extra memory that a checkpoint (snapshot) takes while it is written. Without a limit, one group's
 //! checkpoint could fill the node's memory, and so stall the other groups.
 //!
-//! While a checkpoint is written, every part of the state that changes exists twice. So each checkpoint gets an
-//! *allowance* of memory when it begins, and has a *pace*:
+//! While a checkpoint is written, every part of the state that changes exists twice. So a checkpoint gets an
+//! *allowance* of memory when it begins, unless its state is tiny or is the cluster's metadata. It also has a *pace*:
 //!
 //! * `Usual`: no measures are needed.
-//! * `Hurried`: the checkpoint is written as fast as possible.
+//! * `Hurried`: the checkpoint is written faster.
 //! * `Slowed`: memory use has grown by more than the allowance, and the group's state is large enough to be the cause.
 //!   The checkpoint is still hurried, but its *group* is slowed down. A leader rate-limits commands that grow the
 //!   state, and a follower pauses applying.
@@ -26,8 +26,8 @@ pub(super) struct CheckpointAllowances {
 }
 
 impl CheckpointAllowances {
-    /// Gives the group's new checkpoint an allowance. If the previous checkpoint is still listed, its pace carries
-    /// over.
+    /// Gives the group's new checkpoint an allowance. A checkpoint that has ended is forgotten only at the next tick.
+    /// If the new checkpoint begins before that, it inherits the pace.
     pub(super) fn begin(&mut self, group: GroupId, usage: MemoryUse) {
         let allowance = MemoryAllowance::new(usage);
         self.checkpoints
@@ -63,8 +63,8 @@ impl CheckpointAllowances {
             let new_pace = group.map_or(CheckpointPace::Usual, |it| {
                 allowance.pace(used_bytes, it.memory_bytes())
             });
-            // The pace never goes back while the checkpoint is being written, so that the group does not flap around
-            // the limit.
+            // The pace only escalates (`Usual`, `Hurried`, `Slowed`) until the checkpoint ends, so that the group does
+            // not flap around the limit.
             let new_pace = if group.is_some() {
                 new_pace.max(*pace)
             } else {

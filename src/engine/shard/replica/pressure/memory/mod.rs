@@ -6,12 +6,15 @@
 //! * *Full*, 90%: leaders hand over to nodes with free memory, or refuse commands that grow the state (`space`,
 //!   `admission`).
 //! * *Exhausted*, 94%: caches shrink, and followers stop applying entries. If that lasts, the largest state of a paused
-//!   replica is dropped from memory (`unloading`).
+//!   replica may be dropped from memory (`unloading`).
 //! * *Critical*, 97%: leaders stop applying too, so their states can be dropped as well. This mark has no `MemoryMark`
 //!   of its own.
 //!
-//! No mark changes the result of an entry. A command is either refused before it is appended, or applied later. The
-//! marks do not restrict group 0, the cluster's metadata group, so that an operator can still delete keyspaces.
+//! For the first two marks, memory that the node keeps free as a `reserve` counts as used.
+//!
+//! No mark changes the result of an entry. A command is either refused before it is appended, or applied later. Group
+//! 0, the cluster's metadata group, continues to accept commands and to apply entries, so that an operator can still
+//! delete keyspaces.
 
 mod allowances;
 mod reserve;
@@ -39,8 +42,8 @@ pub(crate) use unloading::ReloadState;
 
 /// A command is *heavy* if the memory that it needs when applied is at least the memory limit divided by this number.
 const HEAVY_DIVISOR: u64 = 1_000;
-/// A state counts as large if its size is at least the memory limit divided by this number. A state that has shrunk by
-/// that many bytes is worth a new checkpoint.
+/// A state counts as large if its size is at least the memory limit divided by this number. To be worth a new
+/// checkpoint, a state must normally have shrunk by at least that many bytes.
 const LARGE_STATE_DIVISOR: u64 = 20;
 
 /// A shard's view of the memory use of its process.
@@ -421,7 +424,7 @@ fn broadcast_largest<S: Environment>(context: &mut ShardContext<S>, largest: Lar
     }
 }
 
-/// Updates which members hold the group's state, and triggers a new checkpoint if the state has shrunk.
+/// Updates which members hold the group's state, and triggers a new checkpoint if the state has shrunk considerably.
 ///
 /// Without the new checkpoint, a restart would have to load the old, larger state. A member that lacks the memory for
 /// the old state would also never be offered the smaller state.
@@ -436,7 +439,8 @@ fn check_state_size<S: Environment>(
         holders.update(&leader.replica, |it| kept.is_rebuilding(it, context.now_ns));
         context.memory.has_too_few_holders |= leader.state.holders.are_too_few();
     }
-    // A member that does not apply may be waiting for a smaller state. Any shrinkage is then worth a checkpoint.
+    // A member that does not apply may be waiting for a smaller state, so waive the minimum in bytes. `on_size` still
+    // requires the state to have shrunk by a quarter.
     let has_waiting_member = group.is_leading()
         && group
             .replica
@@ -460,7 +464,8 @@ fn check_state_size<S: Environment>(
 }
 
 impl Group {
-    /// Returns whether this replica would have to pause if memory were exhausted. The caller checks whether it is.
+    /// Returns whether this replica would have to pause if memory were exhausted. The caller checks whether it is. The
+    /// metadata group never pauses.
     ///
     /// A leader continues up to the critical mark, because some replica must serve the deletions that free memory. This
     /// includes a new leader that is still loading its state.

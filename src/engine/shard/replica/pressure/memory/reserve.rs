@@ -46,8 +46,8 @@ impl MemoryReserve {
         }
     }
 
-    /// Recomputes this shard's share of the reserve. Keeps the log's cache small from the time that memory is exhausted
-    /// until it is no longer full.
+    /// Recomputes this shard's share of the reserve every `RESERVE_TICKS`. Once memory is exhausted, keeps the log's
+    /// cache small until a check (every `SHRINK_TICKS`) finds that memory is no longer full.
     pub(super) fn on_tick(
         &mut self,
         tick: u64,

@@ -3,8 +3,9 @@
 //! An *unloaded* replica still votes and stores entries, but applies nothing. Its group can still be moved or deleted,
 //! and the other groups of the node can use the memory.
 //!
-//! A replica is unloaded when the node's memory is exhausted, or when its state does not fit at startup or on arrival
-//! from the leader. It gets a state again in one of two ways:
+//! A replica may be unloaded when the node's memory is exhausted, or when its state does not fit at startup or on
+//! arrival from the leader. It may also be unloaded to free memory for a state that it is about to receive. It gets a
+//! state again in one of two ways:
 //!
 //! * It reads its own checkpoint, once enough memory is free.
 //! * It receives a state that the leader offers, if that state fits.
@@ -28,13 +29,14 @@ use margay_types::Index;
 /// Tracks a replica's attempts to load a state that it has dropped.
 #[derive(Debug, Default)]
 pub(crate) struct ReloadState {
-    /// Set when the state is dropped, or at the first attempt to load a state. Cleared once the replica has caught up
-    /// again.
+    /// Set when the replica is unloaded, or at the first recorded attempt to load a state. Cleared once the replica has
+    /// caught up again.
     attempts: Option<Box<ReloadAttempts>>,
 }
 
 impl ReloadState {
-    /// Returns whether the replica has dropped its state or tried to load one, and has not caught up since.
+    /// Returns whether the replica was unloaded or has recorded an attempt to load a state, and has not caught up
+    /// since.
     pub(crate) fn has_attempts(&self) -> bool {
         self.attempts.is_some()
     }

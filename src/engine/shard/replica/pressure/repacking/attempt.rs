@@ -29,12 +29,13 @@ pub(super) struct RepackAttempt {
     checkpoint_index_min: Index,
     /// The index of the checkpoint whose verification was last started, and the result.
     verification: Option<(Index, VerifyResult)>,
-    /// When the attempt last made progress. The attempt is abandoned `REPACK_TIMEOUT_NS` later.
+    /// When the attempt began, or last had a good reason to keep waiting: disk work in flight, or a `Later` from the
+    /// leader. The attempt is abandoned `REPACK_TIMEOUT_NS` after this time.
     progress_ns: u64,
     /// Until this time, a leader waits so that its followers can repack first.
     yields_until_ns: u64,
-    /// The time at which the leader's consent expires. Until then, and somewhat longer, the leader lets no other member
-    /// repack.
+    /// The time at which the leader's consent expires, which is `2 * STREAM_REPEAT_NS` (one second) after the request.
+    /// Until then, and somewhat longer, the leader lets no other member repack.
     consent_until_ns: u64,
 }
 
@@ -121,8 +122,10 @@ impl RepackAttempt {
     }
 
     /// Starts to read the newest checkpoint from disk, unless that was done already, and returns the cell for the
-    /// result. Reading checks the checkpoint's hash. Decoding is unnecessary, because the checkpoint was decoded as a
-    /// test when it was written.
+    /// result. Returns `None` if there is no durable checkpoint yet.
+    ///
+    /// Reading checks the checkpoint's hash. Decoding is unnecessary, because the checkpoint was decoded when it was
+    /// written or received.
     fn verify<S: Environment>(
         &mut self,
         group: &Group,
@@ -165,7 +168,7 @@ impl RepackAttempt {
                 return RepackAction::Drop;
             }
             Some(leader) => {
-                // `Repack` messages travel inside `KeptSays`, although they are not about kept entries.
+                // `Repack` has no message type of its own, and borrows the envelope `KeptSays`.
                 group.send_kept(context, leader, &KeptSays::Repack(Repack::Asks(now_ns)))
             }
             None => {}

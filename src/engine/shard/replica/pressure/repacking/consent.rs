@@ -64,7 +64,7 @@ pub(super) fn decide<S: Environment>(
             && (number == own_number || others().any(|it| it.number == number && is_ready(&it)))
     };
     // A reachable member that does not apply entries may have failed to rebuild its machine. Refuse in that case,
-    // because `member` would fail in the same way.
+    // because `member` could fail in the same way.
     let are_all_applying =
         is_healthy(group, context) && others().filter(is_up).all(|it| it.applies);
     match are_all_applying

@@ -2,8 +2,8 @@
 //! called *repacking*.
 //!
 //! After many deletions, the remaining values are scattered over pages that the allocator cannot release. The unused
-//! parts of those pages are called *holes*. When there are many holes, the shard starts a *pass*, in which it repacks
-//! its states one after another:
+//! parts of those pages are called *holes*. When memory use is high and there are many holes, the shard starts a
+//! *pass*, in which it repacks its states one after another:
 //!
 //! ```text
 //!   take a checkpoint ─> verify it ─> get the leader's consent ─> drop the machine ─> build it ─> replay the log
@@ -52,7 +52,7 @@ struct RepackPass {
     waiting: BTreeMap<GroupId, Index>,
     attempt: Option<RepackAttempt>,
     skipped: BTreeMap<GroupId, Index>,
-    /// The group whose machine was dropped, until it serves again.
+    /// The group whose machine was dropped, for as long as the new machine is being built or is replaying the log.
     dropped: Option<GroupId>,
     /// The number of states on this shard that were eligible for repacking when the pass began.
     state_count: usize,

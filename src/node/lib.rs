@@ -21,7 +21,8 @@ pub mod config;
 pub mod monitor;
 pub mod runtime;
 
-/// Whether this is a release build. Other builds are for experiments and tests, and their speed is not representative.
+/// Whether this build has no debug assertions, like a release build. Other builds are for experiments and tests, and
+/// their speed is not representative.
 pub const IS_OPTIMISED: bool = !cfg!(debug_assertions);
 
 /// The version that a node reports to `margay status`. An unoptimised build has the suffix `+unoptimised`, so that the

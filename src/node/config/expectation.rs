@@ -37,7 +37,8 @@ pub enum Condition {
 /// How serious it is if a host does not meet an expectation of its tuning profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
-    /// A node cannot start, or the profile is meant for a different kind of host.
+    /// The check fails. For example, a node cannot start, a power failure would lose acknowledged writes, or the
+    /// profile is meant for a different kind of host.
     Critical,
     /// A node can run, but an operator should investigate.
     Warning,

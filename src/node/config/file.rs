@@ -60,8 +60,8 @@ pub(super) fn entries(
     entries
 }
 
-/// Returns an explanation if `line` was damaged by copying it from a web page, a chat or a word processor. Such a line
-/// often looks correct, so a parser's own error message does not help.
+/// Returns an explanation if `line` looks as if it was damaged by copying it from a web page, a chat or a word
+/// processor. Such a line often seems correct to the eye, so a parser's own error message does not help.
 ///
 /// Detects Markdown code fences, curly quotes, and special or invisible spaces. A `#` comment is not checked. Quoted
 /// text is checked only for curly quotes.

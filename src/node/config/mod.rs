@@ -72,13 +72,15 @@ pub struct Config {
     pub refuses_other_hosts: bool,
     /// `shards.cores`: the cores that run a shard (one of the node's per-core threads).
     pub cores: Cores,
-    /// `shards.poll_us`: how many microseconds a shard busy-polls after its last work before it sleeps.
+    /// `shards.poll_us`: how many microseconds a shard busy-polls after its last work before it sleeps. The node turns
+    /// polling off if the shards' cores are unsuitable, for example if the shards are not pinned.
     pub poll_us: u64,
     /// `disk.iops`: the limit on disk operations per second, if any.
     pub disk_iops: Option<u64>,
     /// `disk.bandwidth`: the limit on the disk's bytes per second, if any.
     pub disk_bytes_per_second: Option<u64>,
-    /// The keys and unparsed values of the settings that affect performance. The node includes them in its reports.
+    /// The keys and unparsed values of the tuning settings, such as `shards.*`, `io.*` and `log.*`. The node includes
+    /// them in its reports.
     pub tuning: Vec<(String, String)>,
     /// `io.driver`: the choice between io_uring and epoll.
     pub driver: Driver,
@@ -103,9 +105,11 @@ pub struct Config {
 /// The settings of each shard's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// `log.in_flight_writes`: the maximum number of durable writes in flight.
+    /// `log.in_flight_writes`: the maximum number of durable writes with records that are in flight at once. A write
+    /// that only confirms earlier writes is not counted.
     pub in_flight_writes: u64,
-    /// `log.write_interval_us`: the minimum time between two durable writes.
+    /// `log.write_interval_us`: the usual minimum time between two durable writes. A full batch or an urgent record,
+    /// such as a vote, does not wait for it.
     pub write_interval_us: u64,
     /// `log.segment_bytes`: the size of a segment, which is one file of the log. An existing log keeps its size.
     pub segment_bytes: u64,
@@ -232,7 +236,7 @@ impl Config {
     }
 }
 
-/// Returns the keys and unparsed values of the settings that affect performance.
+/// Returns the keys and unparsed values of the tuning settings.
 fn tuning(layers: &Layers) -> Vec<(String, String)> {
     let prefixes = ["shards.", "io.", "disk.", "log.", "memory.", "election."];
     let keys = SETTINGS.iter().map(|it| it.key);

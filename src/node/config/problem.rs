@@ -36,7 +36,7 @@ pub struct Problem {
     pub source: Option<Source>,
     /// What is wrong, if the code alone does not explain it.
     pub reason: Option<String>,
-    /// The valid name that is most similar to an unknown name, and was probably meant.
+    /// A valid name that is similar to an unknown name, and was probably meant.
     pub nearest: Option<String>,
     /// Advice on how to fix the problem. It is shown if `nearest` is `None`.
     pub remedy: Option<String>,

@@ -23,7 +23,8 @@ pub struct FoundingConfig {
     pub name: String,
     /// `cluster.nodes`: the founding nodes, each as `host:port`.
     pub nodes: Vec<String>,
-    /// `cluster.found_until`: the deadline for founding the cluster, in seconds since 1970.
+    /// `cluster.found_until`: the deadline for founding the cluster, in seconds since 1970. If it is `None`, the node
+    /// does not found a cluster by itself.
     pub until_seconds: Option<u64>,
 }
 

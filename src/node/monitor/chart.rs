@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The measurements of one interval of the chart.
 ///
-/// `at_ms` is the time at which the interval ended. `commands`, `queries` and `applied` are rates per second. The
-/// percentiles are latencies in seconds, and are `None` if nothing was measured in the interval.
+/// `at_ms` is the time on `BootClock` at which the interval ended. `commands`, `queries` and `applied` are rates per
+/// second. The percentiles are latencies in seconds, and are `None` if nothing was measured in the interval.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Point {
     at_ms: u64,

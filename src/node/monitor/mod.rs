@@ -3,13 +3,14 @@
 //! The port must answer even while the disk or a *shard* (one of the node's per-core threads) hangs. It therefore has
 //! its own thread, which never waits for a shard or the disk without a deadline.
 //!
-//! `server` accepts the connections, and `routes` answers the requests. The data comes from three places:
+//! `server` accepts the connections, and `routes` answers the requests. The data comes from four places:
 //!
 //! * Twice a second, `node` polls each shard for a *sample*, a cheap copy of its counters. `probes` and `chart` use the
 //!   samples.
+//! * A separate thread periodically measures the disk space, and the CPU time and memory of the process.
 //! * For `/metrics`, `node` also asks each shard for an *inventory*, which has totals over the shard's replicas and
 //!   costs more. `table` defines the metrics, and `exposition` renders them.
-//! * For the status page, a separate thread asks all nodes of the cluster for their state.
+//! * For the status page, another thread asks the nodes of the cluster for their state.
 //!
 //! The last two are expensive, so their responses are cached. The load on the shards thus stays bounded, however many
 //! requests arrive.

@@ -159,7 +159,8 @@ impl Node {
         }
     }
 
-    /// Returns a snapshot of the node that also has the inventories of all shards that answer in time.
+    /// Returns a snapshot of the node that also has the inventories of the shards that answer in time. Shards that are
+    /// recovering or hanging are not asked.
     ///
     /// Shard 0 has the cluster's metadata. If it has answered, it is also asked how many replicas are missing on the
     /// shards that answered. That number is added to the health problems as `LostReplica`.

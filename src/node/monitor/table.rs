@@ -345,8 +345,9 @@ fn peers(snapshot: &Snapshot) -> Series {
     peers.collect()
 }
 
-/// Returns the number of refused requests for each response code, labelled with the code's name in snake case. Every
-/// code has a series even while its count is zero, because Prometheus' `rate` would otherwise miss the first refusals.
+/// Returns the number of refused requests for each code that can refuse a request, labelled with the code's name in
+/// snake case. Each of these codes has a series even while its count is zero, because Prometheus' `rate` would
+/// otherwise miss the first refusals.
 fn refusals(snapshot: &Snapshot) -> Series {
     // `VersionRefused` and the later codes refuse a connection, not a request, so they are left out.
     let is_refusal = |code: &&Answer| (Answer::NotLeader..Answer::VersionRefused).contains(*code);

@@ -75,7 +75,7 @@ pub trait Core {
     /// and before the connection's first frame.
     fn on_client_principal(&mut self, _connection: ConnectionId, _principal: Principal) {}
 
-    /// Called for each frame from a client or an operator. The frame borrows the buffer into which it was received.
+    /// Called for each frame from a client or an operator. The frame borrows a buffer of the runtime.
     fn on_client_frame(&mut self, connection: ConnectionId, frame: AnyFrame<'_>);
 
     /// Called when a client's or an operator's connection has closed. Its id is not reused, unless a 32-bit counter in
@@ -177,7 +177,7 @@ pub trait Core {
     /// itself.
     fn is_stopped(&self) -> bool;
 
-    /// Returns the reason if the shard has stopped by itself, for example after a disk failure or because the node has
-    /// left its cluster.
+    /// Returns the reason if the shard has failed or has stopped by itself, for example after a disk failure or because
+    /// the node has left its cluster. A requested shutdown can fail too.
     fn failure(&self) -> Option<Code>;
 }

@@ -11,7 +11,8 @@ use thiserror::Error;
 /// The reason why the server cannot start or continue.
 #[derive(Debug, Error)]
 pub enum RuntimeError {
-    /// io_uring is forbidden, or the kernel lacks it. The message says which setting to change.
+    /// io_uring is required, but cannot be used. For example, it is forbidden, the kernel lacks it, or a resource limit
+    /// is too low.
     #[error("io_uring is not available: {refusal}")]
     NoIoUring {
         /// The system call that failed, and the likely cause.
@@ -26,7 +27,8 @@ pub enum RuntimeError {
     DirectoryLocked {
         /// The data directory.
         directory: PathBuf,
-        /// The id of the process that holds the lock, or a question mark if it is unknown.
+        /// The id of the process that holds the lock, or a question mark if it is unknown. If that process has ended
+        /// but its writes still hold the lock, the text also says so.
         holder: String,
     },
     /// Another process is using the data directory through a different mount, or crashed while it was doing so.

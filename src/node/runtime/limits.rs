@@ -102,13 +102,13 @@ pub const SEGMENT_DESCRIPTORS_MIN: usize = 128;
 /// the limit, the client is told to retry later instead. The effective limit shrinks when the total backlog of all
 /// clients is large. A client with an empty backlog can always get a response.
 ///
-/// If a client reads nothing at all, the kernel closes its connection after
+/// If a client reads nothing at all, the kernel closes its connection once the client's socket buffer has been full for
 /// [`margay_wire::vanishing::UNACKNOWLEDGED_MAX`].
 /// Test: `a_client_has_capacity_up_to_its_limit_or_with_no_backlog`.
 pub const CLIENT_BACKLOG_BYTES_MAX: u64 = 8 << 20;
 
 /// The maximum number of unsent bytes for all clients of a shard together. Beyond it, the slowest reader is
-/// disconnected: the client with the greatest product of backlog size and waiting time.
+/// disconnected: the client with the greatest product of backlog size and time without progress.
 /// Test: `the_slowest_reader_is_evicted_beyond_the_total_limit`.
 pub const TOTAL_BACKLOG_BYTES_MAX: u64 = 128 << 20;
 
@@ -124,8 +124,9 @@ pub const FRAME_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The maximum time that a client may take to send one frame. It is enough for the largest frame at 4 KiB per second.
 pub const FRAME_TIME_MAX: Duration = Duration::from_mins(5);
 
-/// The size up to which log records are copied into a connection's send buffer. Larger records are sent directly from
-/// the log's own buffer. That splits the send into several parts, which for small records costs more than a copy.
+/// The size up to which a slice of log records is copied into a connection's send buffer. A larger slice is queued as a
+/// reference to the log's own buffer. That splits the send into several parts, which for small slices costs more than a
+/// copy.
 pub const COPIED_RECORDS_BYTES_MAX: usize = 4 << 10;
 
 /// The maximum capacity of a send buffer that is kept for reuse by the connection's next send.
@@ -135,8 +136,8 @@ pub const SPARE_BUFFER_BYTES_MAX: usize = 256 << 10;
 pub const TOTAL_SPARE_BYTES_MAX: usize = 64 << 20;
 
 /// The capacity of a core's mailbox, the queue for messages from other threads. While a mailbox is full, other shards
-/// keep their messages for it. The engine's `FORWARDED_BYTES_MAX` and `FORWARDED_ANSWER_BYTES_MAX` limit how much they
-/// keep.
+/// keep their messages for it. The engine's `FORWARDED_BYTES_MAX` and `FORWARDED_ANSWER_BYTES_MAX` limit the client
+/// requests and answers among those messages.
 /// Test: `send_returns_the_message_if_the_mailbox_is_full`.
 pub const MAILBOX_MESSAGES_MAX: usize = 4_096;
 
@@ -170,8 +171,9 @@ pub const EARLY_SOCKETS_MAX: usize = 256;
 /// the smaller id should normally connect, and this delay gives it a head start.
 pub const FIRST_DIAL_DELAY: Duration = Duration::from_millis(40);
 
-/// How long a starting core delays connecting to peers while it waits for its first *probe*. That probe is a test
-/// connection to the node's own address, and detects whether another process is already running as this node.
+/// The longest time for which a starting core delays connecting to peers while it waits for its first *probe*. That
+/// probe is a test connection to the node's own address, and detects whether another process is already running as this
+/// node.
 pub const FIRST_PROBE_WAIT: Duration = Duration::from_millis(200);
 
 /// The pause between two probes (test connections) of an address, in addition to the reconnection backoff. For example,
@@ -219,7 +221,7 @@ pub const COLD_SLICE_TIME: Duration = Duration::from_micros(200);
 /// How long a shard may take to get ready to stop, unless it requests more time. After that, it is stopped anyway.
 pub const SHARD_STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a stopping core waits for its connections to send their remaining bytes.
+/// The longest time for which a stopping core waits for its connections to send their remaining bytes.
 pub const LINGER: Duration = Duration::from_secs(1);
 
 /// How long a stopping node waits for its shards, unless a shard requests more time. A shard that takes longer is
@@ -262,8 +264,8 @@ pub(crate) const FILE_THREAD_STACK_BYTES: usize = 256 << 10;
 /// timers.
 pub const EXECUTOR_RING_ENTRIES: usize = 8;
 
-/// How long a node that was started by a script waits for its listening address to become available. After that, the
-/// start fails. A node that was started at a terminal does not wait.
+/// How long a node that was started by a script waits for a network interface to get its listening address. After that,
+/// the start fails. A node whose standard error is a terminal does not wait.
 pub const ADDRESS_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long a node that runs as a systemd service waits for its listening address or its data directory to become

@@ -21,9 +21,9 @@ pub struct LoopCounters {
     handed_sockets: AtomicUsize,
     /// How many of the open connections belong to clients and operators.
     clients: AtomicUsize,
-    /// The number of connections that have failed because of TLS.
+    /// The number of connections that have failed because of TLS, or for the lack of it.
     tls_refusals: AtomicU64,
-    /// The number of connections that were closed because of a damaged or invalid frame.
+    /// The number of connections that were closed because of a damaged or invalid frame, or a damaged handshake.
     broken_frames: AtomicU64,
 }
 
@@ -63,7 +63,7 @@ impl LoopCounters {
         self.clients.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of connections that have failed because of TLS so far.
+    /// Returns the number of connections that have failed so far because of TLS, or for the lack of it.
     pub(crate) fn tls_refusals(&self) -> u64 {
         self.tls_refusals.load(Ordering::Relaxed)
     }
@@ -72,7 +72,8 @@ impl LoopCounters {
         self.tls_refusals.store(count, Ordering::Relaxed);
     }
 
-    /// Returns the number of connections that were closed because of a damaged or invalid frame so far.
+    /// Returns the number of connections that were closed so far because of a damaged or invalid frame, or a damaged
+    /// handshake.
     pub(crate) fn broken_frames(&self) -> u64 {
         self.broken_frames.load(Ordering::Relaxed)
     }

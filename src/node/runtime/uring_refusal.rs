@@ -5,7 +5,7 @@ use std::fmt;
 use std::fs;
 use std::io;
 
-/// The reason why io_uring is not available. Its `Display` output also suggests how to fix the problem.
+/// The reason why io_uring is not available. For known causes, its `Display` output also suggests a fix.
 #[derive(Clone, Debug)]
 pub struct UringRefusal {
     /// The system call that failed.

@@ -63,7 +63,7 @@ impl fmt::Debug for Job {
 pub(crate) enum JobAnswer {
     /// One of the addresses of the host.
     Resolved(io::Result<SocketAddr>),
-    /// The names of the files, sorted.
+    /// The names of the directory's entries, including subdirectories, sorted.
     Listed(io::Result<Vec<String>>),
     /// The free space in bytes.
     FreeBytes(io::Result<u64>),
@@ -180,7 +180,7 @@ where
     Ok((requests, thread))
 }
 
-/// Forwards each lookup to the resolver thread for its host name, and starts that thread if necessary.
+/// Forwards each lookup to the resolver thread for its `host:port`, and starts that thread if necessary.
 fn dispatch_lookups<T: From<(Key, JobAnswer)> + Send + 'static>(
     requests: &Receiver<JobRequest<T>>,
 ) {

@@ -282,8 +282,10 @@ impl Disk for RingDisk {
         self.budget.clone()
     }
 
-    /// Reserves a time slot of length `pause` on a schedule that the node's shards share. Returns the time until the
-    /// slot begins. Background tasks pause between their I/O operations, and the slots do not overlap, so the schedule
+    /// Reserves a time slot of length `pause` on a schedule that the node's shards share for this kind of I/O. Returns
+    /// the time until the slot begins.
+    ///
+    /// Background tasks pause between their I/O operations. The slots of one schedule do not overlap, so the schedule
     /// limits the combined rate of the shards.
     fn book_pause(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
         // If the disk has both an IOPS limit and a bandwidth limit, use the schedule of `budget`. File removals are an

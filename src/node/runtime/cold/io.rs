@@ -35,7 +35,7 @@ use std::task::{Context, Poll, Wake, Waker};
 /// The result of an operation of a cold task.
 #[derive(Debug)]
 pub(crate) struct OperationResult {
-    /// The number of bytes transferred, or the error.
+    /// The outcome of the operation. For a read or a write, the number is the count of bytes transferred.
     pub(crate) result: io::Result<u32>,
     /// The descriptor or file size that the operation produced, if any.
     pub(crate) output: OperationOutput,

@@ -1,8 +1,8 @@
 //! Runs the *cold* work of a shard (one of the node's per-core threads). Cold work consists of background tasks that
-//! wait for files, and must not block the shard's event loop.
+//! wait, for example for files, timers or DNS, and must not block the shard's event loop.
 //!
 //! * `io` lets futures submit operations to the I/O driver of their shard.
-//! * `disk` implements the engine's `Disk` trait with these operations.
+//! * `disk` implements the engine's `Disk` trait, mostly with these operations.
 //! * `blocking_threads` uses helper threads for calls that have no asynchronous form, such as DNS lookups.
 
 pub(crate) mod blocking_threads;

@@ -107,7 +107,8 @@ pub(crate) struct CoreLoop<C> {
     /// Messages from other shards that arrived before the shard was ready.
     pub(crate) early_messages: Vec<(ShardId, SiblingMessage)>,
     pub(crate) next_tick_ns: u64,
-    /// The time by which the shard must be ready to stop. `None` until a running shard is asked to stop.
+    /// The time by which the shard must be ready to stop, not counting the extra time of `Core::stop_delay_ns`. `None`
+    /// until a running shard is asked to stop.
     pub(crate) stop_deadline_ns: Option<u64>,
     /// The number of accept operations in flight.
     pub(crate) pending_accepts: usize,

@@ -38,8 +38,8 @@ impl DriverChoice {
         }
     }
 
-    /// Tests io_uring, blocks until the other shards have done so too, and returns the calling shard's ring. If epoll
-    /// is chosen, also returns the reason.
+    /// Tests io_uring unless epoll is configured, and blocks until the other shards have got this far too. Returns the
+    /// calling shard's ring. If epoll is chosen, also returns the reason.
     pub(super) fn ring(
         self,
         sizes: ReceiveBufferSizes,

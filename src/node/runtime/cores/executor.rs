@@ -59,7 +59,8 @@ pub struct ExecutorConfig {
     pub driver: Driver,
     /// Whether files use direct I/O or the page cache.
     pub access: FileAccess,
-    /// The maximum number of durable writes that each shard's log has in flight.
+    /// The maximum number of durable writes with records that each shard's log has in flight. A write that only
+    /// confirms earlier writes is not counted.
     pub writes_in_flight: usize,
     /// The IOPS and bandwidth limits of the disk, or `None` if it has no configured limits.
     pub disk_budget: Option<Arc<DiskBudget>>,
@@ -69,11 +70,12 @@ pub struct ExecutorConfig {
     pub receive_buffers: ReceiveBufferSizes,
     /// The maximum number of clients per shard. The limit on open files may reduce it.
     pub clients_max: usize,
-    /// The limit on unsent bytes for one client. The shard delays large responses that would exceed it, except to a
-    /// client that has no unsent bytes. A lower limit applies while the total for all clients exceeds half of
-    /// `total_backlog_bytes_max`.
+    /// The limit on unsent bytes for one client. If a large response would exceed it, the shard tells the client to
+    /// retry later instead, unless the client has no unsent bytes. A lower limit applies while the total for all
+    /// clients exceeds half of `total_backlog_bytes_max`.
     pub client_backlog_bytes_max: u64,
-    /// The maximum number of unsent bytes for all clients of a shard together.
+    /// The limit on unsent bytes for all clients of a shard together. When it is exceeded, the slowest reader is
+    /// disconnected.
     pub total_backlog_bytes_max: u64,
     /// The maximum number of bytes that a shard buffers for partly received frames of clients.
     pub partial_frames_bytes_max: usize,
@@ -325,7 +327,7 @@ impl<C: Core + 'static> ShardLaunch<C> {
     fn file_options(&self) -> FileOptions {
         FileOptions {
             access: self.config.access,
-            // An idle log makes one additional write, which records that its earlier writes are durable.
+            // A log may have one additional write in flight, which only records that its earlier writes are durable.
             writes_max: self.config.writes_in_flight + 1,
             directory_lock: self.config.directory_lock.clone(),
             // The file worker threads inherit the shard's CPU affinity. With an empty list, this call allows all of the

@@ -109,7 +109,7 @@ fn run_purge_loop() {
 }
 
 /// Makes the calling thread abandon its heap pages, as if the thread had exited. Other threads can then reuse the free
-/// blocks in those pages. Pages that become empty can be purged by [`run_purge_loop`].
+/// blocks in those pages. Pages that become empty can be purged by [`run_purge_loop`]. Does nothing on the main thread.
 pub(crate) fn abandon_thread_pages() {
     // Skip the main thread, because its heap cannot be initialised a second time. No shard runs on that thread.
     if rustix::thread::gettid() != rustix::process::getpid() {

@@ -7,8 +7,8 @@
 //! process finds that the holder of the lock is dead, it waits for the lock to be released.
 //!
 //! Read-only commands take no lock, because a server that starts at the same moment would then fail. They consult the
-//! kernel's list of locks (`/proc/locks`) instead. That list contains only processes of the same PID namespace, so it
-//! does not show a server in another container.
+//! kernel's list of locks (`/proc/locks`) instead. That list contains only processes that are visible in the reader's
+//! PID namespace. So a command in one container does not see a server in another container.
 
 use super::lock_marker::LockMarker;
 use crate::runtime::error::RuntimeError;
@@ -102,8 +102,9 @@ impl DirectoryLock {
         Arc::clone(&self.file)
     }
 
-    /// Returns the id of the process that holds the lock on `directory`, as text for a message, or `None` if the
-    /// directory is not locked. Takes no lock and writes nothing. Waits a limited time if the holder is dead.
+    /// Returns the id of the process that holds the lock on `directory`, as text for a message. Returns `None` if the
+    /// directory is not locked, or if the holder is not visible in this PID namespace. Takes no lock and writes
+    /// nothing. Waits a limited time if the holder is dead.
     ///
     /// # Errors
     /// Fails if the lock file or the kernel's list of locks cannot be read.

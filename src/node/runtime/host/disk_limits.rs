@@ -13,7 +13,7 @@ use rustix::io::ReadWriteFlags;
 use std::path::Path;
 use std::{io, thread};
 
-/// The number of concurrent writer threads. Each has its own file, just as each thread of a server has its own log.
+/// The number of concurrent writer threads. Each has its own file, just as each event loop of a server has its own log.
 const WRITERS: u64 = 8;
 /// The size of each writer's file.
 const FILE_BYTES: u64 = 4 << 20;
@@ -34,8 +34,8 @@ pub struct DiskLimits {
     pub bytes_per_second: u64,
 }
 
-/// A prepared disk benchmark, which holds its files open. The caller may therefore remove their folder before it runs
-/// the benchmark. Then no files are left behind if the user interrupts the run.
+/// A prepared disk benchmark, which holds its files open. The caller may therefore remove the folder with these files
+/// before it calls `run`. Then no files are left behind if the user interrupts the run.
 pub struct DiskBenchmark(Vec<ProbeFile>);
 
 impl DiskBenchmark {

@@ -60,7 +60,8 @@ pub enum Durability {
     Unproven,
 }
 
-/// A property of a file system that endangers durability, whatever the device reports and however long writes take.
+/// A property of a file system that can endanger durability. With a hazard, durability counts as unproven, whatever the
+/// device reports and however long writes take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Hazard {
@@ -313,8 +314,8 @@ impl ProbeFile {
         Ok(Self { file, access })
     }
 
-    /// Alternates plain and synchronous writes, and returns the median duration of each. The block is written once
-    /// beforehand, because the first write to a block also changes file system metadata.
+    /// Alternates plain and synchronous writes, and returns the median duration of each in nanoseconds. The block is
+    /// written once beforehand, because the first write to a block also changes file system metadata.
     fn time_writes(&self) -> Result<(u64, u64), Errno> {
         match fallocate(
             &self.file,
@@ -343,8 +344,8 @@ impl ProbeFile {
         Ok(BootClock.now_ns() - begin_ns)
     }
 
-    /// Writes `block` at `offset`. The write is synchronous if `flags` is `DSYNC`. With buffered I/O, a following
-    /// `fdatasync` achieves that.
+    /// Writes `block` at `offset`. The write is synchronous if `flags` is `DSYNC`. With buffered I/O, it is made
+    /// synchronous by calling `fdatasync` afterwards.
     pub(super) fn write(
         &self,
         block: &Block,

@@ -25,7 +25,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The name of the marker whose holder's lock covers all mounts.
+/// The name of the marker on a file system where a lock covers all mounts.
 const LOCAL_MARKER: &str = "lock.local";
 
 /// The number of leading digits of the machine id and the boot id that a marker's name contains.

@@ -32,8 +32,8 @@ const UNTOUCHED_BYTES: u64 = 16 << 20;
 /// The allocator rounds sizes up, so it maps some memory that is never touched. To allow for that,
 /// `1 / ROUNDING_DIVISOR` of `RLIMIT_DATA` and of `RLIMIT_AS` is treated as unusable.
 const ROUNDING_DIVISOR: u64 = 4;
-/// The fastest growth of memory usage that is assumed. The next sample is due at the time when usage that grows at this
-/// rate would reach 90% of the limit.
+/// The fastest growth of memory usage that is assumed. The next sample is due when usage that grows at this rate would
+/// reach 90% of the limit, but within the bounds `PAUSE_MS_MIN` and `PAUSE_MS_MAX`.
 const GROWTH_BYTES_PER_MS_MAX: u64 = 2 << 20;
 /// The shortest time between two samples.
 const PAUSE_MS_MIN: u64 = 10;
@@ -43,7 +43,7 @@ const PAUSE_MS_MAX: u64 = 500;
 /// process.
 const SAMPLES_PER_LIMIT_READ: u64 = 8;
 
-/// The memory limit of the process. It is zero until `watch` is called.
+/// The memory limit of the process. It is zero until `watch` is called, or if no limit is known.
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(0);
 /// The estimated usage minus the allocator's count, as of the last sample. `usage` adds it to the current count.
 static CORRECTION_BYTES: AtomicI64 = AtomicI64::new(0);

@@ -45,7 +45,7 @@ pub struct HostCores {
     /// The online cores in the affinity mask of the process, in ascending order.
     pub allowed: Vec<usize>,
     /// The CPU quota of the control group, as a number of whole cores. It is at least 1, and at most the number of
-    /// allowed cores.
+    /// allowed cores. Without a quota, it is the number of allowed cores.
     pub quota: usize,
     /// The isolated cores (`isolcpus`), between which the kernel's scheduler does not move threads.
     pub isolated: Vec<usize>,
@@ -112,7 +112,7 @@ fn read_core_list(name: &str) -> Vec<usize> {
 /// duplicates, or `None` if the list is invalid.
 #[must_use]
 pub fn parse_core_list(list: &str) -> Option<Vec<usize>> {
-    /// A bound above the core count of any real host. It keeps a mistyped range from exhausting memory.
+    /// The limit on core numbers. It keeps a mistyped range from exhausting memory.
     const CORES_MAX: usize = 4_096;
     let mut cores = Vec::new();
     for range in list.split(',') {

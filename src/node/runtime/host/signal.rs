@@ -1,9 +1,9 @@
 //! Receives SIGTERM and SIGINT through a signalfd, so that the process can shut down cleanly and these signals
 //! interrupt no system call.
 //!
-//! The signals are blocked at the very start of the process, so that later threads inherit the mask. A signal then
-//! stays pending until it is read, even if it arrives early. A server sleeps until a signal arrives, whereas a
-//! command-line tool waits with a timeout.
+//! The signals must be blocked before the process starts other threads, so that those threads inherit the mask. A
+//! blocked signal stays pending until it is read, even if it arrives early. A caller either polls the descriptor
+//! itself, or waits with a timeout.
 
 use crate::runtime::error::RuntimeError;
 use nix::sys::signal::{SigSet, Signal};
@@ -27,7 +27,8 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Blocks SIGTERM and SIGINT for this thread and for all threads that it starts later. Call it first in `main`.
+    /// Blocks SIGTERM and SIGINT for this thread and for all threads that it starts later. Call it before the process
+    /// starts any other thread.
     ///
     /// # Errors
     /// Returns `Kernel` if no file descriptor is available.
@@ -99,8 +100,8 @@ impl Signals {
     /// Returns `Kernel` if a pipe or a thread cannot be created.
     pub fn with_hook(self, hook: impl Fn() + Send + 'static) -> Result<Self, RuntimeError> {
         let (reader, mut writer) = io::pipe().map_err(signal_error)?;
-        // If the relay thread ends, the pipe closes, and the returned receiver takes that for a signal. Otherwise the
-        // process would ignore all later signals.
+        // If the relay thread ends, the pipe closes. The returned receiver treats the end of the pipe as a signal, so
+        // the process shuts down instead of ignoring all later signals.
         let relay = move || {
             let mut signal = [0; SIGNAL_BYTES];
             while retry_on_intr(|| read(&self.descriptor, &mut signal)).is_ok() {
@@ -117,8 +118,8 @@ impl Signals {
         })
     }
 
-    /// Waits up to `timeout` for a signal, and returns whether one arrived. The signal is consumed, so the next call
-    /// waits for another signal.
+    /// Waits up to `timeout` for a signal, and returns whether one arrived. Returns `false` early if the wait is
+    /// interrupted. The signal is consumed, so the next call waits for another signal.
     ///
     /// # Errors
     /// Returns `Kernel` if the descriptor cannot be polled or read.

@@ -3,7 +3,8 @@
 //!
 //! * `READY` is sent when all shards of this node have recovered. It does not wait for a quorum, so that the nodes of a
 //!   cluster can be started one after another.
-//! * `WATCHDOG` pings follow periodically, as long as every event loop has advanced since the previous ping.
+//! * If the service has a watchdog, `WATCHDOG` pings follow periodically, as long as every event loop has advanced
+//!   since the previous ping.
 //! * `STOPPING` is sent when the shutdown begins.
 //!
 //! A hanging disk does not block an event loop, so the pings continue. That is intended, because killing the process

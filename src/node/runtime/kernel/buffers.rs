@@ -1,6 +1,6 @@
 //! The pool of receive buffers that all sockets of a shard share. A shard is one thread with its own event loop.
 //!
-//! Sockets have no receive buffers of their own, so thousands of idle connections need no buffer memory. The shard
+//! No buffer is reserved for a particular socket, so thousands of idle connections need no buffer memory. The shard
 //! reads received bytes in place, and returns the buffer immediately. There are two implementations:
 //!
 //! * `UringBuffers` is for io_uring. It is registered as a *provided buffer ring*. Each entry of that ring describes

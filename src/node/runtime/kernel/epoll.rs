@@ -44,7 +44,7 @@ pub(super) struct Epoll {
     epoll: OwnedFd,
     /// The buffer that `epoll_wait` fills. Its capacity limits the events of one call.
     events: Vec<Event>,
-    /// Operations that have not been attempted yet.
+    /// The operations that were submitted since the last call of `enter`.
     submitted: VecDeque<Key>,
     /// Maps the number of a descriptor to the operations that wait for it, and to the event that each operation needs.
     waiters: BTreeMap<u64, Vec<(Key, EventFlags)>>,
@@ -84,7 +84,8 @@ impl Epoll {
     }
 
     /// Begins the submitted operations, polls epoll, and attempts the operations that are ready. Queues their outcomes.
-    /// `started` is the caller's table of all operations in flight.
+    /// Skips the poll, and so does not sleep, while too few receive buffers are free. `started` is the caller's table
+    /// of all operations in flight.
     ///
     /// This is the counterpart of `io_uring_enter`.
     pub(super) fn enter(
@@ -103,8 +104,8 @@ impl Epoll {
         while let Some(key) = self.ready.pop_front() {
             self.attempt(key, operation_of(started, key));
         }
-        // Report expired timers after the sockets. If the process was suspended, it then handles the waiting messages
-        // of other nodes before it checks its timeouts.
+        // Report expired timers after the sockets. A process that was suspended then handles the waiting messages of
+        // other nodes before it checks its timeouts.
         while let Some(key) = self.timers.take_expired() {
             self.outcomes
                 .push_back(Outcome::last(key, Err(Errno::TIME)));

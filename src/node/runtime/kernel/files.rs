@@ -1,7 +1,7 @@
 //! Runs the file operations of a shard (an event loop thread) as blocking system calls on worker threads.
 //!
 //! This is needed if the shard does not use io_uring, or if its files go through the page cache. Durable log writes
-//! have their own threads. All other operations are called *cold*, and share a second pool.
+//! have their own threads. All other file operations are called *cold*, and share a second pool.
 //!
 //! ```text
 //!     durable writes ──> "log-writer" threads ──┐
@@ -37,7 +37,7 @@ use std::thread::{self, JoinHandle};
 pub(crate) struct FileOptions {
     /// Whether files use direct I/O or the page cache.
     pub(crate) access: FileAccess,
-    /// The maximum number of durable writes in flight.
+    /// The number of threads for durable writes with direct I/O. Buffered I/O always uses a single such thread.
     pub(crate) writes_max: usize,
     /// The descriptor that holds the lock on the data directory.
     pub(crate) directory_lock: Option<Arc<OwnedFd>>,
@@ -317,8 +317,8 @@ impl File<'_> {
         })
     }
 
-    /// Reads from the file. Cached pages are evicted first, because recovery and the checks for disk damage must see
-    /// the bytes that are on the disk. The pages are evicted again afterwards, to save memory.
+    /// Reads from the file. With buffered I/O, cached pages are evicted first, because recovery and the checks for disk
+    /// damage must see the bytes that are on the disk. The pages are evicted again afterwards, to save memory.
     fn read(self, offset_bytes: u64, bytes: &mut [u8]) -> Result<usize, Errno> {
         self.evict(offset_bytes, bytes.len());
         let read = self.transfer_all(bytes.len(), |at| {

@@ -1,7 +1,8 @@
 //! Creates and configures TCP sockets: listening sockets, accepted connections, and outgoing connections.
 //!
 //! Ports are bound without `SO_REUSEPORT`, so that a second server on the same port fails instead of taking half of the
-//! connections. `SO_REUSEADDR` is set, which only allows a port to be bound again while old connections linger.
+//! connections. `SO_REUSEADDR` is set, so that a port can be bound again while old connections linger. That option does
+//! not allow a second listener.
 
 use crate::runtime::error::RuntimeError;
 use margay_tls::unmapped;
@@ -48,8 +49,8 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-/// Returns whether another socket listens on `address`. The check binds a socket but does not listen, so it does not
-/// obstruct a server that starts at the same time.
+/// Returns whether binding `address` fails because it is in use, usually because another socket listens on it. The
+/// check does not listen itself, so it does not obstruct a server that starts at the same time.
 #[must_use]
 pub fn is_address_in_use(address: SocketAddr) -> bool {
     bind_socket(address).is_err_and(|it| it.kind() == io::ErrorKind::AddrInUse)

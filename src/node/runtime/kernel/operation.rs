@@ -125,7 +125,7 @@ pub(crate) enum Operation {
     MakeDirectory { path: CString },
     /// Removes a file.
     Remove { path: CString },
-    /// A timer, which completes when `duration` has passed.
+    /// A timer, which completes with the error `ETIME` when `duration` has passed.
     Pause { duration: Duration },
     /// Completes each time that the descriptor becomes readable.
     Watch { file: Descriptor },

@@ -145,8 +145,8 @@ impl Ring {
         self.started.len()
     }
 
-    /// Starts an operation, and returns the key with which it can be cancelled. The operation begins no later than the
-    /// next call of `enter`.
+    /// Starts an operation, and returns the key with which it can be cancelled. A file operation for the worker threads
+    /// is queued for them at once. Any other operation begins in the next call of `enter`.
     pub(crate) fn start(&mut self, purpose: Purpose, operation: Operation) -> Key {
         let key = self
             .started

@@ -2,7 +2,7 @@
 //!
 //! The ring is created and used by a single thread (`SINGLE_ISSUER`). The kernel posts completions only when that
 //! thread calls `io_uring_enter` (`DEFER_TASKRUN`), so posting them does not interrupt the shard's work. The
-//! `user_data` of each request is the key of its operation.
+//! `user_data` of an operation's request is the key of that operation.
 
 use super::buffers::{ReceiveBufferSizes, UringBuffers};
 use super::operation::{Operation, OperationOutput, Outcome, Wait};

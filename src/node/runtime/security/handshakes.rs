@@ -35,8 +35,7 @@ pub(crate) struct HandshakeStep {
     /// Whether this step starts a new handshake. That is the case if the connection is incoming, and this node has not
     /// answered its first TLS messages (its first *flight*) yet.
     pub(crate) is_first_flight: bool,
-    /// The deadline of the handshake. The step is skipped if the deadline has passed, because the connection has timed
-    /// out.
+    /// The time from which the step is skipped, because its connection has timed out by then.
     pub(crate) deadline_ns: u64,
     pub(crate) reply: ReplyFn,
 }

@@ -98,9 +98,11 @@ impl Security {
         ))
     }
 
-    /// Returns the certificate problems for the node's health report: the certificate expires, it is not valid for
-    /// `address`, or changed files could not be loaded. `address` is the address by which the cluster knows this node,
-    /// if any.
+    /// Returns the certificate problems for the node's health report. There are three kinds:
+    ///
+    /// * The node's certificate or an authority's has expired, or expires soon.
+    /// * The node's certificate is not valid for `address`, the address by which the cluster knows this node.
+    /// * Changed files could not be loaded.
     pub(crate) fn problems(&self, address: Option<&str>) -> Vec<(Code, String)> {
         let credentials = self.store.current();
         let expiry = credentials.expiry_warning();

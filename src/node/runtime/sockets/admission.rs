@@ -4,12 +4,13 @@
 //! A connection's first message, the *hello*, identifies the sender as a client, an operator (`HelloKind::Admin`) or a
 //! peer (a shard of another node). The shard has `clients_max + PEERS_RESERVED` connection slots:
 //!
-//! * Clients may take `clients_max` slots. Further clients are refused with an error code.
+//! * Clients and operators share `clients_max` slots. Further clients are refused with an error code.
 //! * The other `PEERS_RESERVED` slots are for peers, and for connections whose hello has not arrived yet.
 //! * Operators may take `OPERATORS_RESERVED` of those reserved slots, so that they can diagnose a full node.
 //!
 //! If all slots are taken, a new connection evicts a *silent* one, which has sent no hello or is already closing.
-//! Without this eviction, hosts that connect and send nothing could lock peers out.
+//! Without this eviction, hosts that connect and send nothing could lock peers out. If nothing can be evicted, the new
+//! connection is closed.
 
 use super::connection::{PartialHello, Phase};
 use super::network::{CoreContext, Network};

@@ -98,7 +98,7 @@ pub(crate) struct PartialFrame {
 pub(crate) struct Connection {
     pub(crate) socket: Descriptor,
     /// The address of the other side. It is saved because the kernel no longer reports it after a disconnect. It is
-    /// `None` if this node dialed.
+    /// `None` if this node dialed, or if an accepted socket was already disconnected.
     pub(crate) remote: Option<SocketAddr>,
     pub(crate) phase: Phase,
     /// Splits the received bytes into frames, and buffers an incomplete frame.
@@ -113,8 +113,8 @@ pub(crate) struct Connection {
     /// half-close). `None` if there was no half-close.
     pub(crate) half_close_deadline_ns: Option<u64>,
     /// Whether an *introduction* is still read while the connection closes. An introduction is the other node's list of
-    /// cluster members. Two nodes of the same cluster exchange these lists when they fail to become peers, because one
-    /// list may be outdated.
+    /// cluster members. Two nodes of the same cluster may exchange these lists when they fail to become peers, because
+    /// one list may be outdated.
     pub(crate) accepts_introduction: bool,
     /// Whether the other side's hello shows that it supports frames with checksums.
     pub(crate) supports_checksums: bool,

@@ -88,7 +88,8 @@ impl Network {
             .log(NoticeKind::ShardNotAccepting, now_ns, &text);
     }
 
-    /// Takes over a socket that another shard has accepted, and answers its hello.
+    /// Takes over a socket that another shard has accepted, and answers its hello. Closes the socket instead if the
+    /// limit on connections leaves no slot for it.
     pub(crate) fn on_handed_socket<C: Core>(
         &mut self,
         ring: &mut Ring,

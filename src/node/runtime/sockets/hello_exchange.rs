@@ -2,9 +2,9 @@
 //!
 //! * A *shard* is one of a node's event loop threads. `context.core` is this shard's logic.
 //! * A *peer* is a shard of another node.
-//! * The *hello* is the first message that each side sends. It names the sender's cluster and protocol versions. It
-//!   also identifies the sender's data directory (its `incarnation`) and the current run of its process (`life` in a
-//!   hello, `boot_id` elsewhere). The answering hello may carry a refusal code.
+//! * The *hello* is the first message that each side sends. It names the sender's cluster and protocol versions. A
+//!   node's hello also identifies its data directory (its `incarnation`) and the current run of its process (`life` in
+//!   a hello, `boot_id` elsewhere). The answering hello may carry a refusal code.
 //! * A hello's `Counts` say how often its node has moved to a new address, and how many forced recoveries from a lost
 //!   quorum it knows of.
 //! * The *table of nodes* is the cluster's list of members and addresses.
@@ -181,8 +181,9 @@ impl Network {
             Ok(RemoteKind::Peer(peer, _)) if self.has_certificate_of_other_host(key, peer) => {
                 self.log_credentials_refusal(key, AnyCode::WrongHost, context.now_ns);
                 let answer = answer.encode_with(Some(AnyCode::WrongHost));
-                // The certificate may be right, and this node's address for the peer outdated. Pass `OtherNode`,
-                // because that is a refusal code which calls for an introduction.
+                // The certificate may be right, and this node's address for the peer outdated, so an introduction may
+                // help. `is_introduced` accepts only certain refusal codes, so pass `OtherNode` as a stand-in for
+                // `WrongHost`.
                 self.refuse_hello(
                     key,
                     &answer,

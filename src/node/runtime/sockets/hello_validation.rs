@@ -3,7 +3,7 @@
 //! * A *shard* is one of a node's event loop threads. A *peer* is a shard of another node.
 //! * An *incarnation* is the id of a node's data directory.
 //! * The *hello* is the first message that each side of a connection sends. It names the sender's protocol versions and
-//!   cluster. It also names the shard and the incarnation of both the sender and the intended receiver.
+//!   cluster. It can also name the shard and the incarnation of the sender, and those of the intended receiver.
 //!
 //! The functions are pure. They depend only on the hello, this shard's identity (`me`), and the list of peers that this
 //! shard expects.

@@ -35,14 +35,15 @@ use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 
-/// The limits and timeouts of a `Network`. They are parameters so that tests can lower them.
+/// The limits and timeouts of a `Network`. `clients_max` depends on the limit on open files. The others are parameters
+/// so that tests can lower them.
 #[derive(Clone, Copy, Debug)]
 #[cfg_attr(test, derive(Default))]
 pub(crate) struct NetworkLimits {
     /// The maximum number of clients. Operators count as clients, but may exceed this limit by `OPERATORS_RESERVED`.
     pub(crate) clients_max: usize,
     /// The time allowed for connecting and exchanging hellos. It also limits how long a graceful close waits for the
-    /// other side to close.
+    /// other side to close, and is the interval at which a client's incomplete frame is checked.
     pub(crate) handshake_timeout_ns: u64,
     /// The maximum total size of the incomplete frames of all clients.
     pub(crate) partial_bytes_max: usize,
@@ -150,7 +151,7 @@ impl Network {
             return;
         }
         if let Err(error) = listener::set_connection_options(&socket) {
-            // The other side has already closed the connection.
+            // Drop a socket whose options cannot be set.
             tracing::debug!(%error, "accepted socket is gone");
             return;
         }
@@ -275,8 +276,9 @@ impl Network {
         }
     }
 
-    /// Called at the end of each turn. Starts to send the queued bytes, applies the shard's new list of peers if there
-    /// is one, and closes the connections that are due to close.
+    /// Called at the end of each turn. Restarts the receives that found no free buffer, and applies the shard's new
+    /// list of peers if there is one. Then starts to send the queued bytes, and closes the connections that are due to
+    /// close.
     pub(crate) fn flush<C: Core>(&mut self, ring: &mut Ring, context: &mut CoreContext<'_, C>) {
         self.rearm_starved_receives(ring);
         let wanted = self.outgoing.borrow_mut().take_wanted_peers();

@@ -416,7 +416,7 @@ fn mark_dirty(dirty: &mut DirtyQueues, queue: &mut Queue, key: Key) {
 }
 
 /// The handle through which a shard sends data to clients, to other nodes, and to the other shards of its node. The
-/// data is queued, and sent after the current iteration of the event loop.
+/// data is queued, and sending begins no earlier than the end of the current iteration of the event loop.
 #[derive(Clone)]
 pub struct RingOutbox {
     outgoing: Rc<RefCell<SendQueues>>,

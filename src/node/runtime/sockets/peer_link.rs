@@ -6,12 +6,13 @@
 //! to `Up` from any state.
 //!
 //! After a failed attempt or a lost connection, the link returns to `Waiting` for a back-off. The back-off doubles with
-//! each failure, and is reset by a success. It has jitter, so that nodes do not all retry at the same time.
+//! each failure up to `REDIAL_BACKOFF_MAX`, and is reset by a success. It has jitter, so that nodes do not all retry at
+//! the same time.
 //!
 //! Of two nodes, the one with the smaller id normally dials. The node with the greater id dials in two cases:
 //!
-//! * It dials each new peer once, for example after its own start. A restarted replica must query the other members
-//!   before it votes, and should not have to wait for the other node's long back-off.
+//! * It dials each new peer once, for example after its own start, unless the peer connects first. A restarted replica
+//!   must query the other members before it votes, and should not have to wait for the other node's long back-off.
 //! * Later it dials only the other node's first shard, at long intervals. This helps if the other node does not know
 //!   this node or its address.
 //!
@@ -298,8 +299,8 @@ impl PeerLinks {
         })
     }
 
-    /// Schedules the next attempt and doubles the back-off. Called when a lookup or an attempt has failed, and when a
-    /// connection is lost.
+    /// Schedules the next attempt, and doubles the back-off up to its maximum. Called when an attempt or the lookup
+    /// that it waited for has failed, and when a connection is lost.
     pub(crate) fn on_failed(&mut self, peer: PeerId, now_ns: u64) {
         self.random_state = next_random(self.random_state);
         let Some(link) = self.links.get_mut(&peer) else {

@@ -8,9 +8,9 @@
 //! * **This node's own address.** If this process answers, the address is not probed again. If another process answers
 //!   as this node, this process exits. Any other result proves nothing, for example if the port is forwarded. The
 //!   node's first shard then repeats the probe later.
-//! * **The address of a given-up node.** An operator has excluded such a node in a *forced recovery*, which lets the
-//!   cluster continue without a quorum. If the node answers, it is normally sent the table of nodes. It then sees that
-//!   it was excluded, and exits.
+//! * **The address of a given-up node.** That is a former node that may have missed a *forced recovery*, in which an
+//!   operator lets the cluster continue without a quorum. If the node answers, it is normally sent the table of nodes.
+//!   It then sees that it was excluded, and exits.
 //! * **The address of a contested node.** Two processes claim to be that node. The shard accepts the process that
 //!   answers at the address, and refuses the other.
 //!
@@ -41,7 +41,8 @@ pub(super) struct Probes {
     /// The addresses that need no more probes. An address is added in three cases:
     ///
     /// * This process has answered at its own address.
-    /// * An unexpected node has answered at the address of a given-up node.
+    /// * An unexpected node has answered at another node's address. `refresh` keeps such an entry only for a given-up
+    ///   node.
     /// * `must_withhold_table` applies.
     finished: Vec<PeerAddress>,
     /// The time before which no real peer is dialed. It is `None` until the first probe of this node's own address is

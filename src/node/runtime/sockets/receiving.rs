@@ -175,8 +175,8 @@ impl Network {
             .phase = phase;
     }
 
-    /// Returns a name for the other side, for log lines. That is the configured address of a peer, or else the socket
-    /// address. If neither is known, returns "gone".
+    /// Returns a name for the other side, for log lines. That is "peer " followed by a peer's configured address, or
+    /// else the socket address. If neither is known, returns "gone".
     pub(crate) fn remote_label(&self, key: Key) -> String {
         let Some(connection) = self.connections.find(key) else {
             return "gone".to_owned();
@@ -194,8 +194,8 @@ impl Network {
         remote.map_or_else(|| "gone".to_owned(), |address| address.to_string())
     }
 
-    /// Logs a notice if `error` shows that the kernel gave up on the connection. The notice says whether the remote
-    /// host has vanished, or is alive but does not read.
+    /// Logs a notice if `error` shows that the kernel gave up on an established connection. The notice says whether the
+    /// remote host has vanished, or is alive but does not read.
     ///
     /// The kernel reports such an error only once, to either the send or the receive operation. So the handlers of both
     /// call this function.

@@ -37,7 +37,7 @@ pub(crate) struct TlsConnection {
     pub(crate) queued_handshake_bytes: usize,
 }
 
-/// The bytes that a TLS record adds to its payload.
+/// The bytes that a TLS 1.3 record adds to its payload.
 const RECORD_OVERHEAD_BYTES: usize = 22;
 /// The largest payload of a TLS record.
 const RECORD_PAYLOAD_BYTES_MAX: usize = 16 << 10;

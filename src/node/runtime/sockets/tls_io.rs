@@ -41,8 +41,8 @@ impl Network {
         self.connections.find_mut(key)?.tls.as_deref_mut()
     }
 
-    /// Returns the peer that this node has dialed on the connection. Returns `None` for an accepted connection, and
-    /// once the peer's hello has arrived.
+    /// Returns the peer that this node has dialed, while the connection awaits that peer's hello. Returns `None` in all
+    /// other phases, and for an accepted connection.
     fn dialed_peer(&self, key: Key) -> Option<PeerId> {
         let Phase::AwaitingHello(PartialHello { dialed, .. }) = self.connections.find(key)?.phase
         else {

@@ -21,7 +21,7 @@ pub(crate) enum WriteCache {
     /// The disk has a volatile cache, but the top device reports a write-through cache. The kernel therefore sends no
     /// flushes.
     NeverFlushed,
-    /// The disk reports a write-through cache: completed writes are on the medium.
+    /// The disk reports a write-through cache. That is, it claims that completed writes are on the medium.
     Through,
     /// There is no block device, as with an overlay or a network file system, or the device reports no cache mode.
     Unknown,

@@ -24,19 +24,20 @@ pub struct InspectedHost {
     pub shard_count: usize,
     /// The port that the node would listen on.
     pub port: u16,
-    /// The data directory, as an absolute path without symbolic links.
+    /// The data directory, or its nearest existing ancestor if it does not exist yet. The path is absolute, and has no
+    /// symbolic links. `None` if no data directory was given.
     pub directory: Option<PathBuf>,
     /// The result of trying to create an io_uring instance, or `None` if that was not tried.
     pub io_uring_test: Option<Result<(), String>>,
     /// The results of the disk probe, or `None` if the probe was not run.
     pub disk_probe: Option<DiskFacts>,
-    /// `Ok` if the disk has enough free space for the node's empty logs, or else an explanation. `None` if there is no
-    /// data directory.
+    /// An explanation if the disk is too small for the logs that the node's first start must create, and otherwise
+    /// `Ok`. `None` if no data directory was given.
     pub log_space: Option<Result<(), String>>,
-    /// The number of file descriptors that are reserved for threads other than the shards.
+    /// The number of file descriptors that are reserved for the node's HTTP port.
     pub reserved_descriptors: usize,
-    /// The facts without whose expected values the node cannot start with its current settings. A failed check of such
-    /// a fact is critical, even if the profile gives it a lower severity.
+    /// The facts that the node's settings make mandatory, such as `DirectIo` if the settings demand direct I/O. A
+    /// failed check of such a fact is critical, even if the profile gives it a lower severity.
     pub required_facts: Vec<Fact>,
 }
 
@@ -159,8 +160,8 @@ impl InspectedHost {
         })
     }
 
-    /// Returns the hard limit on locked memory. That limit is the relevant one, because a node raises its soft limit to
-    /// it.
+    /// Returns the hard limit on locked memory. The soft limit does not matter, because a node raises it to the hard
+    /// limit.
     fn locked_memory(&self) -> Result<String, String> {
         Ok(
             match self.read_column("/proc/self/limits", "Max locked memory", 1)? {
@@ -170,8 +171,8 @@ impl InspectedHost {
         )
     }
 
-    /// Returns the hard limit on open files. That limit is the relevant one, because a node raises its soft limit to
-    /// it.
+    /// Returns the hard limit on open files. The soft limit does not matter, because a node raises it to the hard
+    /// limit.
     fn open_files(&self) -> Result<u64, String> {
         self.read_column("/proc/self/limits", "Max open files", 1)
     }

@@ -17,8 +17,9 @@
 //! support these two.
 //!
 //! Invariants:
-//! * The replicated state depends only on the applied entries. Two hosts that have applied the same entries have the
-//!   same state, even if one of them was restored from a checkpoint in between.
+//! * If the machine is deterministic, the replicated state depends only on the applied entries. Two hosts of a group
+//!   that have applied the same entries have the same state, even if one of them was restored from a checkpoint in
+//!   between.
 //! * A session's commands are executed in the order of their sequence numbers, and none is executed twice.
 //! * If the machine panics while it applies an entry, the host drops the machine and applies nothing more. This needs
 //!   the feature `std`, without which the panic is not caught.

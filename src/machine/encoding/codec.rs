@@ -256,9 +256,10 @@ mod through_serde {
             // Panic if the bytes could decode as a different value. This check comes after the encoding, because the
             // sink may abort a large state early.
             //
-            // The first walk decides. It tolerates skipped fields at the very end of the value, which are harmless. If
-            // it fails, a strict second walk finds the flaw for the panic message. `trial::run` lets a custom
-            // `Serialize` recognize the first walk, through `is_on_trial`.
+            // Each `retrace` walks over all parts of the value. The first walk decides whether to panic. It tolerates
+            // fields that serde skips at the very end of the value, which are harmless. If it fails, a strict second
+            // walk finds the flaw for the panic message. `trial::run` lets a custom `Serialize` recognize the first
+            // walk, through `is_on_trial`.
             if trial::run(|| self.retrace(&mut Trace::allowing_skipped_tail())).is_err()
                 && let Err(flaw) = self.retrace(&mut Trace::default())
             {

@@ -1,9 +1,10 @@
 //! Encodes, decodes and hashes values.
 //!
 //! * `codec` has the traits `Encode` and `Decode`.
-//! * `pieces` streams large values, so that their encoding is never in memory all at once.
+//! * `pieces` streams large values, so that their encoding need not be in memory all at once.
 //! * `digest` hashes the state of a state machine.
-//! * `trial` has a flag that tells decoders to discard what they decode, when a checkpoint is only being verified.
+//! * `trial` has a flag that tells decoders to discard what they decode, for example when a checkpoint is only being
+//!   verified.
 
 pub(crate) mod codec;
 pub(crate) mod digest;

@@ -1,9 +1,10 @@
-//! Writes and reads large states in pieces, so that their encoding is never in memory all at once.
+//! Writes and reads large states in pieces, so that their encoding need not be in memory all at once.
 //!
 //! To write a value, `Encode::encode_to` passes pieces to a `Sink`. To read one, a `Source` supplies the pieces, and a
 //! `Stream` presents them to the decoder as one sequence of bytes.
 //!
-//! Each piece is dropped after it has been read, so restoring a state takes little more memory than the state itself.
+//! Each piece is dropped after it has been read. So a decoder that reads incrementally needs little more memory than
+//! the state itself.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -44,8 +44,8 @@ pub enum Level {
     /// The command is answered as soon as it is applied, without waiting for the delivery of its events.
     #[default]
     Sequential,
-    /// The command is answered when its events have been received by all sessions to which they were published. The
-    /// state machine's `EVENT_WAIT_MS_MAX` limits how long the answer waits for that.
+    /// The command is answered when each session to which it published events has received them or has ended. The state
+    /// machine's `EVENT_WAIT_MS_MAX` limits how long the answer waits for that.
     Linearizable,
     /// The command has no session. It is not ordered with the client's other commands, and retries are not detected.
     None,
@@ -72,7 +72,7 @@ const _: () = assert!(
 /// The reason why a command's header is invalid. Margay's own clients never write such a header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
-    /// The payload ends within the header.
+    /// The payload ends within the header, or within the `events_received` that the header announces.
     #[error("the command is shorter than its header")]
     Short,
     /// The header has an unknown flag or consistency level.

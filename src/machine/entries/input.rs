@@ -46,8 +46,8 @@ pub enum Input<'a> {
     Close(SessionId),
     /// Expires each listed session whose timeout has elapsed by the time of this entry.
     ///
-    /// A list that begins with the id 0 expires nothing. It encodes either the assignment of a session's owner
-    /// (`Ownership`) or the revocation of a session (`SessionNumber::revocation`).
+    /// Two special lists, which both begin with the id 0, have other meanings if the cluster version supports them. One
+    /// assigns a session's owner (`Ownership`), and the other revokes a session (`SessionNumber::revocation`).
     Expire(&'a [SessionNumber]),
     /// Records the keep-alives of idle sessions, which restarts their timeouts.
     Refresh(&'a [Refresh]),

@@ -4,12 +4,12 @@
 //! are therefore replicated: they are chosen when the group is created, changed by a settings entry, and stored in
 //! every checkpoint (snapshot). The limits on events and timers are constants.
 //!
-//! A *cached output* is the result of a command. It is stored until the client acknowledges it, so that a retry gets
-//! the same result.
+//! A *cached output* is the result of a command. It is stored so that a retry gets the same result, until the client
+//! acknowledges it or the session ends.
 //!
 //! A *pending event* is a notification from the state machine to a session. It is stored until a log entry records that
-//! the client has received it. It can be dropped earlier if the session has too many pending events, or if the event is
-//! older than the session's timeout.
+//! the client has received it. It can be dropped earlier, for example if the pending events are too many or too large,
+//! or if it is older than the session's timeout.
 
 use margay_types::SequenceNumber;
 use zerocopy::little_endian::{U32, U64};
@@ -38,7 +38,7 @@ pub const PENDING_EVENTS_MAX: usize = 1_024;
 pub const PENDING_EVENT_BYTES_MAX: u64 = 1 << 20;
 
 /// The soft limit on the total size of the pending (unacknowledged) events of all sessions of a group, in bytes. While
-/// the total is higher, each session is limited to an equal share of this size.
+/// the total is higher, each session is limited to at most an equal share of this size.
 ///
 /// The total can stay above the limit for two reasons. A session's events are trimmed only when an entry concerns that
 /// session. And a session's newest event is never trimmed. Test:
@@ -49,7 +49,8 @@ pub const GROUP_EVENT_BYTES_MAX: u64 = 256 << 20;
 /// cluster version `Rules::READERS`.
 ///
 /// Any further session that overflows stays open for now, but receives no events newer than those that it has lost. It
-/// ends at its next event, command or keep-alive. Test: `sessions_that_overflow_together_end_over_several_entries`.
+/// is checked again at its next event, command or keep-alive. Test:
+/// `sessions_that_overflow_together_end_over_several_entries`.
 pub(crate) const OVERFLOWS_PER_ENTRY_MAX: usize = 64;
 
 /// The maximum number of timers in a group. Scheduling another one fails with `TimerError::TooMany`.
@@ -91,8 +92,9 @@ pub struct Limits {
     /// `a_full_window_refuses_and_an_acknowledgement_opens_it`.
     pub window: u16,
     /// The maximum number of open sessions. Further sessions are refused with `TooManySessions`, normally by the leader
-    /// and without appending an entry. The limit is checked again when an entry is applied.
-    /// Tests: `a_full_group_opens_no_more_sessions_but_lets_one_be_replaced`,
+    /// and without appending an entry. The limit is checked again when an entry is applied. A session for an
+    /// idempotency key is already refused at half of the limit. Tests:
+    /// `a_full_group_opens_no_more_sessions_but_lets_one_be_replaced`,
     /// `a_full_group_refuses_sessions_without_an_entry`.
     pub sessions_max: u32,
     /// The maximum total size of one session's cached outputs, in bytes. If a command's output might not fit, the
@@ -128,8 +130,8 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Returns whether `sequence` lies within the window of a session whose client has acknowledged all outputs below
-    /// `acknowledged_below`.
+    /// Returns whether `sequence` is below `acknowledged_below + window`. `acknowledged_below` is the lowest sequence
+    /// number whose output the session's client has not acknowledged.
     #[must_use]
     pub fn is_in_window(
         &self,

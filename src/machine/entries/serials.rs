@@ -6,8 +6,8 @@
 //! * The group is restored from a backup.
 //! * Its keyspace is deleted and created again.
 //!
-//! In each case, the group begins a new *era*. A serial number is the index of an entry plus a base that grows with
-//! each era.
+//! In each case, the group begins a new *era* (since cluster version `Rules::READERS`). A serial number is the index of
+//! an entry plus a base that grows with each era.
 
 /// The number of serial numbers in one era, which is enough for three years at 100,000 entries per second. A group that
 /// uses more may repeat some of them in its next era. The first 900 eras stay below 2^53, so that JSON parsers

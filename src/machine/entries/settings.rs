@@ -5,8 +5,8 @@
 //! (snapshot).
 //!
 //! One setting is the cluster version, which the code calls the *rules*. It is the version of Margay's own behaviour.
-//! Groups at `Rules::FIRST` were created without stored settings. They take their limits from their checkpoints, and
-//! everything else from the binary's constants.
+//! Groups at `Rules::FIRST` were created without stored settings. Their checkpoints contain only the limits, and the
+//! state machine's version and options. The maximum output sizes come from the binary's constants.
 //!
 //! ```text
 //!  0        32          34                 36                    40
@@ -128,7 +128,8 @@ impl<'a> Settings<'a> {
     /// Encodes the settings.
     ///
     /// # Panics
-    /// Panics if there are more than [`OUTPUTS_MAX`] output limits.
+    /// Panics if there are more than [`OUTPUTS_MAX`] output limits. An element that holds the era counts as one of
+    /// them.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let commands = split_off_shape(self.outputs).0.len();

@@ -6,7 +6,7 @@
 //! `Host::call` therefore numbers the callbacks within their entry, omits the skipped ones, and catches panics. When a
 //! callback has returned, the events that it published are added to their sessions.
 //!
-//! A callback can also *pause*: it returns with its work unfinished, and is resumed later.
+//! The callback of a command or a timer can also *pause*: it returns with its work unfinished, and is resumed later.
 
 use crate::entries::limits::TIMERS_PER_ENTRY_MAX;
 use crate::entries::payload::Callback;
@@ -171,8 +171,8 @@ impl Host {
         self.rules < Rules::READERS
     }
 
-    /// Trims a session's unacknowledged events to their limits. If the session must end because of the overflow,
-    /// records it in `effects`. The session is then ended after the rest of the entry is applied.
+    /// Trims a session's unacknowledged events to their limits. If the overflow may end the session, notes the session
+    /// in `effects`. `end_overflowed` then decides that at the end of the entry.
     pub(crate) fn trim_events(&mut self, entry: Entry, slot: Slot, effects: &mut SideEffects) {
         if !self.sessions.try_trim_events(slot, entry.time) && self.ends_overflowed_sessions() {
             let session = self.sessions.id_at(slot);

@@ -292,8 +292,8 @@ impl Host {
     }
 }
 
-/// Answers a command that was not executed, with `code` and the bytes that are in the output buffer. The command's
-/// sequence number can be used again. `code` must be a refusal, and those are numbered from `Code::NotNext` up.
+/// Answers a command that was not executed, with `code` and the bytes that are in the output buffer. The command does
+/// not use up its sequence number. `code` must be a refusal, and those are numbered from `Code::NotNext` up.
 #[cold]
 fn refuse(entry: Entry, recipient: Recipient, code: Code, answers: &mut Answers) {
     assert!(

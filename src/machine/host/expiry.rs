@@ -9,7 +9,7 @@ use crate::host::keep_alives::KeepAlives;
 use alloc::vec::Vec;
 use margay_types::{LogTime, SessionId};
 
-/// The longest time that the leader lets pass without an entry while a timer is set. A new leader resumes log time from
+/// While a timer is set, a tick entry is due at most this long after the last entry. A new leader resumes log time from
 /// the last entry, so the time since that entry can be lost. Regular tick entries limit this loss.
 const TICK_INTERVAL_NS_MAX: u64 = 60_000_000_000;
 

@@ -7,8 +7,9 @@
 //! The *live set* lists the kept parts. After a restore from a checkpoint, each entry in the set is *reinstated*: it is
 //! passed to the machine again, which creates new handles.
 //!
-//! Invariant: whenever no entry is being applied, the live set contains exactly the parts for which the machine has a
-//! handle. After a restore, this holds only for the entries that have been reinstated so far.
+//! Invariant: between entries, the live set of a running host contains exactly the parts for which the machine has a
+//! handle, unless the machine has wrongly dropped one in a read-only call. After a restore, this holds only for the
+//! entries that have been reinstated so far.
 
 use crate::guard::Guard;
 use crate::host::any_machine::AnyMachine;
@@ -53,8 +54,8 @@ impl KeptState {
         kept_state
     }
 
-    /// Checks that the machine has dropped no handle in a read-only call. `call_name` is the name of the call that has
-    /// just run. Once this check has failed, it keeps failing with the same message.
+    /// Checks that the machine has dropped no handle in a read-only call. `call_name` is the call that the error
+    /// message blames. Once this check has failed, it keeps failing with the same message.
     pub(super) fn check_no_handle_dropped(&self, call_name: &'static str) -> Result<(), String> {
         if self.misuse.get().is_none() && !self.changes.dropped.borrow().is_empty() {
             self.misuse.set(Some(call_name));
@@ -70,8 +71,8 @@ impl KeptState {
         })
     }
 
-    /// Drops the machine without removing its entries from the live set. The contents of its large collections are
-    /// moved to `leftovers`, to be dropped later.
+    /// Drops the machine without removing its entries from the live set. The values in each `kept::Map` that it owns
+    /// are moved to `leftovers`, to be dropped later.
     pub(crate) fn tear_down(&mut self, guard: Guard, mut machine: Option<Box<dyn AnyMachine>>) {
         self.changes.drop_mode.set(DropMode::Deferred);
         let _ = guard(&mut || drop(machine.take()));

@@ -14,8 +14,9 @@
 //! * `answer` answers a query.
 //! * `freeze` copies the state for a checkpoint (a snapshot), and `restore` creates a host from a checkpoint.
 //!
-//! An operator can get past an entry that cannot be applied by appending a *skip entry* that names it. The earlier
-//! entry is then passed to `apply_skipped` instead of `apply`.
+//! If a call into the machine panics, an operator can get past it with a *skip entry* that names the call (see
+//! `callbacks.rs`). A skip entry can instead name a whole entry, which must then be passed to `apply_skipped` instead
+//! of `apply`. Margay's server does not use that second form.
 //!
 //! Invariants:
 //! * Entries are applied one by one, in index order, and log time never goes back.
@@ -193,8 +194,8 @@ impl Host {
         Ok(host)
     }
 
-    /// Creates a stopped host for a group that this binary cannot run. The host applies nothing, and only reports
-    /// `applied` and `reason`.
+    /// Creates a stopped host in place of one that could not be created or restored, for example because this binary
+    /// cannot run the group. The host applies nothing, and only reports `applied` and `reason`.
     #[must_use]
     pub fn refused(machine: &str, applied: Index, reason: &HostError) -> Self {
         static ABSENT: MachineType = MachineType::absent();
@@ -298,6 +299,9 @@ impl Host {
     /// Skips the committed entry at `index`, because a later committed skip entry names it. A skipped command uses up
     /// its sequence number, and its result is the error `Skipped`. For an entry that cannot be decoded, pass
     /// `Input::Tick`.
+    ///
+    /// Due timers still fire. After `Rules::FIRST`, a skipped entry that closes or expires sessions still ends them,
+    /// but the state machine is not notified.
     ///
     /// # Errors
     /// Fails if the host has stopped before, or stops at this entry, for example because a timer panics.

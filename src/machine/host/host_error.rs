@@ -16,10 +16,11 @@ pub enum HostError {
     /// This binary has no state machine of that name.
     #[error(transparent)]
     UnknownMachine(#[from] UnknownMachine),
-    /// The state machine does not accept the options. The caller should refuse to create the group.
+    /// The state machine does not accept the options. If the group is new, the caller should refuse to create it.
     #[error("the options are not those of the machine")]
     Options,
-    /// The limits contradict each other. The caller should refuse to create the group.
+    /// The limits allow no session or no command, or contradict each other. The caller should refuse to create the
+    /// group.
     #[error("the limits contradict themselves")]
     Limits,
     /// The group needs a version of the state machine that this binary lacks. Run a binary that has the version.
@@ -39,7 +40,7 @@ pub enum HostError {
         newest = Rules::NEWEST
     )]
     Rules(Rules),
-    /// The checkpoint is damaged, or of a newer format.
+    /// The checkpoint is damaged or of a newer format, or the state machine cannot decode the state in it.
     #[error("the checkpoint is damaged, or of a newer format")]
     Checkpoint,
     /// The state machine panicked while it was being created or restored, or its data types are incompatible with the

@@ -4,9 +4,9 @@
 //! keep-alive is due a quarter of its session's timeout after it arrives, and the entry is due with the earliest of
 //! them. A keep-alive is left out if a command of its session has made it redundant in the meantime.
 //!
-//! A new leader does not know the keep-alives that its predecessor had not logged. So the first entry of a term gives
-//! all sessions a limited *extension* of their timeouts. A session's first keep-alive after an extension is due
-//! immediately, unless other activity of that session has been logged since.
+//! A new leader does not know the keep-alives that its predecessor had not logged. So the first entry of a term
+//! postpones the expiry of sessions, normally by a limited *extension* of their timeouts (see `floors.rs`). A session's
+//! first keep-alive after an extension is due immediately, unless other activity of that session has been logged since.
 //!
 //! All times are in log time, which is the group's replicated clock.
 
@@ -75,7 +75,7 @@ impl KeepAlives {
     /// Replicas must store events until their receipt is logged, and that storage is limited. An acknowledgement of
     /// further events is urgent in either of these cases:
     ///
-    /// * It newly acknowledges at least a quarter of the number of events that a session may store.
+    /// * It exceeds the logged acknowledgement by at least a quarter of the number of events that a session may store.
     /// * The stored events of the session, or of the group, have reached a quarter of their size limit.
     pub fn on_received(
         &mut self,

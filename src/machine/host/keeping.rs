@@ -128,7 +128,7 @@ impl Host {
     }
 
     /// Checks that the machine's state may be read. Fails if entries remain to be reinstated, or if the machine has
-    /// dropped a handle in a read-only call. `call_name` names the last read-only call, for the error message.
+    /// dropped a handle in a read-only call. `call_name` is the call that the error message blames.
     pub(crate) fn check_readable(&self, call_name: &'static str) -> Result<(), Stopped> {
         let Some(kept_state) = &self.kept_state else {
             return Ok(());
@@ -215,8 +215,8 @@ impl Host {
         }
     }
 
-    /// Stops the host and discards its state machine. Returns the machine's large collections, if any, so that the
-    /// caller can drop them in small steps.
+    /// Stops the host and discards its state machine. Returns the values that the machine had in a `kept::Map`, if any,
+    /// so that the caller can drop them in small steps.
     ///
     /// Does nothing and returns `None` if the machine cannot keep log entries.
     pub fn dismantle(&mut self) -> Option<Remains> {

@@ -43,7 +43,7 @@ impl Host {
     }
 
     /// Returns whether the group can accept the idempotency key whose hash is `client`. It can if the key already has a
-    /// session, or if there is capacity for another session and its output.
+    /// session, or if another session and its output fit within half of the group's limits.
     #[must_use]
     pub fn has_place_for_key(&self, client: ClientId) -> bool {
         let output_bytes_max = u64::from(self.limits.output_bytes_max);

@@ -1,7 +1,7 @@
 //! Records which principal (authenticated identity) owns a session.
 //!
-//! A session belongs to the first principal that opens it or attaches a connection to it. The leader logs the owner, so
-//! that every later leader refuses other principals too.
+//! A session belongs to the first principal that opens it or attaches a connection to it. A client without TLS has no
+//! principal. The leader logs the owner, so that every later leader refuses other principals too.
 //!
 //! There is no separate kind of log entry for this. The owner is logged in an *expire entry*, whose payload normally
 //! lists the ids of sessions to expire. No session has the id 0, so 16 zero bytes mark the payload as an `Ownership`

@@ -2,7 +2,7 @@
 //!
 //! * its *rules*, which is the name for the cluster version that the group uses;
 //! * the version and the options of its state machine;
-//! * its limits, and the maximum output size of each command;
+//! * its limits, the maximum output size of each command, and the *era* (the range of its serial numbers);
 //! * the *shape*, which describes how the machine's types are encoded.
 //!
 //! To *raise* means to upgrade the rules or the machine version. To *alter* means to change only the options.
@@ -156,7 +156,7 @@ impl Host {
         Ok(Settings { options, ..current }.encode())
     }
 
-    /// Returns the group's current settings, encoded.
+    /// Returns the group's current settings, encoded. They omit the era, which the host tracks in `serial_base`.
     pub(crate) fn settings(&self) -> Vec<u8> {
         let declared: Vec<OutputLimit>;
         let outputs = if let Some(outputs) = &self.output_limits {
@@ -191,8 +191,8 @@ impl Host {
             return Err(self.stop_as_refused(entry, error.to_string()));
         }
         let is_raised = settings.machine_version != self.version;
-        // Before `Rules::TRUST`, options cannot be altered. Their bytes may still change, but only to spell out the
-        // default values.
+        // Before `Rules::TRUST`, options cannot be altered. Their bytes may still change in an upgrade, for example to
+        // spell out the default values.
         let is_altered = self.rules >= Rules::TRUST && settings.options != &self.options[..];
         if (is_raised || is_altered)
             && let Some(machine) = self.machine.take()

@@ -5,8 +5,8 @@
 //! acknowledges it, so that a retry gets the same result. The host also stores each session's *events* (notifications
 //! from the machine), within limits, until the client's acknowledgement is logged.
 //!
-//! *Log time* is the group's replicated clock. The *rules* are the cluster version that the group uses. Calls into the
-//! machine go through `guard`, which can catch panics.
+//! *Log time* is the group's replicated clock. The *rules* are the cluster version that the group uses. Except in
+//! `digest`, calls into the machine go through `guard`, which can catch panics.
 
 use crate::encoding::digest::Digest;
 use crate::entries::command_header::{CommandHeader, CommandView, HeaderError, Level};
@@ -42,7 +42,8 @@ pub struct CheckedCommand {
     pub operation: OperationId,
     /// The consistency level, which determines when the command is answered.
     pub level: Level,
-    /// An upper bound on the bytes that caching the command's output will take, including overhead.
+    /// The most bytes that the command's cached output can take, including the fixed overhead. This omits the list of
+    /// event receivers that is cached with the output of a `Linearizable` command.
     pub cached_bytes_max: u64,
 }
 
@@ -57,7 +58,8 @@ pub enum Refusal {
     /// another machine.
     #[error("the machine has no command {0}")]
     UnknownOperation(OperationId),
-    /// The bytes cannot be decoded as this command.
+    /// The bytes cannot be decoded as this command, or fail its validation. For example, the value is nested too
+    /// deeply, or uses an enum variant that the group does not accept yet.
     #[error("the bytes are not of command {0}")]
     Undecodable(OperationId),
 }
@@ -68,7 +70,8 @@ pub enum QueryError {
     /// The state machine has no such query.
     #[error("the machine has no query {0}")]
     UnknownOperation(OperationId),
-    /// The bytes cannot be decoded as this query.
+    /// The bytes cannot be decoded as this query, or fail its validation, for example because they are nested too
+    /// deeply.
     #[error("the bytes are not of query {0}")]
     Undecodable(OperationId),
     /// The query panicked. A query cannot change the state, so the group continues.
@@ -77,7 +80,8 @@ pub enum QueryError {
         /// The message of the panic.
         message: String,
     },
-    /// The host has stopped; another replica may answer.
+    /// The host has stopped, or its state cannot be read, for example because a restore is incomplete. Another replica
+    /// may answer.
     #[error(transparent)]
     Stopped(#[from] Stopped),
 }
@@ -204,8 +208,9 @@ impl Host {
 
     /// Returns the payload of the state machine's [cleanup](crate::Machine::cleanup) command, which frees space.
     ///
-    /// Returns `None` if the machine offers no such command, or if the group's current version cannot apply it. Also
-    /// returns `None` if the machine would keep the command's log entry as part of its state.
+    /// Returns `None` if the machine offers no such command, if the cluster version is below `Rules::TRUST`, or if the
+    /// command fails validation. Also returns `None` if the machine would keep the command's log entry as part of its
+    /// state.
     #[must_use]
     pub fn cleanup(&self) -> Option<Vec<u8>> {
         let (machine, mut cleanup) = (self.machine.as_ref()?, None);

@@ -214,7 +214,8 @@ impl MachineType {
         outputs
     }
 
-    /// Returns whether new groups can be created with the given version of the machine.
+    /// Returns whether this binary can write the settings of a new group with the given version of the machine. Does
+    /// not check `supports_version`.
     ///
     /// A group's settings list its commands, so this binary must know which commands were added after `version`. It
     /// does if each later version is either the `SINCE` of some command, or listed in `VERSIONS_WITHOUT_COMMANDS`.
@@ -324,8 +325,8 @@ impl Registry {
     }
 
     /// Inspects the types of the machines that were registered with `machine_to_inspect`, which runs some of their
-    /// code. Groups of these machines then store a description of how the types are encoded, to detect incompatible
-    /// changes.
+    /// code. From `Rules::TRUST` on, groups of these machines then store a description of how the types are encoded, to
+    /// detect incompatible changes.
     #[must_use]
     pub fn inspect(mut self) -> Self {
         let all = self
@@ -364,9 +365,9 @@ impl Registry {
         })
     }
 
-    /// Registers the state machine `M` as the default for `name`. Another machine with that name takes precedence,
-    /// whether it is registered earlier or later. This lets a library add a machine whose name some of its users may
-    /// already use.
+    /// Registers the state machine `M` as the default for `name`. A machine that `machine` registers under that name
+    /// takes precedence, whether that happens earlier or later. This lets a library add a machine whose name some of
+    /// its users may already use.
     #[must_use]
     pub fn machine_by_default<M: Operations>(mut self, name: &'static str) -> Self {
         if self.lookup(name).is_err() {
@@ -440,7 +441,8 @@ impl Registry {
     }
 
     /// Returns whether new groups can be created with the given version of the named machine. This matters during an
-    /// upgrade of the nodes, while the cluster still uses an older version.
+    /// upgrade of the nodes, while the cluster still uses an older version. The caller must check separately that this
+    /// binary implements `version`.
     #[must_use]
     pub fn can_begin_with(&self, name: &str, version: u32) -> bool {
         let machine = self.lookup(name);

@@ -1,5 +1,5 @@
 //! Revokes a session, which is how an operator ends it. To the client, the session has expired immediately. The state
-//! machine sees it end only one session timeout later, through an ordinary expiry.
+//! machine sees it end through an ordinary expiry, at least one session timeout later.
 //!
 //! The delay protects locks that the session holds. A client trusts its locks for less than one timeout after sending a
 //! request that the group confirms. The group confirms no request that is sent after the revocation. So within one

@@ -280,7 +280,7 @@ impl Host {
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
         if entry.mode == ApplyMode::Skip {
-            // An operator has skipped this entry, so it must not run any code of the machine.
+            // The entry is skipped, so the machine is not notified of its effects.
             return Ok(());
         }
         let cause = CallbackCause::Session(session, change);

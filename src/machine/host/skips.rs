@@ -16,9 +16,9 @@ pub(crate) struct Skips {
     /// The callbacks to omit when the host reaches them, because a later committed skip entry names them. This set is
     /// not part of the replicated state.
     pub(crate) announced: BTreeSet<Callback>,
-    /// The callbacks that have been omitted. This set is part of the replicated state, so that a second skip entry for
-    /// the same callback is harmless.
+    /// The callbacks that have been omitted, and those that a skip entry named but that never occurred. This set is
+    /// part of the replicated state, so that a second skip entry for the same callback is harmless.
     pub(crate) skipped: BTreeSet<Callback>,
-    /// The callback that has stopped this host.
+    /// The callback that has stopped this host, because it failed or because its skip came too late.
     pub(crate) failed: Option<Callback>,
 }

@@ -1,16 +1,18 @@
-//! Describes why a `Host` (the runner of a group's state machine) does not apply entries. Either it has failed, or it
-//! is a placeholder for a state that is not in memory yet.
+//! Describes why a `Host` (the runner of a group's state machine) does not apply entries. For example, it has failed,
+//! or it is a placeholder for a state that is not in memory yet.
 
 use alloc::string::String;
 use margay_types::{Index, OperationId};
 
 /// The reason why a host has stopped applying entries. It stays stopped until it is replaced, for example by a host
 /// that is restored from a checkpoint.
+///
+/// A query or `Host::freeze` can also fail with this type without stopping the host.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("applying stopped at {index}, {reason}: {message}")]
 pub struct Stopped {
-    /// The index of the entry that could not be applied. If no entry caused the stop, this is the applied index or the
-    /// one after it.
+    /// The index of the entry that could not be applied, or could not be given back to a restored machine. If no entry
+    /// caused the stop, this is the applied index or the one after it.
     pub index: Index,
     /// The operation id of the entry, if a command caused the stop.
     pub operation: Option<OperationId>,
@@ -63,8 +65,8 @@ impl Stopped {
 /// `non_exhaustive` type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StopReason {
-    /// The state machine panicked. If that happened in a command, a timer or `on_session`, an operator can skip the
-    /// call.
+    /// The state machine panicked, or broke its contract, for example in `reinstate`. If that happened in a command, a
+    /// timer or `on_session`, an operator can skip the call.
     #[error("the machine panicked")]
     Panicked,
     /// The entry is unusable for this binary, which does not know its command or cannot decode it. Usually the leader
@@ -78,14 +80,15 @@ pub enum StopReason {
     /// This binary cannot run the group, for example because the group was upgraded to a version that it lacks. Run a
     /// binary that can.
     ///
-    /// This reason is also used, without any failure, for a host whose state is not in memory. The methods of `Stopped`
-    /// identify those cases.
+    /// This reason is also used without any failure, for example for a host that was discarded. The methods of
+    /// `Stopped` identify the cases in which the state is not in memory yet.
     #[error("this binary cannot run the group")]
     Refused,
-    /// The state cannot be saved in a checkpoint, for one of two reasons:
+    /// The state cannot be saved in a checkpoint, for one of these reasons:
     ///
     /// * The state cannot be serialised, or cannot be read back.
     /// * The machine has misused a `Kept` handle, with which it retains a log entry as part of its state.
+    /// * The machine was restored, and has not got all such entries back yet. This does not stop the host.
     #[error("the machine's state cannot be kept")]
     Unkept,
     /// The replicas computed different results from the same entries. Either this replica differs from the majority, or

@@ -6,6 +6,8 @@
 //! 1. `ThawedHost::read` decodes (*thaws*) the bytes piece by piece. It is slow, and may run on any thread.
 //! 2. `ThawedHost::restore` creates the machine from the decoded values. It is quick, and runs on the group's thread.
 //!
+//! The exception is a state in an older version's format that only `Residual::restore_old` can read. Step 2 decodes it.
+//!
 //! Terms:
 //!
 //! * The *residual* is the last part of a checkpoint, which the machine serialises itself.
@@ -99,7 +101,7 @@ impl LiveSet {
     /// not have the machine.
     ///
     /// # Errors
-    /// Fails if the checkpoint is damaged, or has a newer format.
+    /// Fails if the checkpoint has a newer format, or is damaged in the part up to and including the set.
     pub fn of_checkpoint(bytes: &mut Stream) -> Result<Self, DecodeError> {
         let format = read_format(bytes)?;
         bytes.bytes()?;

@@ -2,8 +2,8 @@
 //! the group accepts.
 //!
 //! A group stores the *shape* of its machine's types, which describes how they are encoded. A newer binary may have
-//! additional commands or enum variants, which other replicas could not decode. Commands that use them are refused
-//! until the group has stored the new shape.
+//! additional commands or enum variants, which other replicas could not decode. If the group has stored a shape without
+//! them, commands that use them are refused until it has stored the new shape.
 //!
 //! A command is checked only before it is appended to the log, and a query before it is answered. A committed entry is
 //! applied without these checks.
@@ -22,7 +22,7 @@ pub(crate) struct TypeState {
     /// The types of this binary's machine. `None` if the registry has not inspected them.
     own: Option<Arc<Types>>,
     /// The shape that the group has stored for its current version of the machine. It is `None` if the group was
-    /// created or upgraded without a shape. Such a group stores one later, when all replicas report the same shape.
+    /// created or upgraded without a shape. Such a group can store one later, through a settings entry.
     shape: Option<Arc<[u8]>>,
     /// The differences between this binary's types and the stored shape, if there are any.
     difference: Option<Box<Comparison>>,

@@ -1,4 +1,4 @@
-//! Holds the results of inspecting a state machine's types, which a process does once for each machine.
+//! Holds the results of inspecting a state machine's types, which `Registry::inspect` does once for each machine.
 //!
 //! The encoding has no field names, so a changed type could silently misread stored data. To detect that, the
 //! inspection computes the *shape*, which describes how the types are encoded and can be compared with a stored shape.
@@ -73,7 +73,7 @@ impl Types {
         &self.flaws
     }
 
-    /// Returns the hash maps and sets in the state. Their iteration order makes the checkpoints of replicas differ.
+    /// Returns the hash maps and sets in the state. Their iteration order can make the checkpoints of replicas differ.
     pub fn unordered_states(&self) -> impl Iterator<Item = &Flaw> {
         self.unordered
             .iter()
@@ -91,7 +91,7 @@ impl Types {
         &self.bytes
     }
 
-    /// Returns whether the shape is small enough for a group to store it in its settings.
+    /// Returns whether a group can store the shape in its settings. The shape must be neither empty nor too large.
     #[must_use]
     pub fn can_be_remembered(&self) -> bool {
         (1..=SHAPE_BYTES_MAX).contains(&self.bytes.len())

@@ -110,9 +110,9 @@ impl<'a, M> Context<'a, M> {
     /// Returns a serial number for the entry that is being applied. Use it for versions and fencing tokens that clients
     /// store and compare.
     ///
-    /// The serial number is the entry's index plus a base, which is 0 at first. Indexes can repeat after a forced
-    /// recovery, after a restore from a backup, or when a keyspace is deleted and created again. In these cases the
-    /// base rises to a higher multiple of 10^13, so that serial numbers keep growing.
+    /// The serial number is the entry's index plus a base, which is normally 0 at first. Indexes can repeat after a
+    /// forced recovery, after a restore from a backup, or when a keyspace is deleted and created again. In these cases
+    /// the base rises to a higher multiple of 10^13, so that serial numbers keep growing.
     #[must_use]
     pub fn serial(&self) -> u64 {
         self.scope.serial_base + self.scope.index.number()

@@ -164,8 +164,8 @@ pub fn restore_residual<M: Residual>(
     restore_thawed(version, options, thaw_residual::<M>(version, bytes)?)
 }
 
-/// Decodes a residual that `version` of the machine wrote. If the residual has an older format and the machine does not
-/// implement `read_old`, its bytes are kept as they are. `restore_thawed` then passes them to `restore_old`.
+/// Decodes a residual that `version` of the machine wrote. If the residual has an older format that the machine's
+/// `read_old` does not handle, its bytes are kept as they are. `restore_thawed` then passes them to `restore_old`.
 pub fn thaw_residual<M: Residual>(version: u32, bytes: &mut Stream) -> Result<Thawed, DecodeError> {
     Ok(match read_residual::<M>(version, bytes) {
         Some(frozen) => Box::new(frozen?),
@@ -189,7 +189,7 @@ pub fn restore_thawed<M: Residual>(
 }
 
 /// Validates a residual by decoding it and discarding the content. Fails for a residual in an older format, unless the
-/// machine implements `read_old`.
+/// machine's `read_old` handles it.
 pub fn try_residual<M: Residual>(version: u32, bytes: &mut Stream) -> Result<(), DecodeError> {
     trial::run(|| read_residual::<M>(version, bytes))
         .ok_or(DecodeError)?
@@ -301,7 +301,7 @@ impl<T> ByNothing for &Written<'_, T> {
 /// ```
 ///
 /// # Panics
-/// If two operations of the same kind have the same id.
+/// Panics if two operations of the same kind have the same id.
 pub const fn demand_own_numbers(operations: &[(u8, u16)]) {
     let mut at = 0;
     while at < operations.len() {

@@ -50,7 +50,7 @@ impl Fullness {
     }
 
     /// Adds a limit, of which the amount `used` is taken. Both numbers must have the same unit. With several limits,
-    /// `ratio` is the highest `used / limit` among them.
+    /// `ratio` is the highest `used / limit` among them. A limit of 0 counts as reached.
     #[must_use]
     pub fn limited(self, used: u64, limit: u64) -> Self {
         let ratio = match limit {
@@ -70,7 +70,8 @@ impl Fullness {
 #[non_exhaustive]
 pub struct Shortage {
     /// The approximate size of the largest residual that still fits on disk. The *residual* is the state that a machine
-    /// writes into a checkpoint. If it grew larger, no checkpoint could be taken to free space.
+    /// writes into a checkpoint. If it grew larger, no checkpoint could be taken to free space. While the node's memory
+    /// is exhausted, the size is computed as if the disk were full.
     pub residual_bytes_max: u64,
     /// Whether memory is critically low. Even a deletion can allocate memory. The machine should then refuse such a
     /// deletion, unless it has no other way to free memory.

@@ -31,12 +31,12 @@ pub struct Gauges {
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Gauge {
-    /// The name of the gauge, which ends with its unit.
+    /// The name of the gauge. By convention, it ends with the unit.
     pub name: &'static str,
     /// The value of the gauge.
     pub value: f64,
     /// Whether values that are reported under this name are summed, within a Raft group and across groups. Otherwise
-    /// their maximum is kept.
+    /// their maximum is kept. The first report of a name decides which applies.
     pub is_sum: bool,
 }
 

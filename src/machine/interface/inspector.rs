@@ -99,7 +99,7 @@ impl<'a> Inspector<'a> {
     }
 
     /// Inspects the type of the residual (the state that goes into a checkpoint). For each supported version with an
-    /// older format, also checks that `restore_old` can read the output of `write_old`.
+    /// older format, also checks that `restore_old` can read what `write_old` writes for a new machine.
     pub fn residual<M: Residual>(&mut self) {
         self.value::<M::Frozen>(Role::State);
         self.state_since = M::FROZEN_SINCE;

@@ -2,7 +2,7 @@
 //!
 //! `Machine` describes the machine as a whole. `Apply` implements a command (a write), and `Answer` a query (a read).
 //! `Residual` saves and restores the *residual*, which is the state that goes into a checkpoint. `ApplyKept` implements
-//! a *kept* command, whose log entry stays on disk as part of the state instead of being copied into the residual.
+//! a *kept* command, whose log entry may stay on disk as part of the state instead of being copied into the residual.
 
 use crate::encoding::codec::{Decode, DecodeOwned, Encode};
 use crate::encoding::digest::Digest;
@@ -85,18 +85,19 @@ pub const OUTPUT_BYTES_CEILING: usize = 64 << 10;
 /// not expire during an outage. Queries see only the time of the last entry, which can be old. So check for expiry in
 /// commands, and not in queries.
 ///
-/// Margay detects diverged replicas by comparing the outputs of their commands. If a command has no output, a
-/// divergence stays hidden until a later command reveals it. So return something that depends on the state, such as a
-/// count.
+/// Margay detects diverged replicas by comparing the results of their commands, such as outputs and events. If a
+/// command has no such result, a divergence stays hidden until a later command reveals it. So return something that
+/// depends on the state, such as a count.
 pub trait Machine: Sized + 'static {
     /// The machine's configuration. Each *keyspace* (a named set of groups that run this machine) has its own options.
-    /// They are chosen when the keyspace is created, and are replicated. If none are given, the default applies.
+    /// They are replicated, and are chosen when the keyspace is created. If none are given, the default applies.
+    /// `may_alter` decides whether they can change later.
     type Options: DecodeOwned + Default;
     /// The events that the machine sends to sessions; `Never` if there are none.
     type Event: Encode + DecodeOwned;
-    /// The name by which clients recognize the machine. Use the name under which the server registers the machine. A
-    /// client refuses to use a keyspace that runs a different machine, because that machine could misinterpret the
-    /// client's commands.
+    /// The name by which clients recognize the machine. Use the name under which the server registers the machine. If
+    /// the name is set, a client refuses to use a keyspace that runs a different machine, because that machine could
+    /// misinterpret the client's commands.
     const NAME: Option<&'static str> = None;
     /// The newest version of the machine. Increase it with every change that would affect the result of old entries:
     /// the effect of an operation, a limit, or the default of an option.
@@ -133,8 +134,8 @@ pub trait Machine: Sized + 'static {
     /// Decodes the options that an older version wrote. Implement it when the type of the options has changed.
     ///
     /// In that case, also implement `Serialize` for the options, so that they are stored in the new format when the
-    /// version is raised. Without `Serialize` the old bytes stay, and the new version wrongly decodes them in the new
-    /// format.
+    /// version is raised. Without `Serialize` the old bytes stay, and the new version decodes them in the new format.
+    /// It then misreads them, or the group cannot be upgraded.
     ///
     /// # Errors
     /// Fails if the bytes are not valid options of that version.
@@ -143,7 +144,10 @@ pub trait Machine: Sized + 'static {
         Self::Options::decode(bytes)
     }
 
-    /// Creates the machine of a new group.
+    /// Creates the machine in its initial state, as a new group needs it.
+    ///
+    /// Margay also calls this at other times, for example to validate options, or to restore a machine that has no
+    /// residual.
     fn new(options: Self::Options) -> Self;
 
     /// Called when a session begins or ends, as part of applying the log entry that causes the change.
@@ -157,7 +161,8 @@ pub trait Machine: Sized + 'static {
     }
 
     /// Called when a timer that was set with [`Context::schedule`] is due. Due timers fire at the start of a log entry,
-    /// before the entry itself is applied.
+    /// before the entry itself is applied. At most `TIMERS_PER_ENTRY_MAX` fire at one entry, so a command can be
+    /// applied while other timers are still overdue.
     fn on_timer(&mut self, key: TimerKey, context: &mut Context<Self>) {
         let _ = (key, context);
     }
@@ -175,9 +180,9 @@ pub trait Machine: Sized + 'static {
     /// Decides whether `margay keyspace alter` may replace the options `old` with `new`. The default refuses every
     /// change.
     ///
-    /// If the change is allowed, each replica restores the machine from its residual with the new options, at the same
-    /// log index. A machine with kept commands gets a call of [`Self::on_alter`] instead. In both cases, the machine
-    /// must cope with a new limit that is below its current usage.
+    /// If the change is allowed, each replica recreates the machine with the new options, at the same log index. It
+    /// uses the residual, if the machine has one. A machine with kept commands gets a call of [`Self::on_alter`]
+    /// instead. In both cases, the machine must cope with a new limit that is below its current usage.
     ///
     /// # Errors
     /// Returns the reason for a refusal, which is shown to the operator.
@@ -204,9 +209,9 @@ pub trait Machine: Sized + 'static {
     /// spends most of its time on cache misses. With [`Map::prefetch`](crate::shared::Map::prefetch), the cache misses
     /// of several commands overlap.
     ///
-    /// The call is only a hint: replicas see different commands here, and some of the commands are never applied. So
-    /// the method must have no effect on the state, and changing it needs no new version. A panic in it does not stop
-    /// the machine.
+    /// The call is only a hint: replicas may see different commands here, kept commands are left out, and some of the
+    /// commands may never be applied. So the method must have no effect on the state, and changing it needs no new
+    /// version. A panic in it does not stop the machine.
     fn look_ahead(&self, upcoming: &Upcoming<'_, Self>) {
         let _ = upcoming;
     }

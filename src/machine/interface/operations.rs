@@ -70,7 +70,7 @@ pub trait Query<M: Machine>: Encode {
 /// The reason why a machine cannot run an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unfit {
-    /// No operation has this id.
+    /// No operation of the requested kind has this id.
     Unknown,
     /// The bytes do not decode as the operation with this id.
     Undecodable,

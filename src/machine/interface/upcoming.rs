@@ -11,8 +11,9 @@ use margay_types::OperationId;
 /// the next command and advances the cursor, or returns `None` at the end.
 pub type NextCommand<'a> = &'a dyn Fn(&mut usize) -> Option<CommandView<'a>>;
 
-/// The next commands in the log, at most 16: see [`Machine::look_ahead`](crate::Machine::look_ahead). They are read and
-/// decoded lazily, when the machine iterates over them.
+/// Up to 16 of the next commands in the log, without the kept ones (`ApplyKept`): see
+/// [`Machine::look_ahead`](crate::Machine::look_ahead). They are read and decoded lazily, when the machine iterates
+/// over them.
 pub struct Upcoming<'a, M> {
     next: NextCommand<'a>,
     machine: PhantomData<fn(M)>,

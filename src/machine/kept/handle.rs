@@ -118,7 +118,7 @@ impl<'a> Keep<'a> {
     /// Keep each part at most once. Otherwise Margay stops the group's machine after the callback returns.
     ///
     /// # Panics
-    /// If `part` is not below [`ApplyKept::parts`](crate::ApplyKept::parts).
+    /// Panics if `part` is not below [`ApplyKept::parts`](crate::ApplyKept::parts).
     #[must_use = "dropping it releases the part"]
     pub fn part<T>(&self, part: u16, value: T) -> Kept<T> {
         assert!(
@@ -142,8 +142,8 @@ impl fmt::Debug for Keep<'_> {
     }
 }
 
-/// A value together with a handle to the log entry that created it. The entry stays in the log until the `Kept` is
-/// dropped.
+/// A value together with a handle to the log entry that created it. The entry stays in the log at least until the
+/// `Kept` is dropped.
 ///
 /// The value is immutable, because it is recreated from the entry after a restart. Put mutable state into the residual,
 /// which is the state that goes into a checkpoint.

@@ -5,7 +5,7 @@
 //! *parts*, and stays in the set until its last part is released.
 //!
 //! An entry is identified by its index and checksum. Index and term would not be enough, because a forced recovery of
-//! the group reuses terms.
+//! the group can reuse terms.
 //!
 //! The set is encoded as follows. All numbers except the checksum are varints, with seven bits per byte.
 //!
@@ -192,7 +192,8 @@ impl LiveSet {
         })
     }
 
-    /// Returns the unreleased parts of the kept entry at `index`, in ascending order.
+    /// Returns the unreleased parts of the entry at `index`, in ascending order. The entry must be kept: for any other
+    /// index, this wrongly returns part 0.
     pub fn parts(&self, index: Index) -> impl Iterator<Item = u16> {
         let mut listed = self.listed_parts(index).peekable();
         let implicit_part = listed.peek().is_none().then_some(0);

@@ -7,10 +7,11 @@ use alloc::rc::Rc;
 use core::borrow::Borrow;
 use core::ops::RangeBounds;
 
-/// A map, ordered by key, whose values are [`Kept`]. Dropping a replaced or removed value releases its log entry.
+/// A map, ordered by key, whose values are [`Kept`]. Dropping a replaced or removed value releases its part of its log
+/// entry.
 ///
-/// When the state machine that owns the map is discarded, the values are dropped in small batches, so that the other
-/// groups on the same core are not held up.
+/// When `Host::dismantle` discards the state machine that owns the map, the values can be dropped in small batches, so
+/// that the other groups on the same core are not held up.
 ///
 /// # Examples
 ///
@@ -130,7 +131,7 @@ impl<K: Ord, V> Map<K, V> {
     /// Returns the keys in `range` and their values, in the order of the keys.
     ///
     /// # Panics
-    /// If the range ends before it begins.
+    /// May panic if the range ends before it begins, or if both bounds are equal and excluded.
     pub fn range<Q>(
         &self,
         range: impl RangeBounds<Q>,

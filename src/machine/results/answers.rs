@@ -31,9 +31,10 @@ pub enum Recipient {
         /// The opened session, or `None` if the request was refused.
         session: Option<SessionId>,
     },
-    /// The connection of a session that has ended. The code of the answer says how the session ended.
+    /// The connection of a session that its client can no longer use, normally because it has ended. The code of the
+    /// answer gives the reason.
     Ended {
-        /// The ended session.
+        /// The id of the session.
         session: SessionId,
     },
 }

@@ -5,7 +5,7 @@
 #[repr(u16)]
 pub enum Code {
     /// The command was applied, and the answer contains the state machine's output. For an entry that is not a command,
-    /// such as the opening or closing of a session, this code means success.
+    /// such as the opening of a session, this code means success.
     Output = 0,
     /// The command was applied, but its output was larger than allowed and was discarded. The answer has no output.
     OutputTooLarge = 1,
@@ -27,7 +27,8 @@ pub enum Code {
     CacheFull = 7,
     /// The request was not applied, because no session with this id is known.
     UnknownSession = 8,
-    /// The request was not applied, because the client has closed the session.
+    /// The request was not applied, because the client has closed the session. The answer to a successful close has
+    /// this code too.
     SessionClosed = 9,
     /// The request was not applied, because the session has expired or an operator has ended it.
     SessionExpired = 10,
@@ -39,7 +40,8 @@ pub enum Code {
     /// A request with an idempotency key also opens a session. For such a request, the code means that the key is in
     /// use for another command.
     AttemptPassed = 12,
-    /// The session was not opened, because the group has reached its limit of sessions or of idempotency keys.
+    /// The session was not opened, because the group has reached its limit of sessions, or has no capacity for another
+    /// idempotency key.
     SessionsFull = 13,
 }
 

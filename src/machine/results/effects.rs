@@ -37,7 +37,8 @@ const EMPTY_LISTS: [u8; 12] = [0; 12];
 pub(crate) struct Effects {
     /// The bytes to hash, in the format that the file's header shows. Until `finish`, they end with the output.
     bytes: Vec<u8>,
-    /// The number of calls into the state machine (`apply`, `on_session` or `on_timer`) for this entry so far.
+    /// The number of calls into the state machine (`apply`, `on_session` or `on_timer`) for this entry so far. A
+    /// skipped call counts too, and a paused call counts only when it has finished.
     pub(crate) callback_count: u64,
     pub(crate) side: SideEffects,
 }

@@ -1,5 +1,5 @@
-//! Finds the client sessions whose timeouts have elapsed, so that a leader does not have to scan up to 200,000
-//! sessions.
+//! Finds the client sessions whose timeouts have elapsed, so that a leader does not have to scan all sessions. By
+//! default, a group can have 200,000.
 //!
 //! A heap holds one *reminder* for each session: the time at which to check that session. Initially this is the
 //! session's deadline. A command postpones the deadline, but leaves the reminder alone. When the reminder comes due, it

@@ -46,8 +46,8 @@ enum Bytes {
     },
     Shared(Arc<[u8]>),
     /// The output of a linearizable command, with a list of the events that the command has published. The output is
-    /// held back until the receivers of those events have got them. The list is cached with the output, so that a later
-    /// leader holds the output back too.
+    /// held back until the receivers of those events have got them, or a time limit has passed. The list is cached with
+    /// the output, so that a later leader holds the output back too.
     Awaiting(Arc<[u8]>, Arc<Awaited>),
 }
 
@@ -60,8 +60,8 @@ pub(crate) struct CachedOutput {
     pub(crate) event_counter: u64,
     /// The result code.
     pub(crate) code: Code,
-    /// The hash of the command. It is `UNKNOWN` if the command was applied before the cluster version `Rules::GRACE`,
-    /// which introduced these hashes.
+    /// The hash of the command. It is `UNKNOWN` for the no-op `SKIP`, and if the command was applied before the cluster
+    /// version `Rules::GRACE`, which introduced these hashes.
     pub(crate) digest: CommandDigest,
     bytes: Bytes,
 }
@@ -137,7 +137,7 @@ pub(crate) struct Session {
     pub(crate) active_at: LogTime,
     /// The number of events that were published to the session.
     pub(crate) event_counter: u64,
-    /// The number of the last event that the client has acknowledged.
+    /// The number of the last event that the client has acknowledged through the log.
     pub(crate) events_received: u64,
     /// The session's id, which is the index of the entry that opened it.
     pub(crate) id: SessionId,

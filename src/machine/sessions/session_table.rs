@@ -4,7 +4,7 @@
 //!
 //! * Repeating the latest attempt returns the same session, if that is still open.
 //! * A lower attempt is refused.
-//! * A higher attempt opens a new session, which replaces the previous one.
+//! * A higher attempt opens a new session, if the group has capacity. The new session replaces the previous one.
 //! * An operator can *revoke* a session. The session then stays open until it expires, but its client can neither use
 //!   it nor open another.
 //!

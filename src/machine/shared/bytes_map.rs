@@ -11,8 +11,9 @@ use core::ops::RangeBounds;
 /// An ordered map that is cloned in constant time, for large numbers of keys that are byte strings. The `Ord` of the
 /// keys must agree with the order of their bytes. The map is serialized in the same format as [`Map`](super::Map).
 ///
-/// A search reads only a few cache lines of each tree node, even if the keys are long and share a prefix. Compared with
-/// `Map`, this typically costs 6 to 9 more bytes of memory for each key.
+/// Each tree node stores up to 63 bytes of its keys' common prefix, and the next four bytes of each key. Where those
+/// bytes tell the keys apart, a search reads only a few cache lines of the node, however long the keys are. Compared
+/// with `Map`, this typically costs 6 to 9 more bytes of memory for each key.
 #[derive(Clone, Debug)]
 pub struct BytesMap<K, V> {
     tree: Tree<K, V, PrefixGuide>,

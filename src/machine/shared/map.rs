@@ -12,8 +12,8 @@ use alloc::borrow::ToOwned;
 use core::borrow::Borrow;
 use core::ops::RangeBounds;
 
-/// The size below which `prefetch` does nothing. A smaller map stays in the CPU cache, so searching twice would only
-/// cost time.
+/// The number of keys below which `prefetch` does nothing. A smaller map is likely to be in the CPU cache, so searching
+/// twice would only cost time.
 pub(super) const PREFETCHED_KEYS_MIN: usize = 32_768;
 
 /// A persistent (copy-on-write) map, ordered by key. Cloning it takes constant time.

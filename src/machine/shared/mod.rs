@@ -1,5 +1,5 @@
-//! Copy-on-write maps for the state of state machines. Cloning such a map takes constant or nearly constant time,
-//! because the clone shares unchanged data with the original. That makes the snapshot for a checkpoint cheap.
+//! Copy-on-write maps for the state of state machines. Cloning such a map is cheap, because the clone shares unchanged
+//! data with the original. So a machine can quickly take a snapshot for a checkpoint.
 
 mod batch_lookup;
 mod bytes_map;

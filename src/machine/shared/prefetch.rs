@@ -10,9 +10,9 @@ const FETCHED_BYTES_MAX: usize = 512;
 /// The size of an `Arc`'s reference counts, which lie just before its value.
 const ARC_HEADER_BYTES: usize = 2 * size_of::<usize>();
 
-/// Starts to load a value into the CPU cache. Also loads the bytes just before the value, which hold the reference
-/// counts if the value is in an `Arc`. This affects only the speed of later code. See
-/// [`Machine::look_ahead`](crate::Machine::look_ahead).
+/// Starts to load a value into the CPU cache, or the first 512 bytes of a larger one. Also loads the bytes just before
+/// the value, which hold the reference counts if the value is in an `Arc`. This affects only the speed of later code.
+/// See [`Machine::look_ahead`](crate::Machine::look_ahead).
 #[inline]
 pub fn prefetch<T: ?Sized>(value: &T) {
     let start = core::ptr::from_ref(value)

@@ -5,7 +5,7 @@
 //! empty chunk is dropped, and a sparse chunk may be merged with the next one.
 //!
 //! A clone shares the chunks with the original, and the first write to a shared chunk copies that chunk. Cloning a map
-//! of 200,000 sessions copies about six thousand pointers, which takes a tenth of a millisecond.
+//! of 200,000 sessions in full chunks copies about six thousand pointers, which takes a tenth of a millisecond.
 //!
 //! A persistent binary tree would be even cheaper to clone, but a lookup could miss the cache on each of its 17 or more
 //! levels. Here a lookup costs about three cache misses: one short search finds the chunk, and another finds the
@@ -22,8 +22,8 @@ const CHUNK_SESSIONS_MAX: usize = 32;
 
 /// A few sessions with neighbouring ids. Clones of the map share the chunk until one of them changes it.
 ///
-/// `repr(C)` fixes the order of the fields. In a chunk with few sessions, `values` and the ids in use then fit into one
-/// cache line.
+/// `repr(C)` keeps `values` before `ids`. In a chunk with few sessions, the `Vec`'s pointer and length then lie right
+/// next to the ids in use, so a lookup reads few cache lines.
 #[derive(Clone, Debug)]
 #[repr(C)]
 struct Chunk<V> {

@@ -225,7 +225,7 @@ where
 /// linearly. The scan tests every second item, and then the one item that is still in doubt. Other keys get a binary
 /// search.
 ///
-/// Removals use this function. They mostly remove old keys, whose nodes are not in the CPU cache. A scan is faster
+/// `Node::take` uses this function. It mostly removes old keys, whose nodes are not in the CPU cache. A scan is faster
 /// there because its cache misses overlap, whereas a binary search waits for one miss after another.
 fn count_leading<K, T>(items: &[T], is_before: impl Fn(&T) -> bool) -> usize {
     if core::mem::needs_drop::<K>() {

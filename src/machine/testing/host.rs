@@ -86,8 +86,8 @@ pub struct Host<M> {
     client_count: u64,
     /// The encoded events that each session has received, and that the test has not taken yet.
     received_events: BTreeMap<SessionId, Vec<Vec<u8>>>,
-    /// The log time and payload of each entry that the machine keeps, for rebuilds. An entry that the machine no longer
-    /// keeps stays here until the next `rebuild`.
+    /// The log time and payload of each command that the machine may keep, for rebuilds. `rebuild` removes those that
+    /// the machine does not keep.
     log: BTreeMap<Index, (LogTime, Vec<u8>)>,
     /// Whether the machine is rebuilt after each log entry.
     always_rebuilds: bool,
@@ -248,7 +248,8 @@ impl<M: Operations> Host<M> {
         self.apply(Input::Expire(&[SessionNumber::new(session)]));
     }
 
-    /// Applies a tick, which is an entry that only carries the current log time. Timers that are due fire.
+    /// Applies a tick, which is an entry that only carries the current log time. Up to 32 timers that are due fire
+    /// (`TIMERS_PER_ENTRY_MAX`).
     pub fn tick(&mut self) {
         self.apply(Input::Tick);
     }
@@ -259,8 +260,8 @@ impl<M: Operations> Host<M> {
         self.host.on_recovered(1);
     }
 
-    /// Sets the version of the cluster's behaviour, which the type `Rules` represents. Use this to test a machine in a
-    /// cluster whose upgrade is not finalized.
+    /// Sets the cluster version (`Rules`), which selects how Margay itself applies entries. Use this to test a machine
+    /// in a cluster whose upgrade is not finalized.
     #[doc(hidden)]
     pub fn set_rules(&mut self, rules: Rules) {
         self.host.rules = rules;
@@ -469,7 +470,7 @@ impl<M: Operations> Host<M> {
     }
 
     /// Applies a command as the next entry. If the machine may keep commands of this operation, also stores the payload
-    /// in `log`. Otherwise decodes it as an ordinary entry, where 3 is the entry kind of a command.
+    /// in `log`. The 3 below is the entry kind `COMMAND_PLAIN`, for a command that cannot be kept.
     fn apply_command(&mut self, operation: OperationId, payload: Vec<u8>) {
         if !self.host.keeps(operation) {
             self.apply(Input::decode(3, &payload).expect("it was checked before"));

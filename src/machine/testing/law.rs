@@ -24,7 +24,7 @@ use margay_types::{Index, OperationId, Random, SessionId};
 use zerocopy::IntoBytes;
 
 const STEPS_PER_SEED: u64 = 120;
-/// The average number of steps between two changes of the options.
+/// The average number of steps between two attempts to change the options.
 const STEPS_PER_ALTER: u64 = 25;
 /// The average number of steps between two recoveries.
 const STEPS_PER_ERA: u64 = 100;
@@ -57,6 +57,8 @@ pub fn seeds(count: u64) -> core::ops::Range<u64> {
 /// machine through the same random sessions, commands, queries, repeated commands, delays and recoveries. One copy is
 /// often rebuilt from a checkpoint, and both must stay equal. If the machine supports older versions, a run can begin
 /// with one of them and upgrade to the newest.
+///
+/// A run also fails if `freeze` takes more than a millisecond, or if an event is published to a session that has ended.
 ///
 /// # Panics
 /// If the encoding cannot represent a type. The message then lists the flaws. Also panics if a run fails or the machine
@@ -151,7 +153,7 @@ impl<M: Workload> Run<M> {
             }
         }
         self.assert_quick_freeze();
-        // In some runs, let the timers with distant deadlines fire while their sessions are still open.
+        // In some runs, let timers with distant deadlines fire while their sessions are still open.
         if self.random.below(4) == 0 {
             self.fire_timers();
         }
@@ -186,8 +188,8 @@ impl<M: Workload> Run<M> {
         );
     }
 
-    /// Closes all sessions, and fires the remaining timers. Asserts that none remain if the machine sets
-    /// `TIMERS_END_WITH_SESSIONS`.
+    /// Closes all sessions. If the machine sets `TIMERS_END_WITH_SESSIONS`, asserts that this has left no timer. Then
+    /// calls `fire_timers`.
     fn end_sessions(&mut self) {
         for session in core::mem::take(&mut self.sessions) {
             self.on_both(|host| host.close(session));
@@ -200,6 +202,8 @@ impl<M: Workload> Run<M> {
         self.fire_timers();
     }
 
+    /// Advances the clock past every deadline and applies one tick, which fires up to 32 timers. Does nothing if no
+    /// timer is pending.
     fn fire_timers(&mut self) {
         if !self.running.timers().is_empty() {
             self.on_both(|host| host.advance(Duration::from_nanos(TIMER_NS_MAX)));
@@ -341,8 +345,8 @@ impl<M: Workload> Run<M> {
     }
 }
 
-/// Checks that a machine does not panic on malformed requests. For each seed, decodes random bytes as a command and
-/// runs them as a query.
+/// Checks that a machine does not panic on malformed requests. For each seed, picks an operation id below 16, decodes
+/// random bytes as that command, and runs them as that query.
 ///
 /// # Panics
 /// If a decoder or a query panics. The message names the seed.

@@ -39,12 +39,12 @@
 //! testing::check::<Sum>(testing::seeds(20));
 //! ```
 //!
-//! `check` verifies two properties that every machine must have:
+//! `check` mainly verifies two properties that every machine must have:
 //!
 //! * At every index, a machine that is rebuilt from its checkpoint and its kept log entries equals the running machine.
 //!   Both have the same digest, give the same answers to [queries](Workload::draw_query), and behave the same from then
 //!   on.
-//! * A repeated command gets its first output again, and changes nothing.
+//! * A command that repeats the last sequence number of its session gets the first output again.
 //!
 //! A failure names its seed, and `check([seed])` reproduces it.
 //!

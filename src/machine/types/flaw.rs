@@ -1,13 +1,13 @@
-//! Describes *flaws* to the author of a state machine. A flaw is a property of a type that Margay's encoding cannot
-//! represent. The encoded bytes contain neither names nor type tags, and the usual flaw is a serde attribute that needs
+//! Describes *flaws* to the author of a state machine. A flaw is a property of a type that does not work with Margay's
+//! encoding. The encoded bytes contain neither names nor type tags, and the usual flaw is a serde attribute that needs
 //! them.
 
 use crate::types::shape::Role;
 use alloc::string::String;
 use core::fmt;
 
-/// A problem with a type whose values cannot be encoded, or would decode as different values. The `Display` text names
-/// the type, the offending attribute and the remedy.
+/// A problem with a type whose values cannot be encoded, do not decode to the same value, or encode differently in each
+/// process. The `Display` text names the type, the cause and usually a remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flaw {
     pub(crate) role: Option<Role>,
@@ -17,6 +17,7 @@ pub struct Flaw {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FlawCause {
+    /// The type has `serde(flatten)`, or serializes a collection of unknown length.
     Flatten,
     Tag,
     Untagged,
@@ -26,7 +27,7 @@ pub(crate) enum FlawCause {
         field: &'static str,
     },
     /// `serde(skip)` on a variant has shifted the indexes of later variants. `before` names one of these later
-    /// variants.
+    /// variants: the skipped variant comes before it.
     SkippedVariant {
         before: &'static str,
     },

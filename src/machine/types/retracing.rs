@@ -1,8 +1,8 @@
 //! A serde `Serializer` that walks through ("retraces") a value without writing anything.
 //!
-//! It fails at the first *flaw*: a part of the value that Margay's encoding cannot represent. For example, the encoding
-//! has no field names, so a field that `skip_serializing_if` omits would shift all later fields. The walk can also
-//! record the enums and structs that it passes.
+//! It fails at the first *flaw* that serializing reveals. A flaw is a part of the value that Margay's encoding cannot
+//! represent. For example, the encoding has no field names, so a field that `skip_serializing_if` omits would shift all
+//! later fields. The walk can also record the enums and structs that it passes.
 
 use alloc::vec::Vec;
 
@@ -10,12 +10,12 @@ use alloc::vec::Vec;
 /// serialized.
 #[derive(Debug, Default)]
 pub struct Trace {
-    /// Whether `enums` and `structs` are filled. Without recording, checking a value that has no flaw costs almost
-    /// nothing.
+    /// Whether `enums` and `structs` are filled. Without recording, the trace allocates nothing for a value that has no
+    /// flaw.
     is_recording: bool,
     /// The name of each enum, with the index and the name of its variant.
     pub(crate) enums: Vec<(&'static str, usize, &'static str)>,
-    /// The name of each struct, with the number of its fields.
+    /// The name of each struct, with the number of its fields. Unit structs and newtype structs are not recorded.
     pub(crate) structs: Vec<(&'static str, usize)>,
     /// Whether a skipped field is tolerated, provided that no value is serialized after it.
     allows_short_end: bool,

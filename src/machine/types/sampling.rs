@@ -26,7 +26,7 @@ use alloc::vec::Vec;
 /// The maximum number of values in one sample. A run that exceeds it is abandoned.
 const VALUES_MAX: usize = 20_000;
 
-/// The sample strings. They include strings that common types for times, numbers and addresses accept.
+/// The sample strings. They include strings that common types for times, numbers and URLs accept.
 pub(crate) const TEXTS: [&str; 6] = ["", "a", "1", "2001-02-03T04:05:06Z", "2001-02-03", "a://b/"];
 /// The sample byte strings. They have the lengths that common types for ids and hashes accept.
 pub(crate) const BYTE_STRINGS: [&[u8]; 3] = [&[], &[1; 16], &[1; 32]];
@@ -86,7 +86,7 @@ struct Run {
     has_new_choice: bool,
     /// The node index and the chosen variant of each enum in the sample.
     enums: Vec<(usize, usize)>,
-    /// The name of the type whose value is built next.
+    /// The type name under which a flaw of the next value is reported; see `Sampler::enter_field`.
     type_name: &'static str,
 }
 
@@ -194,7 +194,9 @@ impl Sampler {
         Ok(choice)
     }
 
-    /// Begins the next field of the value that is under construction. `type_name` is the name of the field's type.
+    /// Begins the next field of the value that is under construction. `type_name` is the name under which a flaw of the
+    /// field is reported. It is the name of the field's type, or of the enclosing type for an option, a newtype struct
+    /// or a map's key.
     pub(crate) fn enter_field(&mut self, type_name: &'static str) {
         let (node, variant, field) = self.run.stack.last_mut().expect("a field is in a value");
         *field = field.wrapping_add(1);

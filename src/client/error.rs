@@ -157,7 +157,8 @@ pub(crate) const fn conclusion_of(refusal: &Refusal) -> Conclusion {
 /// command line tool. [`crate::Fate`] gives more detail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conclusion {
-    /// The command was not applied, because no node was reached or the call ran out of time (exit code 4).
+    /// The command was not applied, because no node was reached, the call ran out of time, or the cluster refused it
+    /// for a transient reason (exit code 4).
     NotApplied,
     /// The command was refused, and was not applied (exit code 5). The error is `NoKeyspace`, `NoGroup`, `Submit`, or a
     /// `Refused` whose refusal is not transient.
@@ -210,8 +211,8 @@ pub enum EventError {
     /// events that are published from now on. Linearizable commands may complete without waiting for this session to
     /// receive their events.
     ///
-    /// Only the events of an `OwnSession` (a session whose state the program can observe) report this. `Resumed` or
-    /// `SessionEnded` follows.
+    /// Only the events of an `OwnSession` (a session whose state the program can observe) report this. Events that were
+    /// still unread come next. The suspension ends with `Resumed` or `SessionEnded`.
     #[error("the session is suspended, and may miss events")]
     Suspended,
     /// The session is no longer suspended, and its events continue where they stopped.

@@ -39,7 +39,7 @@ pub(crate) enum Behavior {
     #[default]
     Normal,
     /// The server neither applies nor answers commands and queries. After a test switches to a behavior that answers
-    /// them, the server closes each connection on which it dropped a command.
+    /// them, a connection on which a command was dropped is closed when more data arrives on it.
     IgnoresCalls,
     /// The server behaves as with `IgnoresCalls`, and also ignores requests for the cluster map.
     IgnoresCallsAndMaps,
@@ -363,7 +363,7 @@ pub(crate) fn keyspace() -> Keyspace {
     }
 }
 
-/// Returns the cluster map of `map`, plus the keyspace `spread`, whose keys are spread over two groups.
+/// Returns the result of the function `map`, plus the keyspace `spread`, whose keys are spread over two groups.
 fn slot_map(state: &ServerState) -> SlotMap {
     let mut map = map(state);
     let keyspace = Keyspace {

@@ -23,7 +23,7 @@
 //! "kv", which runs the state machine `map`. Each key belongs to one group, and `of(key)` selects that group.
 //!
 //! A *command*, sent with `call`, changes the state through the group's log. A *query*, sent with `ask`, only reads the
-//! state. The client opens a *session* in each group that it uses, which lets the group detect resent commands.
+//! state. For both, the client opens a *session* in the group, which lets the group detect resent commands.
 //!
 //! # What you can rely on
 //!
@@ -32,7 +32,7 @@
 //! * **In order.** The commands of one session are applied in the order in which the client accepts them for sending.
 //!   There is no order between groups.
 //! * **A deadline for every command and query.** The timeout is five seconds, unless `within` sets another. A timeout
-//!   ends the wait, but does not cancel a command that was already sent.
+//!   ends the wait, but by default does not cancel a command that was already sent.
 //! * **Errors that say what happened.** [`ClientError::conclusion`] says whether a command was refused, was not
 //!   applied, or may have been applied. [`Fate`] describes a command's outcome in more detail.
 //! * **Backpressure instead of overload errors.** When there are too many concurrent calls, [`Session::call`] and
@@ -73,14 +73,14 @@
 //!
 //! A call passes through three layers:
 //!
-//! 1. The two clients (`asynchronous` and `sync`) route each key to its group, and keep one session per group.
+//! 1. The two clients (`asynchronous` and `sync`) route each key to its group, and keep one shared session per group.
 //! 2. The drivers (`tokio`, `blocking` and `epoll`) do the socket I/O. The module `calls` matches results to their
 //!    callers.
 //! 3. `protocol` numbers and resends the commands of each session, tracks the nodes and the leader of each group, and
 //!    handles the handshakes, frames and keep-alives of the connections.
 //!
-//! The `protocol` layer is a pure state machine without sockets or a clock. Its behaviour depends only on its inputs,
-//! so tests can script it and the simulator can run it.
+//! The `protocol` layer is a state machine without sockets or a clock. Apart from TLS, its behaviour depends only on
+//! its inputs, so tests can script it and the simulator can run it.
 
 #![cfg_attr(
     not(feature = "tokio"),

@@ -20,7 +20,8 @@ pub struct OptionError {
     pub allowed: String,
 }
 
-/// Builds [`Options`]. Options that are not set keep their defaults.
+/// Builds [`Options`]. Options that are not set keep their defaults, except that `silence` is lowered to half of a
+/// short session timeout.
 ///
 /// ```
 /// use margay_client::Options;
@@ -71,7 +72,8 @@ impl OptionsBuilder {
         self
     }
 
-    /// Sets the backoff between retries. The delay starts at `first`, and grows up to `longest`.
+    /// Sets the backoff between retries. The backoff starts at `first`, and doubles up to `longest`. The actual delay
+    /// is chosen at random, normally between half of the backoff and all of it.
     pub const fn retry(mut self, first: Duration, longest: Duration) -> Self {
         self.retry = Some((first, longest));
         self
@@ -84,7 +86,7 @@ impl OptionsBuilder {
         self
     }
 
-    /// Sets the maximum total size of the commands that one session may have in flight.
+    /// Sets the total size of commands in flight at which a session accepts no further command.
     pub const fn session_bytes_max(mut self, bytes: usize) -> Self {
         self.session_bytes_max = Some(bytes);
         self

@@ -49,11 +49,13 @@ pub struct Options {
     /// The response timeout. If a connection delivers no bytes for this long after a request, the client abandons the
     /// connection. The client leaves a silent leader sooner if it learns that the group has elected a new leader.
     pub silence_ns: u64,
-    /// The delay before the first retry.
+    /// The backoff before the first retry. The actual delay is chosen at random, normally between half of the backoff
+    /// and all of it.
     pub retry_ns_min: u64,
-    /// The longest delay between retries.
+    /// The value up to which the backoff doubles. Some delays are longer, for example if a server asks for that.
     pub retry_ns_max: u64,
-    /// The maximum total size of the commands that one session may have in flight.
+    /// The total size of commands in flight at which a session accepts no further command. The last accepted command
+    /// may take the total above this size.
     pub session_bytes_max: usize,
     /// The maximum payload size of a command or a query. Servers refuse commands above 1 MiB.
     pub command_bytes_max: usize,
@@ -61,14 +63,14 @@ pub struct Options {
     pub read_from: ReadFrom,
 }
 
-/// The upper limit for retry delays, one day. A program may pass a huge value to mean "never retry"; such a value is
-/// clamped to this limit.
+/// The upper limit for `retry_ns_min` and `retry_ns_max`, one day. A program may pass a huge value to mean "never
+/// retry"; such a value is clamped to this limit.
 pub(crate) const DELAY_NS_MAX: u64 = 24 * 3_600 * 1_000_000_000;
 
-/// The lower limit for retry delays and for the response timeout, one millisecond.
+/// The lower limit for `retry_ns_min` and `silence_ns`, one millisecond.
 pub(crate) const DELAY_NS_MIN: u64 = 1_000_000;
 
-/// The upper limit for `Options::command_bytes_max`: the largest command that fits into a frame. The servers enforce a
+/// The upper limit for `Options::command_bytes_max`. It leaves 1 KiB of a frame for headers. The servers enforce a
 /// slightly lower limit of their own.
 pub(crate) const COMMAND_BYTES_MAX: usize = (1 << 20) + (3 << 10);
 

@@ -12,10 +12,14 @@ pub enum QueueError {
     #[error(transparent)]
     Refused(#[from] Refused),
     /// The call came too late for the items with these receipts. Their leases had ended, so they have returned to the
-    /// queue or were removed. The call has taken effect for all other items.
+    /// queue or were removed. A call that changes items, such as an acknowledgement, has taken effect for all other
+    /// items.
+    ///
+    /// A take returns this error if the lease of a large item ends before its bytes are fetched. The error then lists
+    /// all items of that take.
     #[error("the lease of {} of the items has ended", .0.len())]
     LeaseEnded(Vec<Receipt>),
-    /// The cluster has not answered the request in time, or has refused it.
+    /// The request has failed, for example because the cluster has refused it or has not answered in time.
     #[error(transparent)]
     Call(#[from] ClientError),
 }

@@ -5,7 +5,7 @@ use margay_machine::{Open, SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN};
 use margay_types::{ClientId, Index, NodeId, Overflow};
 use std::time::Duration;
 
-/// The replica that answers queries and sends events. Commands always go to the leader.
+/// The replica that answers queries and sends events. Commands and `BoundedLinearizable` queries need the leader.
 ///
 /// The choice never weakens the guarantees of a query level. While the chosen replica cannot serve, another replica
 /// serves instead.
@@ -21,7 +21,8 @@ pub enum ReadAt {
     Follower,
     /// The member with the lowest latency, measured by the handshake of its connection.
     Nearest,
-    /// The replica on this node.
+    /// The replica on this node. If the node has no replica of the group, opening a session or sending a query may fail
+    /// with `NotReached`.
     Node(NodeId),
 }
 
@@ -32,13 +33,13 @@ pub enum ReadAt {
 #[non_exhaustive]
 pub enum Renewal {
     /// The client renews the session eight times per session timeout. The leader confirms the renewals of all sessions
-    /// of the group in batches, with about one log entry per quarter of the timeout. The session is suspended when the
-    /// group has had no leader for about half of the timeout.
+    /// of the group in batches, with about one log entry per quarter of the timeout. The session may be suspended once
+    /// the group has had no leader for about half of the timeout.
     #[default]
     Steady,
     /// The client renews the session ten times per session timeout. The leader confirms the renewals of all sessions of
-    /// the group in batches, with at most one log entry per twentieth of the timeout. The session is suspended when the
-    /// group has had no leader for about three quarters of the timeout.
+    /// the group in batches, with up to about one log entry per twentieth of the timeout. The session may be suspended
+    /// once the group has had no leader for about three quarters of the timeout.
     Eager,
 }
 

@@ -44,7 +44,8 @@ impl<M: Machine> OwnSession<M> {
     /// submitted earlier are processed first.
     ///
     /// # Errors
-    /// Returns `TimedOut` if the group did not confirm the close in time. The session then expires after its timeout.
+    /// Returns `TimedOut` if the group did not confirm the close in time. The client then keeps trying to close the
+    /// session. Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
     pub async fn close(self) -> Result<(), ClientError> {
         self.typed().close().await
     }

@@ -26,8 +26,8 @@ pub(super) struct Sessions(Mutex<BTreeMap<GroupId, SessionSlot>>);
 impl Sessions {
     /// Returns the shared session of a group, and opens it if there is none. Waits at most until `until_ns`.
     ///
-    /// The returned handle has a relative timeout for its calls: the time that remains until `until_ns`. If the session
-    /// must first be opened, the time spent on that is not subtracted. A call can then end later than `until_ns`.
+    /// The timeout of the returned handle is the time that remains until `until_ns`. But if this call opens the
+    /// session, the timeout is computed before the opening, so a call through the handle can end later than `until_ns`.
     pub(super) async fn open(
         &self,
         client: &Client,

@@ -121,7 +121,7 @@ impl<T> Drop for AnswerSender<T> {
 }
 
 impl<T> AnswerReceiver<T> {
-    /// Blocks this thread until the answer arrives.
+    /// Blocks this thread until an answer arrives. Returns `None` if the sender was dropped without one.
     pub(crate) fn wait(mut self) -> Option<T> {
         loop {
             if let Poll::Ready(answer) = self.wait_for(Duration::MAX) {

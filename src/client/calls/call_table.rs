@@ -58,8 +58,8 @@ pub(super) struct CallTable {
     /// The sessions that were lost (ended without being closed by this client), each with the reason, oldest first. A
     /// session is removed when its last handle is dropped, or when the list is full.
     ended: VecDeque<(SessionKey, Refusal)>,
-    /// A lower bound on the deadlines that `on_time` enforces. The protocol tracks the deadlines of queries and of
-    /// commands in flight.
+    /// A lower bound on the deadlines that `on_time` enforces. Those exclude the deadlines of queries and of commands
+    /// in flight, which the protocol tracks.
     deadline_ns: u64,
 }
 
@@ -471,8 +471,8 @@ impl CallTable {
     }
 }
 
-/// Returns the most specific error for a request to `group` that has timed out. `Protocol::stranger` takes precedence:
-/// it returns a refusal if the client is rejected at all its addresses.
+/// Returns the most specific error for a request to `group` that has timed out. If all the client's addresses have
+/// refused it, `Protocol::stranger` returns that refusal, which takes precedence.
 fn timeout_error(protocol: &Protocol, group: GroupId) -> ClientError {
     if let Some(refusal) = protocol.stranger() {
         return ClientError::Refused(refusal);

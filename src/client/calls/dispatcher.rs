@@ -98,7 +98,8 @@ impl Dispatcher {
         protocol.due_ns().min(self.calls.due_ns()).min(end_ns)
     }
 
-    /// Advances the protocol's clock, and fails the calls whose deadline has passed.
+    /// Advances the protocol's clock, and fails overdue calls that wait in the table. Overdue queries and commands in
+    /// flight are reported by the next `deliver`.
     pub(crate) fn on_time(&mut self, protocol: &mut Protocol, now_ns: u64) {
         protocol.on_time(now_ns);
         self.calls.on_time(protocol, now_ns);

@@ -131,11 +131,12 @@ fn identity_of(reply: &Reply) -> Result<Identity<'_>> {
     Identity::decode(&reply.bytes).map_err(|error| ClientError::BadAnswer(error.to_string()))
 }
 
-/// Returns the slots of a keyspace, which map its keys to groups. Fails if the keyspace runs a state machine other than
-/// `M`.
+/// Returns the slots of a keyspace, which map its keys to groups. Fails if the names show that the keyspace runs a
+/// state machine other than `M`.
 ///
-/// The group is not asked if the machine's registered name is enough: it equals `M::NAME`, or `M` declares no name and
-/// the registered name is not that of a built-in machine. A name in `REPLACEABLE_MACHINES` is never enough.
+/// The cluster map has the name under which the server has registered the machine. That name is trusted if it equals
+/// `M::NAME`, or if `M` declares no name and it is not the name of a built-in machine. Otherwise, and always for
+/// `REPLACEABLE_MACHINES`, the group is asked for the name that its machine declares.
 pub(crate) async fn fetch_slots<M: Machine>(
     queue: &impl RequestQueue,
     slot_map: &SlotMap,
@@ -198,8 +199,9 @@ impl StampCache {
     ) -> Result<Token> {
         let (cluster, mut seen) = request(queue, Request::Positions).await?;
         seen.retain(|group, _| only.is_none_or(|only| only == *group));
-        // Until a session or a token has revealed a group's recovery number, `seen` holds only the count of its
-        // recoveries. A token needs the number, so ask those groups, and also the groups whose stamp is not cached.
+        // A token needs each group's recovery number. Until a session or a token has revealed that number, `seen` holds
+        // a stand-in: how many recoveries the group has had. So ask the groups with such a stand-in, and those whose
+        // stamp is not cached.
         let lacks_number = |recovery: u32| recovery > 0 && is_count(recovery);
         let to_identify: Vec<(GroupId, Index)> = seen
             .iter()
@@ -224,8 +226,8 @@ impl StampCache {
     }
 
     /// Accepts a token: checks it against its groups, and makes the client's later queries wait for the token's
-    /// indexes. An invalid token is rejected as a whole, because an index that is never reached would block all queries
-    /// of its group.
+    /// indexes. If one position is invalid, the whole token is rejected, because an index that is never reached would
+    /// block all queries of its group. Deleted and unknown groups are an exception: see below.
     pub(crate) async fn accept_token(
         &self,
         queue: &impl RequestQueue,

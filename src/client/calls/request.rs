@@ -77,8 +77,9 @@ pub(crate) enum Request {
         deadline_ns: u64,
         answer: AnswerSender<Result<SlotMap>>,
     },
-    /// Opens a session. `strategy.renewal` makes the client have the session confirmed regularly. If it is set, the
-    /// program can observe the session's state, through a `SessionStatus` and through the session's event readers.
+    /// Opens a session. If `strategy.renewal` is set, the client regularly asks the group to confirm that the session
+    /// is alive. The program can then observe the session's state, through a `SessionStatus` and through the session's
+    /// event readers.
     Open {
         group: GroupId,
         deadline_ns: u64,
@@ -173,7 +174,7 @@ impl ReleaseHook {
         self.1.clone()
     }
 
-    /// Creates a hook that does nothing. The session then stays open until it is closed explicitly or its client ends.
+    /// Creates a hook that does nothing, so that dropping the `SessionGuard` does not close the session.
     pub(crate) const fn none() -> Self {
         Self(None, None)
     }

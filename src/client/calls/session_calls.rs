@@ -288,8 +288,8 @@ impl SessionCalls {
     }
 
     /// Cancels a command. A command that is still waiting is never sent. For a command in flight, the group is asked to
-    /// skip its sequence number. The call then gets `Refused(Skipped)`, or the output if the command was applied first.
-    /// Call `submit_waiting` afterwards.
+    /// skip its sequence number. The call then fails with the refusal `Skipped`, or gets the output if the command was
+    /// applied first. Call `submit_waiting` afterwards.
     pub(super) fn cancel(&mut self, key: SessionKey, protocol: &mut Protocol, call: &Ticket<Fate>) {
         let is_target = |command: &Command| command.answer.has_ticket(call);
         if let Some(position) = self.waiting.iter().position(is_target)

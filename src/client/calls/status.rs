@@ -57,8 +57,8 @@ pub(crate) struct SessionFacts {
     /// Why the session has ended, once it has.
     pub(crate) end: Option<Refusal>,
     /// A time after which the client closes the session, or `u64::MAX`. It is checked whenever the session is confirmed
-    /// or becomes suspended. A lock guard sets it when its lock counts as lost, in case the group has not expired the
-    /// session.
+    /// or becomes suspended. A lock guard sets it when it gives its lock up as lost, so that the lock is freed even if
+    /// the group has not expired the session.
     pub(crate) close_after_ns: u64,
 }
 

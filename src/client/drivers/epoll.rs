@@ -62,7 +62,7 @@ struct PollWaker(mio::Waker);
 
 impl Wake for PollWaker {
     fn wake(self: Arc<Self>) {
-        // This fails only if the driver no longer exists.
+        // `wake` has no way to report an error.
         let _ = self.0.wake();
     }
 }
@@ -210,8 +210,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Handles an event of a socket, and ignores the events of the waker and the alarm. The token holds only the `link`
-    /// of a `ConnectionId`, so the event goes to the newest connection of that link.
+    /// Handles an event of a socket, and ignores the events of the waker and the alarm. The token identifies only the
+    /// destination (`ConnectionId::link`), so the event goes to the newest connection to that destination.
     fn on_event(&mut self, event: &Event) {
         let Ok(link) = u32::try_from(event.token().0) else {
             return;

@@ -117,7 +117,8 @@ public_calls!(
         }
 
         /// Runs a command, and then waits for an event. Returns the output, and the first event that arrives after the
-        /// output and that `is_wanted` accepts. Both steps together take at most the timeout of this handle.
+        /// output and that `is_wanted` accepts. The wait for the event ends when the timeout of this handle has passed,
+        /// counted from the start of this call.
         ///
         /// Use [`Self::call_and_listen`] instead if you need the output before the event: for example, to recognize the
         /// event, or to undo the command when no event arrives.
@@ -136,8 +137,8 @@ public_calls!(
             Ok((output, event))
         }
 
-        /// Returns a reader of the events that the session receives from now on. Get the reader before you run the
-        /// command that causes the events.
+        /// Returns a reader of the events that the session receives from now on. The first reader of a new session may
+        /// also get earlier events. Get the reader before you run the command that causes the events.
         ///
         /// The reader ends when the session ends. If the shared session has ended, call `events` again to read the
         /// events of its replacement.

@@ -70,19 +70,20 @@ public_calls!(
         /// Connects to a cluster. `addresses` is a comma-separated list of its nodes, such as `n1:7400,n2:7400`. Only
         /// one of them has to answer, because the client discovers the other nodes.
         ///
-        /// Each call of the client waits for at most five seconds. [`Self::within`] returns a handle with another
-        /// timeout.
+        /// The client's timeout is five seconds. [`Self::within`] describes it, and returns a handle with another one.
         ///
         /// # Errors
         /// Returns `NotReached` if no node answered in time, or if an address is invalid.
         ///
         /// # Panics
-        /// The Tokio client panics outside of a Tokio runtime, or if the runtime has I/O or timers disabled.
+        /// The Tokio client panics outside of a Tokio runtime, or if the runtime has timers disabled. If it has I/O
+        /// disabled, the client's background task panics, and this call fails.
         pub async fn connect(addresses: &str) -> Result<Self, ClientError> {
             Self::start_client(None, None, addresses, Options::default(), TIMEOUT).await
         }
 
-        /// Connects to a cluster with the given options. Each call of the client waits for at most `timeout`.
+        /// Connects to a cluster with the given options. `timeout` applies to this call and to the later calls of the
+        /// client: see [`Self::within`].
         ///
         /// # Errors
         /// See [`Self::connect`].
@@ -207,11 +208,12 @@ impl Client {
         })
     }
 
-    /// Returns a handle to the same client with another timeout. Calls through the new handle, and through keyspaces
-    /// that are found with it, wait for at most `timeout`.
+    /// Returns a handle to the same client with another timeout. It applies to calls through the new handle, and
+    /// through keyspaces that are found with it. A call that needs several requests to the cluster, such as `keyspace`,
+    /// may take up to `timeout` for each of them.
     ///
-    /// If there are too many concurrent calls, some must wait before they are sent. A call that is still waiting after
-    /// nine tenths of `timeout` is not sent, and returns `TimedOut`. The last tenth is reserved for the answer.
+    /// If there are too many concurrent calls, some must wait for free capacity. A call that has got none after nine
+    /// tenths of `timeout` is not sent, and returns `TimedOut`. The last tenth is reserved for the answer.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         Self {
@@ -245,8 +247,8 @@ impl Client {
     }
 
     /// Returns a handle to the same client with a bound on staleness. Its `Causal` and `Sequential` queries reflect
-    /// everything that was committed at least `age` before they were sent. To ensure that, a replica contacts its
-    /// leader once per `age`.
+    /// everything that was committed at least `age` before they were sent. To ensure that, a replica that gets such
+    /// queries asks its leader for the commit index about once per `age`.
     #[must_use]
     pub fn no_staler_than(&self, age: Duration) -> Self {
         self.with_strategy(|strategy| strategy.staleness_max = Some(age))

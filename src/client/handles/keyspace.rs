@@ -5,8 +5,8 @@
 //! show their methods. The code that differs between the clients is in submodules of `sync` and `asynchronous`, such as
 //! `waits` and `sending`.
 //!
-//! Each call is written once, as an `async fn` inside `public_calls!`. For `sync`, that macro turns it into a blocking
-//! function.
+//! A public call in this folder is written once, as an `async fn` inside `public_calls!`. For `sync`, that macro turns
+//! it into a blocking function.
 
 use super::client::Client;
 use super::session::Session;
@@ -98,7 +98,8 @@ impl<M: Machine> Keyspace<M> {
         only.ok_or_else(|| spread_error(name))
     }
 
-    /// Returns a handle to the same keyspace whose calls wait for at most `timeout`.
+    /// Returns a handle to the same keyspace with another timeout for its requests. This does not limit how long `lock`
+    /// waits for a lock that is held.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         Self {
@@ -111,7 +112,7 @@ impl<M: Machine> Keyspace<M> {
 impl Keyspace<Kv> {
     /// Returns the shared session of the only group of this `kv` keyspace. Fails if the keyspace has several groups,
     /// because the revisions and leases of `kv` are valid only within one group. This handle does not know the
-    /// keyspace's name, so the error has a description in its place.
+    /// keyspace's name, so the error message says "with the machine kv" instead.
     pub(super) fn store_session(&self) -> Result<Session<Kv>, ClientError> {
         self.only_session("with the machine kv")
     }

@@ -5,7 +5,8 @@
 //!
 //! 1. It opens a session, and subscribes to the store's events.
 //! 2. It reads the changes after the last revision that it has sent, and sends them to the watcher.
-//! 3. It waits for an event, and repeats step 2. After an interruption, it starts again at step 1.
+//! 3. It waits up to `IDLE_PROBE_INTERVAL` for an event, and repeats step 2. After an interruption, it starts again at
+//!    step 1.
 //!
 //! An event says only that the store has reached a new revision. The task reads all changes from the store's history,
 //! so neither a lost event nor a lost session can make it skip or repeat a change.
@@ -166,8 +167,8 @@ impl KvWatchTask {
 
     /// Sends the changes after `sent_revision`. Returns the revision up to which all changes are then sent.
     ///
-    /// Reads pages until it reaches its `goal`, which is the store's revision at the time of the first page. The goal
-    /// is never below `listener.store_revision`.
+    /// Reads pages until it reaches its `goal`: the store's revision according to the first page, or
+    /// `listener.store_revision` if that is higher.
     async fn send_changes(
         &mut self,
         listener: &Listener,

@@ -186,9 +186,8 @@ impl Drop for LeaseGuard {
 impl HeldLease {
     /// Returns why the lease counts as lost at this moment, or `None` if it is still held.
     fn loss(&self) -> Option<LeaseLoss> {
-        // Read the clock before the shared state, so that a reported loss is final. A renewal that is recorded after
-        // this call reads a later time. If this call saw the lease as lost, `on_answer` then does too, and ignores the
-        // renewal.
+        // Read the clock before the shared state, so that a reported loss is final. If a renewal is recorded after this
+        // call, `on_answer` gets a later time. It then also finds the lease lost, and ignores the renewal.
         let now_ns = now_ns();
         self.validity.value().loss(now_ns)
     }

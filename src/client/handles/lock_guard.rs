@@ -25,8 +25,8 @@ use margay_wire::Refusal;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-/// The longest time that a wait sleeps before it reads the clock again. Timers stop while the computer is suspended, so
-/// a single long timer could fire too late.
+/// The longest time that a guard sleeps between readings of the clock while it waits for a loss. Timers stop while the
+/// computer is suspended, so a single long timer could fire too late.
 pub(super) const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A request for a lock that the group has queued, or has already granted. Dropping the request withdraws it.
@@ -237,7 +237,7 @@ public_calls!(
         ///
         /// # Errors
         /// Returns `Lost` if the lock was already lost. Returns `Call` if the lock was held until now, but the release
-        /// was not confirmed in time. The lock is then freed when its session expires.
+        /// was not confirmed in time. The lock is then freed at the latest when its session expires.
         pub async fn release(self) -> Result<(), LockError> {
             self.check()?;
             let closed = awaitable(self.session.clone().close()).await;

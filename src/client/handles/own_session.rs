@@ -94,9 +94,9 @@ impl<M: Machine> OwnSession<M> {
         self.own.status.value().id
     }
 
-    /// Returns the recovery number of the session's group. The number changes whenever an operator recovers the group
-    /// by force, which may lose log entries. Log indexes, and values that a state machine derives from them, can be
-    /// compared only if their recovery numbers are equal.
+    /// Returns the recovery number that the group had when this session was opened. A group's number changes whenever
+    /// an operator recovers the group by force, which may lose log entries. Log indexes, and values that a state
+    /// machine derives from them, can be compared only if their recovery numbers are equal.
     #[must_use]
     pub fn recoveries(&self) -> u32 {
         self.own.status.value().recovery_number

@@ -23,8 +23,8 @@ use std::time::Duration;
 ///
 /// A consumer, called a [taker](Self::taker), gets items under a *lease*, which hides them from other takers for a
 /// given time. A *receipt* identifies an item and its lease. An item returns to the queue unless it is acknowledged
-/// before its lease ends. Taking an item counts as a *try*. After too many failed tries, an item is *dead*, and
-/// ordinary takers no longer get it.
+/// before its lease ends. Taking an item normally counts as a *try*. After too many failed tries, an item is *dead*,
+/// and ordinary takers no longer get it.
 ///
 /// Clones are handles to the same queue. Any of them can acknowledge the items of any taker.
 ///
@@ -118,7 +118,8 @@ impl Queue {
         &self.name
     }
 
-    /// Returns a handle to the same queue whose calls wait for at most `timeout`.
+    /// Returns a handle to the same queue with another timeout for its requests. This does not limit how long a taker
+    /// waits for items.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         Self {
@@ -174,7 +175,8 @@ public_calls!(
         /// Adds an item to the queue, exactly once, and returns its id.
         ///
         /// # Errors
-        /// Returns `Refused` if the item is too large or the queue is full, and `Call` if the request fails.
+        /// Returns `Refused` if, for example, the item is too large or the queue is full. Returns `Call` if the request
+        /// fails.
         pub async fn push(&self, item: &[u8]) -> Result<u64, QueueError> {
             self.send(vec![item], Duration::ZERO).await
         }
@@ -257,8 +259,9 @@ public_calls!(
             Option::from_iter(keys).ok_or(QueueError::LeaseEnded(ended))
         }
 
-        /// Returns whether this item may have crashed its previous taker. That is the case if the item returned to the
-        /// queue because that taker's lease or session ended. Version 1 of the state machine does not track this.
+        /// Returns whether this item may have crashed an earlier taker. An item becomes suspect when it returns to the
+        /// queue because its lease ran out or its taker's session ended. It stays suspect until it is passed to
+        /// `give_back` or is dead. Version 1 of the state machine does not track this.
         ///
         /// A program with several takers should process no other items at the same time as such an item. Another crash
         /// then does not affect other items.
@@ -271,7 +274,7 @@ public_calls!(
         }
 
         /// Returns up to `count` dead items without changing them, starting with the item that has been dead longest.
-        /// Returns `None` if the queue does not exist.
+        /// Returns `None` if the queue does not exist, which is not checked if `count` is 0.
         ///
         /// # Errors
         /// Fails if the queue's group does not answer.

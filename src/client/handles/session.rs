@@ -18,9 +18,9 @@ use std::time::Duration;
 /// The session's commands are applied in the order in which the client accepts them for sending. The client resends
 /// them when connections break and leaders change, but no command is applied twice.
 ///
-/// The first call opens the session. The session expires if the group hears nothing from the client for longer than the
-/// session timeout. The next call then silently opens a new session, without the locks and watches of the old one. If
-/// that matters, use [`Self::open`] to get a session that reports its end.
+/// The first call that needs the session opens it. The session expires if the group hears nothing from the client for
+/// longer than the session timeout. The next such call then silently opens a new session, without the locks and watches
+/// of the old one. If that matters, use [`Self::open`] to get a session that reports its end.
 ///
 /// # Examples
 ///
@@ -94,7 +94,7 @@ impl<M: Machine> Session<M> {
         self.group
     }
 
-    /// Returns a handle to the same session whose calls wait for at most `timeout`.
+    /// Returns a handle to the same session with another timeout for its calls.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         self.with_client(self.client.within(timeout))

@@ -1,10 +1,10 @@
 //! Defines `Taker`, the consumer of a work queue.
 //!
 //! A taker gets items under a *lease*, which hides them from other takers until they are acknowledged or the lease
-//! ends. Taking an item counts as a *try*, and an item that has used up its tries is *dead*.
+//! ends. Taking an item normally counts as a *try*, and an item that has used up its tries is *dead*.
 //!
 //! On Tokio, the future of `take` may be dropped after the group has already leased the items. The taker therefore
-//! stores the request in flight, and the next call finishes it.
+//! stores the request in flight, and the next `take` or `close` finishes it.
 //!
 //! Both the blocking and the Tokio client compile this file. For the blocking client, `public_calls!` turns each
 //! `async fn` into a blocking function, and `awaitable` wraps the result of a blocking call in a ready future.
@@ -37,8 +37,8 @@ pub struct Taker {
     session: Option<OwnSession<Queues>>,
     /// The time at which the last finished request of `take` was started. The requests of `ready` do not count.
     asked_ns: u64,
-    /// The request in flight. It is stored here so that it survives when the caller drops its future. The mutex is
-    /// never locked, and only makes `Taker` implement `Sync`.
+    /// The request that `take` has in flight. It is stored here so that it survives when the caller drops its future.
+    /// The mutex is never locked, and only makes `Taker` implement `Sync`.
     attempt: Mutex<Option<Attempt>>,
 }
 
@@ -124,11 +124,12 @@ public_calls!(
         }
 
         /// Ends the leases of this taker's items, and waits until the group has confirmed that. Items that were
-        /// requested by a dropped future of `take` are put back without counting a try.
+        /// requested by a dropped future of `take` are put back without counting a try, unless their lease may have run
+        /// out.
         ///
         /// # Errors
-        /// Returns `TimedOut` if the group does not confirm in time. The leases then end when the taker's session
-        /// expires.
+        /// Returns `TimedOut` if the group does not confirm in time. The leases then end at the latest when the taker's
+        /// session expires.
         pub async fn close(mut self) -> Result<(), ClientError> {
             if let Ok(Some(taken)) = self.finish_dropped_take().await {
                 // If this fails, the items return to the queue when the session ends.
@@ -227,7 +228,8 @@ impl Taker {
         }
     }
 
-    /// Returns a future that sends one `Take`. `waits` asks the group to send an event when an item becomes ready.
+    /// Returns a future that sends one `Take`. If it gets no items and `waits` is set, the group sends an event when an
+    /// item may be ready.
     fn request(
         &self,
         count: u32,

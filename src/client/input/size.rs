@@ -47,8 +47,8 @@ pub fn size(text: &str) -> Result<u64, String> {
     scale_exactly(number, *factor).ok_or_else(|| INVALID_SIZE.to_owned())
 }
 
-/// Multiplies the decimal `number` by `factor`. Returns `None` if `number` is malformed, or if the product overflows or
-/// is not a whole number.
+/// Multiplies the decimal `number` by `factor`. Returns `None` if `number` is malformed, if the computation overflows,
+/// or if the product is not a whole number.
 pub(super) fn scale_exactly(number: &str, factor: u64) -> Option<u64> {
     let digits = number.replace('_', "");
     let (whole, fraction) = digits.split_once('.').unwrap_or((&digits, "0"));

@@ -46,7 +46,7 @@ pub(crate) struct LeaseValidity {
     ttl: Duration,
     /// The send time of the latest grant or renewal request that the store has confirmed.
     confirmed_ns: u64,
-    /// Whether the store has answered a renewal by saying that it no longer has the lease.
+    /// Whether the answer to a renewal has shown that the lease, or the whole store, no longer exists.
     has_ended: bool,
 }
 

@@ -127,7 +127,7 @@ impl OperatorError {
 
     /// Returns whether the error may be transient, so that the same request to the same node may succeed a moment
     /// later. Examples are an election in progress, a node that is starting, a host name that does not resolve yet, and
-    /// a lost response.
+    /// `OutcomeUnknown`. Returns `false` for `TimedOut`.
     #[must_use]
     pub const fn may_pass(&self) -> bool {
         match self {

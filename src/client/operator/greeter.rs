@@ -3,7 +3,8 @@
 //!
 //! To *greet* a node is to connect to it and perform the handshake. A *round* greets the nodes in the order of the
 //! list. If a node has not answered after 200 ms, the round greets the next node in parallel. The caller sends its
-//! request to the first node that answers. A later round skips the nodes whose greeting is still pending.
+//! request to the first node that answers. If that request fails, the caller may take the round's next result. A later
+//! round does not greet a node again while its earlier greeting is pending.
 //!
 //! Each greeting runs in its own thread, and times out at the deadline. Results that arrive after the `Greeter` was
 //! dropped are discarded.
@@ -15,8 +16,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-/// How long to wait for a node before greeting the next node in parallel. Also how long a round waits for a further
-/// result once a greeting has succeeded.
+/// How long to wait for a node before greeting the next node in parallel. Also limits the wait for the remaining
+/// greetings when the caller asks for another result, although a greeting of this round has succeeded.
 const NEXT_NODE_DELAY: Duration = Duration::from_millis(200);
 
 /// A list of nodes, with the greetings that are still pending.

@@ -10,14 +10,14 @@ use margay_types::GroupId;
 use margay_wire::admin::{Map, MapRequest};
 use std::time::Duration;
 
-/// How often the cluster map is fetched again while no leader answers, in case the group has moved to other nodes or
-/// was deleted. Also the timeout of each such fetch.
+/// The age after which the cluster map is fetched again between two rounds of attempts, in case the group has moved to
+/// other nodes or was deleted. Also the timeout of each such fetch.
 const MAP_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Sends a request to the leader of `group`, and returns its answer. Returns `None` if the cluster has no such group.
 ///
 /// Tries the group's members according to `map` first, and then the other `endpoints`. Follows a redirect to the
-/// leader. Retries transient failures until the deadline.
+/// leader. Retries after transient refusals until the deadline.
 ///
 /// # Errors
 /// Fails like [`ask_cluster`].

@@ -2,11 +2,11 @@
 //! most requests use a connection of their own.
 //!
 //! * `ask` sends a request to one node, once.
-//! * `ask_cluster` tries a list of nodes, follows redirects to the leader, and retries transient failures until its
-//!   deadline.
+//! * `ask_cluster` tries a list of nodes, follows redirects to the leader, and retries after transient refusals until
+//!   its deadline.
 //!
-//! Requests that only read can be retried on any node. Requests that change something are designed to be safe to retry
-//! too. If a change was sent but not answered, the error says that its outcome is unknown.
+//! Requests that only read are safe to retry. Requests that change something are designed to be safe to retry too. If a
+//! change was sent but not answered, the error says that its outcome is unknown.
 //!
 //! A *keyspace* is a named set of Raft groups that run the same state machine. The *cluster version*, of type `Rules`,
 //! determines which features the cluster may use.

@@ -2,7 +2,7 @@
 //!
 //! * Whether it changes anything. The client needs this to report a lost response correctly: a read has changed
 //!   nothing, but the outcome of a change is unknown.
-//! * The first cluster version whose servers understand it. The type of a cluster version is `Rules`.
+//! * The first cluster version to whose servers it may be sent. The type of a cluster version is `Rules`.
 //! * Whether it may take effect although the leader answers `NotReady`.
 
 use margay_types::{Ballot, Rules};
@@ -33,7 +33,7 @@ use margay_wire::admin::{SessionExpire, SessionListRequest};
 /// Whether an admin request changes the cluster. If a change gets no response, its outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The request only reads, or at most creates a reservation that expires by itself.
+    /// The request only reads, or has only a temporary effect, such as a reservation that expires by itself.
     Reads,
     /// The request changes something, in a way that is safe to retry.
     Changes,
@@ -43,8 +43,8 @@ pub enum Effect {
 pub trait Question: Request {
     /// Whether a request of this type may change the cluster.
     const EFFECT: Effect;
-    /// The first cluster version whose servers know this type of request. An older server would close the connection.
-    /// The client therefore does not send the request to such a server, and reports the refusal `BadRequest` instead.
+    /// The first cluster version to whose servers this type of request may be sent. The client does not send the
+    /// request to an older server, which could close the connection, and reports the refusal `BadRequest` instead.
     const SINCE: Rules = Rules::FIRST;
 
     /// Returns whether this particular request may change the cluster. For some types that depends on the value: a dry
@@ -82,8 +82,8 @@ macro_rules! questions {
     };
 }
 
-// Each line has the form `request type: SINCE, EFFECT`. `SINCE` names a constant of `Rules`, the cluster version that
-// introduced the request. A line can end with one of these conditions:
+// Each line has the form `request type: SINCE, EFFECT`. `SINCE` names a constant of `Rules`. A line can end with one of
+// these conditions:
 //
 // * `if CONDITION`: a request changes something if the condition holds, and otherwise only reads.
 // * `while not ready if CONDITION`: the condition is the result of `acts_while_not_ready`.
@@ -115,8 +115,8 @@ questions! {
     TypesRequest: TRUST, Reads;
     UsageRequest: TRUST, Reads;
 
-    // The next three requests create only temporary reservations, for a backup or a bootstrap. These expire by
-    // themselves, so the requests count as reads.
+    // The next three requests belong to a backup or a bootstrap. Their effects, such as a pinned checkpoint or a pause
+    // of writes, end by themselves, so the requests count as reads.
     BackupStep: RESTORING, Reads;
     Claim: FIRST, Reads;
     HoldStep: TRUST, Reads;

@@ -20,12 +20,15 @@
 //! | not ready | wait, then resend from this command on |
 //! | overloaded, no space, window full, machine stopped | wait, then resend, with fewer commands in flight |
 //! | the next expected number is n | resend from n on |
-//! | too large, bad operation, denied | send a skip; the command completes with this refusal |
+//! | too large, malformed, denied | send a skip; the command completes with this refusal |
 //! | output gone, skipped, output too large | complete the command with this refusal, whatever its epoch |
 //! | session unknown, expired, replaced, closed | report the session as lost |
 //!
-//! There are two exceptions. If "no space" persists and later commands are waiting, the session sends a skip, because
-//! the later commands may free space. And a refused skip is never skipped in turn: the session waits and resends it.
+//! The table has these exceptions:
+//!
+//! * If "no space" persists and later commands are waiting, the session sends a skip, because they may free space.
+//! * A refused skip is never skipped in turn: the session waits and resends it.
+//! * A keyed session sends no skip. The client detaches from that session instead.
 //!
 //! The module `overload` throttles all sessions of a group whose leader is overloaded.
 
@@ -45,8 +48,8 @@ use margay_wire::{Code, Refusal, WireError};
 /// Further resends use a backoff delay, until the session makes progress.
 const IMMEDIATE_RESENDS_MAX: u32 = 3;
 
-/// The delay before a session rebinds after it has reached a deposed leader. A deposed leader learns of its successor
-/// within about this time, unless it is cut off from the other members.
+/// The delay before a session rebinds after it has reached a deposed leader. It gives that node time to learn of its
+/// successor.
 const STALE_LEADER_PAUSE_NS: u64 = 50_000_000;
 
 impl Protocol {

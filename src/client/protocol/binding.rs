@@ -269,9 +269,9 @@ impl Protocol {
         }
     }
 
-    /// Sends the unsent commands of a bound session in order, as far as its congestion window (the limit on unanswered
-    /// commands) allows. Also sends the close request if the session is closing and has no commands left. Returns the
-    /// number of requests sent.
+    /// Sends the unsent commands of a bound session in order, as far as its congestion window (the limit on commands on
+    /// the wire) allows. Also sends the close request if the session is closing and has no commands left. Returns the
+    /// number of requests sent. A paused session sends nothing.
     ///
     /// Unlike `transmit`, this does not wait for the session's turn at an overloaded leader.
     pub(super) fn transmit_now(&mut self, key: SessionKey) -> u32 {
@@ -324,7 +324,9 @@ impl Protocol {
         sent
     }
 
-    /// Removes a session that the application has closed before the group opened it. No close request is needed then.
+    /// Removes a session that the application has closed before the client learned that it is open. No close request is
+    /// sent. If a bind request whose answer was lost did open the session, the group lets it expire.
+    ///
     /// Does nothing while a bind request is in flight, because that request may still open the session.
     fn close_unopened(&mut self, key: SessionKey) {
         let Some(session) = self.sessions.get(key) else {
@@ -372,8 +374,9 @@ impl Protocol {
         self.send_queries_of(key);
     }
 
-    /// Removes a session that was closed, lost or never opened, and completes its commands and queries. A command that
-    /// may have been applied completes as `Unknown`. The other commands complete as refused with `refusal`.
+    /// Removes a session that was closed, lost or never opened, and completes its commands and queries. First delivers
+    /// the held answers that no unanswered command precedes. Each remaining command completes as `Unknown` if it may
+    /// have been applied, and otherwise as refused with `refusal`.
     pub(super) fn end_session(&mut self, key: SessionKey, refusal: Refusal) {
         self.deliver(key, StreamState::Ended);
         let Some(mut session) = self.sessions.remove(key) else {

@@ -64,7 +64,7 @@ pub enum Completion<'a> {
     Query {
         /// The query that has completed.
         query: QueryKey,
-        /// The log index of the state on which the query ran.
+        /// The log index of the state on which the query ran, or `ZERO` if the query was refused.
         index: Index,
         /// The outcome of the query. It is never `Unknown`.
         outcome: Outcome<'a>,
@@ -77,8 +77,8 @@ pub enum Completion<'a> {
     /// An *event*: a message that the state machine has published to the session. Events and the results of the
     /// session's commands and queries are delivered in log order.
     ///
-    /// Events are numbered from 1. A gap in the numbers means that events were lost, because the client fell too far
-    /// behind.
+    /// Events are numbered from 1. A gap in the numbers means that events were lost. That happens if the client falls
+    /// too far behind, or if too many events wait for the answer to a slow command.
     Event {
         /// The session of the event.
         session: SessionKey,

@@ -25,7 +25,7 @@
 //! * `Listen` subscribes to events, and acknowledges those that have arrived. It carries a subscription number
 //!   (`listen_count`), and the subscription with the greatest number gets the events.
 //! * `Receipt` is a `Listen` for the leader with two additions: the node that should send the events, and the last log
-//!   index whose events were lost.
+//!   index whose events may have been lost.
 
 use super::Protocol;
 use crate::protocol::completion::{Completion, Outcome};

@@ -12,7 +12,7 @@ use crate::protocol::state::link::{Link, LinkTls};
 use crate::tls::Tls;
 
 impl Protocol {
-    /// Uses TLS for all connections that are made from now on.
+    /// Uses this TLS configuration for all connections that are made from now on.
     #[cfg(feature = "tls")]
     pub fn use_tls(&mut self, tls: &Tls) {
         self.tls = Some(tls.clone());

@@ -55,10 +55,10 @@ impl Protocol {
         self.link(connection).map_or(&[], Link::unsent)
     }
 
-    /// Reports that the first `bytes` bytes of [`Self::unsent`] were sent.
+    /// Reports that the first `bytes` bytes of [`Self::unsent`] were sent. Does nothing if the connection has ended.
     ///
     /// # Panics
-    /// Panics if fewer than `bytes` bytes were unsent.
+    /// Panics if the connection has not ended, and fewer than `bytes` bytes were unsent.
     pub fn on_sent(&mut self, connection: ConnectionId, bytes: usize) {
         if let Some(link) = self.link_mut(connection) {
             link.on_sent(bytes);
@@ -447,7 +447,7 @@ impl Protocol {
         }
     }
 
-    /// Returns the shortest and the longest backoff delay, in nanoseconds.
+    /// Returns the first and the largest backoff, in nanoseconds, before jitter is applied.
     pub(super) fn retry_bounds(&self) -> core::ops::Range<u64> {
         self.options.retry_ns_min..self.options.retry_ns_max
     }

@@ -27,8 +27,9 @@ use margay_wire::{Refusal, WireError};
 /// hang.
 const NEXT_DIAL_DELAY_NS: u64 = 200_000_000;
 
-/// How long the search continues after an unconfirmed map has arrived. The limit lets the client use the other groups,
-/// which keep serving while group 0 has no quorum.
+/// How long the client looks for a confirmed map, counted from the first of a series of unconfirmed maps. After that,
+/// it accepts unconfirmed maps at once, so that it can use the other groups, which keep serving while group 0 has no
+/// quorum.
 const CONFIRMED_MAP_TIMEOUT_NS: u64 = 800_000_000;
 
 /// The longest time for which `cross_check` waits for endpoints that have not answered yet.
@@ -255,8 +256,8 @@ impl Protocol {
         let (now_ns, number) = (self.now_ns, self.maps.last_request);
         let needs_cross_check = received.misses_nodes && self.maps.last_accepted == 0;
         if !self.router.install(received) {
-            // The map is not newer than the client's. The node may be cut off from the others, so the next request goes
-            // to another node.
+            // The map is not newer than the client's. The node may be cut off from the others, so advance the cursor
+            // that selects the connection for the next request.
             self.endpoint_cursor += 1;
         }
         if let Some(link) = self.link_mut(connection) {

@@ -1,5 +1,6 @@
-//! Implements the client's protocol as a state machine without I/O. Its inputs are the time and received bytes. Its
-//! outputs are bytes to send, and *completions*, which are notifications for the application.
+//! Implements the client's protocol as a state machine without I/O. Its inputs are the application's requests, the
+//! time and received bytes. Its outputs are bytes to send, and *completions*, which are notifications for the
+//! application.
 //!
 //! A *driver* owns the sockets and the clock. It calls these functions repeatedly, in any order and as often as it
 //! likes:
@@ -9,7 +10,7 @@
 //!   next_dial()                      a connection to dial; report on_connected, or on_closed if that fails
 //!   next_hangup()                    a connection to close; the protocol has already forgotten it
 //!   next_unsent(), unsent()          bytes to send; report on_sent
-//!   on_received(connection, bytes)   passes received bytes in
+//!   on_received(.., bytes, now)      passes received bytes in
 //!   next_completion()                the next notification for the application
 //!   due_ns()                         the latest time for the next call of on_time
 //! ```
@@ -162,7 +163,8 @@ pub struct Protocol {
     /// The time since which every endpoint has refused this client, for example because another cluster uses the
     /// addresses.
     refused_since_ns: Option<u64>,
-    /// The sessions whose renewal was confirmed or has become overdue. `next_changed` reports and removes them.
+    /// The sessions that have been confirmed by a renewal, or suspended for lack of one. `next_changed` reports and
+    /// removes them.
     renewal_changed: BTreeSet<SessionKey>,
     /// For each group, the oldest log position that queries may read, as set by `at_least`. A position is a pair: how
     /// many forced recoveries the group has had, and a log index.
@@ -277,7 +279,8 @@ impl Protocol {
         self.options.session_timeout_ms
     }
 
-    /// Returns the largest allowed payload of a command or a query, in bytes.
+    /// Returns the largest allowed payload of a command or a query, in bytes. The payload of a command includes its
+    /// header.
     #[must_use]
     pub const fn command_bytes_max(&self) -> usize {
         self.options.command_bytes_max

@@ -4,8 +4,8 @@
 //! would spend its time refusing commands. `state::overload_queue` decides whose turn it is.
 //!
 //! To cancel a command, the client replaces it by a *skip*, a no-op with the same sequence number. The application can
-//! ask for that. The client also does it while the group's disks are full, because a refused command would block later
-//! commands that might free space.
+//! ask for that. The client may also do it by itself, for example while the group's disks are full, because a refused
+//! command would block later commands that might free space.
 //!
 //! A *keyed* session serves a single idempotency key. A skip would use up that key, so the client detaches from such a
 //! session instead.
@@ -171,7 +171,8 @@ impl Protocol {
         }
     }
 
-    /// Sends a session's pending requests, and counts them against the allowance of the group's queue.
+    /// Sends a session's pending requests, and subtracts their number from the credit of the group's queue, if there is
+    /// one.
     fn take_turn(&mut self, key: SessionKey) {
         let sent = self.transmit_now(key);
         let group = self.sessions.get(key).map(|session| session.group);

@@ -20,8 +20,8 @@ use crate::protocol::state::link::Target;
 use margay_types::{ClientId, GroupId, NodeId, SessionId, ShardId};
 use margay_wire::client::{Answer, Attach, Response};
 
-/// How long a connection must be silent before the first probe. With the default election timeout, a new leader cannot
-/// be elected sooner.
+/// How long a connection must be silent before the first probe. It is a little less than the default election timeout
+/// of 300 ms.
 pub(super) const PROBE_AFTER_NS: u64 = 250_000_000;
 /// The pause between two probes is the duration of the silence so far, divided by this number.
 pub(super) const PROBE_PAUSE_DIVISOR: u64 = 8;
@@ -46,7 +46,7 @@ impl RequestNumber {
 
 impl Protocol {
     /// Sends one probe, for one of the groups that wait for the silent connection. Successive calls rotate through
-    /// these groups, and through the other members of each group.
+    /// these groups, and through the other members of each group. If the chosen member is not connected, only dials it.
     pub(super) fn probe(&mut self, silent: ConnectionId) {
         let Some(link) = self.link_mut(silent) else {
             return;

@@ -1,8 +1,9 @@
 //! Chooses a node for each query, and sends the query there.
 //!
-//! A query of a session goes to the replica that the session reads from, which is the leader by default. A query
-//! without a session goes to the leader or to another member, depending on the options. The client finds these nodes in
-//! the *map*, its copy of the cluster's nodes and groups.
+//! A query of a session normally goes to the replica that the session reads from, which is the leader by default. At
+//! the level `BoundedLinearizable`, it always goes to the leader. A query without a session goes to the leader or to
+//! another member, depending on the options. The client finds these nodes in the *map*, its copy of the cluster's nodes
+//! and groups.
 //!
 //! Two other kinds of request take the same path, because they are retried like queries:
 //!
@@ -64,7 +65,7 @@ impl Protocol {
             (QueryKind::Loose, _) => ReadFrom::Leader,
             // `ReadAt::Leader` is the default, which the client's options can override.
             (_, ReadAt::Leader) => self.options.read_from,
-            // This level relies on the leader lease, so only the leader can use it.
+            // This level is faster than `Linearizable` only at the leader, which has the lease.
             _ if level == QueryLevel::BoundedLinearizable => ReadFrom::Leader,
             (_, ReadAt::Follower) => ReadFrom::Followers,
             (_, ReadAt::Nearest | ReadAt::Node(_)) => ReadFrom::Any,

@@ -6,8 +6,8 @@ use margay_wire::Refusal;
 /// What a session does when one of its commands is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reaction {
-    /// Wait, then resend this command and all later ones. If the group has lacked disk space for a long time, the
-    /// session may give up the command instead.
+    /// Wait, then resend this command and all later ones. If the group keeps refusing commands for lack of disk space,
+    /// the session may give up the command instead.
     Wait,
     /// Resend the commands, starting at this sequence number.
     Repeat(SequenceNumber),

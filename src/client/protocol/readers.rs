@@ -3,7 +3,7 @@
 //!
 //! The session stays bound to the leader as well, for its commands. The session leaves a read replica that refuses its
 //! requests, stays silent, or falls behind with events. While the session has no read replica, the leader serves it. So
-//! no call waits for a follower that is gone.
+//! a follower that is gone delays calls only until the client notices that.
 //!
 //! `Rules::READERS` is the first protocol version that supports read replicas.
 
@@ -18,8 +18,8 @@ use margay_types::{GroupId, NodeId, Rules, SequenceNumber};
 use margay_wire::client::{self, Answer, Response};
 use margay_wire::{Code, WireError};
 
-/// The longest duration of the *hold*, in which the first queries of a session wait for a read replica. Afterwards they
-/// go to the leader.
+/// The longest duration of the *hold*, in which the first queries of a session wait for a read replica. It counts from
+/// the session's first binding to the leader. Afterwards the queries go to the leader.
 const HOLD_NS: u64 = 500_000_000;
 
 /// How long a session waits for an event that is known to exist. If the read replica sends no event in this time, the
@@ -31,8 +31,8 @@ const EVENT_TIMEOUT_NS: u64 = 500_000_000;
 /// This is also the longest backoff between two searches for a replica, unless `retry_ns_max` is greater.
 const AVOID_NS: u64 = 1_000_000_000;
 
-/// The number of failed attempts after which a session gives up on a replica that answers `NotReady`. A replica gives
-/// that answer until it has applied the entry that opened the session.
+/// A session gives up on a replica that answers `NotReady` if its search has already backed off this many times, for
+/// whatever reason. A replica gives that answer until it has applied the entry that opened the session.
 const NOT_READY_COUNT_MAX: u32 = 5;
 
 /// The result of looking for a replica.

@@ -4,8 +4,8 @@
 //! keep-alive that the leader confirms only after a log entry has refreshed the session.
 //!
 //! A confirmation is valid for 9/10 of the session timeout. That time counts from when the request was *sent*, because
-//! the answer may have been delayed. Afterwards the session is *suspended*: it may expire at any moment. The next
-//! confirmation ends the suspension.
+//! the answer may have been delayed. Afterwards the session is *suspended*: it may expire at any moment. The suspension
+//! ends when a recent enough renewal is confirmed.
 //!
 //! A suspended session has not necessarily ended. Sessions expire by the group's clock, which stands still while the
 //! group has no leader.
@@ -47,7 +47,8 @@ impl Protocol {
         self.renewal_changed.pop_first()
     }
 
-    /// Starts the periodic renewals of a newly opened session. They continue until the session ends.
+    /// Starts the periodic renewals of a newly opened session, if it uses renewals. Their timer runs until the session
+    /// ends.
     pub(super) fn begin_renewing(&mut self, key: SessionKey) {
         self.arm_suspension_timer(key);
         self.renew_later(key);

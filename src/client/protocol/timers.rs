@@ -132,12 +132,13 @@ impl Protocol {
         ));
     }
 
-    /// Returns whether a map request, a query or a bind request (to open or attach a session) waits for an answer on
-    /// this connection.
+    /// Returns whether a map request, a query or a bind request (to open or attach a session at a leader) waits for an
+    /// answer on this connection.
     ///
-    /// Any received bytes stop the measurement of silence, and normally the next send restarts it. While the client
-    /// waits for one of these answers, it may have nothing more to send. So `on_silence_timer` restarts the measurement
-    /// itself. Commands need no such check, because the keep-alives of their session restart it.
+    /// On a ready connection, any received bytes stop the measurement of silence, and normally the next send restarts
+    /// it. While the client waits for one of these answers, it may have nothing more to send. So `on_silence_timer`
+    /// restarts the measurement itself. Commands need no such check, because the keep-alives of their session restart
+    /// it.
     fn awaits_answer(&self, connection: ConnectionId) -> bool {
         let awaits_binding = |key| {
             let session = self.sessions.get(key);

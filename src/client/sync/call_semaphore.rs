@@ -1,8 +1,8 @@
 //! A fair semaphore that limits the concurrent calls of the blocking client.
 //!
-//! The client's I/O thread refuses a command when too many commands or bytes are waiting to be sent. A call therefore
-//! first acquires permits according to its size. If too few are free, calls wait in order of arrival instead of
-//! failing.
+//! The client's I/O thread refuses a command when too many commands or bytes of its session are waiting to be sent.
+//! Most calls therefore first acquire permits according to their size. If too few are free, calls wait in order of
+//! arrival instead of failing.
 
 use crate::calls::answer::{AnswerSender, answer_channel};
 use crate::calls::limits::{WAITING_BYTES_MAX, WAITING_COMMANDS_MAX};

@@ -62,6 +62,7 @@ impl<M: Machine> OwnSession<M> {
     ///
     /// # Errors
     /// Returns `TimedOut` if the group did not confirm the close in time. The session then expires after its timeout.
+    /// Also fails if the client has ended, or if the queue of requests to its background thread is full.
     pub fn close(self) -> Result<(), ClientError> {
         self.typed().close(&mut self.client.driver().clone())
     }

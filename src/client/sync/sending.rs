@@ -3,8 +3,8 @@
 //! A `Session` handle uses either the *shared* session of its group, or the exclusive session of an `OwnSession`. A
 //! parameter `until_ns` is a deadline, and a `Fate` is the outcome of a call.
 //!
-//! The methods are `async` only because their caller, `handles/calls.rs`, is also used by the Tokio client. They block
-//! the calling thread, so their futures complete on the first poll.
+//! Most methods are `async`, but only because their callers in `handles` are also compiled for the Tokio client. They
+//! block the calling thread, so their futures complete on the first poll.
 
 use super::call_semaphore::CallPermit;
 use super::session::Session;
@@ -55,7 +55,8 @@ impl<M: Machine> Session<M> {
         self.own_session_error().map_or(Ok(()), Err)
     }
 
-    /// Sends a command in `session`, and waits for its outcome. `extra` can request a second result besides the output.
+    /// Sends a command in `session`, and waits for its outcome. `extra` can also ask whether all recipients have
+    /// received the command's events, or for a reader of the events that follow the command.
     pub(super) async fn send_command(
         &self,
         session: &OpenSession,

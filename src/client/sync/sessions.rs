@@ -23,11 +23,11 @@ struct SessionSlot {
     session: Mutex<Option<SessionKey>>,
 }
 
-/// The shared sessions of a client, by group.
+/// The state that a client's handles share: the shared session of each group, and the limit on concurrent calls.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     slots: Mutex<BTreeMap<GroupId, Arc<SessionSlot>>>,
-    /// Limits the concurrent calls of the whole client.
+    /// Limits the concurrent calls of the whole client. Some calls, such as `OwnSession::submit`, take no permit.
     pub(super) permits: CallSemaphore,
 }
 

@@ -22,6 +22,8 @@ impl Client {
     /// Closes the client's sessions once their earlier calls are done. Then shuts the client down, including all its
     /// clones and handles.
     ///
+    /// If the queue of requests to the client's background thread is full, this only drops the handle and returns `Ok`.
+    ///
     /// # Errors
     /// Returns `TimedOut` if a group did not confirm in time that a session was closed. That session then expires after
     /// its timeout.

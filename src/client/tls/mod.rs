@@ -20,8 +20,8 @@ pub use channel::{Tls, default_store, set_default};
 pub use choice::{Choice, ChoiceError, Mode};
 pub use margay_tls::FileError;
 
-/// Returns whether an error message says that one side of a TLS connection has rejected the other. Retrying does not
-/// help in that case.
+/// Returns whether an error message reports a TLS failure, for example that one side has rejected the other's
+/// certificate. Retrying rarely helps in that case.
 #[must_use]
 pub fn is_refusal(reason: &str) -> bool {
     reason.contains(margay_tls::PREFIX)

@@ -1,8 +1,8 @@
 //! Defines `GroupWatchTask`, the background task that follows the changes to the watched keys of a `map` in one group.
 //! In the blocking client, the task is a thread.
 //!
-//! The map reports changes as events, but events can be lost and sessions can expire. So the task repeats these steps,
-//! and returns to the first after each interruption:
+//! The map reports changes as events, but events can be lost and sessions can expire. So the task takes these steps,
+//! and returns to the first whenever it has to abandon its session:
 //!
 //! * Open a session, and register the watch.
 //! * Fetch the missed changes with queries.
@@ -97,8 +97,8 @@ impl<A: GroupAccess> GroupWatchTask<A> {
         }
     }
 
-    /// Follows the group, and opens a new session after each interruption or reset. Ends when the watch has ended, or
-    /// after an error that a retry cannot fix.
+    /// Follows the group, and opens a new session whenever `follow` has abandoned the old one. Ends when the watch has
+    /// ended, after an error that a retry cannot fix, or after any error before the first registration.
     pub(crate) async fn run(mut self) {
         loop {
             let Err(stop) = self.follow().await;
@@ -297,9 +297,9 @@ impl<A: GroupAccess> GroupWatchTask<A> {
 
     /// Converts an event into an update. Fetches the value if it was too large for the event.
     ///
-    /// If the key has changed again meanwhile, returns `Superseded`. The newer value is then kept in `prefetched` until
-    /// the event of that newer change arrives. Otherwise a key that changes constantly might never have a value
-    /// delivered.
+    /// If that fetch finds that the key has changed again, returns `Superseded`. The newer value, if there is one, is
+    /// then kept in `prefetched` until the event of that newer change arrives. Otherwise a key that changes constantly
+    /// might never have a value delivered.
     async fn resolve_change(
         &self,
         session: &A::Session,

@@ -3,8 +3,10 @@
 //!
 //! A map keeps no old values, so the result consists of the deletions and the latest value of each changed key.
 //!
-//! Nodes with an older binary reject two of the queries. The code then falls back from `DeletionsAfter` to
-//! `DeletedAfter`, and from `ChangedAfter` to `List`. The older queries transfer more data.
+//! Nodes with an older binary reject two of the queries. The code then falls back to older queries:
+//!
+//! * `DeletedAfter` replaces `DeletionsAfter`. It cannot report the deletion of a very long key.
+//! * `List` replaces `ChangedAfter`. It also transfers the values that have not changed.
 
 use super::group_access::GroupAccess;
 use super::options::WatchOptions;

@@ -2,10 +2,10 @@
 //! machine `kv`, see [`crate::kv`].
 //!
 //! In the blocking and the Tokio client, `Keyspace::watch` starts a watch, which yields [`Update`]s. A program applies
-//! them in order to its copy of the watched keys. That copy is accurate at each [`Update::CaughtUp`], and later updates
-//! keep it current.
+//! them in order to its copy of the watched keys. If the watch starts with the present values, or resumes from the
+//! position of that copy, the copy is accurate at each [`Update::CaughtUp`]. Later updates keep it current.
 //!
-//! A watch has a background task (or thread) with its own session for each group that holds watched keys. The tasks
+//! For each group that holds watched keys, a watch runs one background task (or thread) with its own session. The tasks
 //! send their updates into one channel, which also tracks the `Position` up to which the program has read:
 //!
 //! ```text

@@ -43,7 +43,8 @@ pub(super) struct Mark {
 pub struct MalformedPosition;
 
 impl Position {
-    /// Returns the version up to which the changes of `group` were delivered, or 0 if none were delivered.
+    /// Returns the version after which a watch would resume in `group`. Returns 0 if the position records no progress
+    /// in that group.
     #[must_use]
     pub fn version(&self, group: GroupId) -> u64 {
         self.marks.get(&group).map_or(0, |mark| mark.version)

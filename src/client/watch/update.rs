@@ -7,7 +7,8 @@ use margay_wire::Refusal;
 use thiserror::Error;
 
 /// A change of a watched key, or a notice about the state of the watch. Each change has a *version*, a number that
-/// grows within its group. The changes of one group arrive in the order of their versions.
+/// grows within its group. The changes of one group arrive in the order of their versions. That order starts over after
+/// a `Reset`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Update {
@@ -29,7 +30,7 @@ pub enum Update {
         version: u64,
     },
     /// The key was set, but the value is not delivered. The value was too large for the group's notification (an
-    /// *event*), and the key changed again before the watch could fetch it. An update for the later change follows.
+    /// *event*), and the key changed again before the watch could fetch it. An update for a later change follows.
     Superseded {
         /// The key.
         key: Vec<u8>,
@@ -46,8 +47,8 @@ pub enum Update {
     /// The watch is in contact with all its groups, and has delivered the initial or missed changes.
     CaughtUp,
     /// The watch is interrupted, and recovers by itself. Changes may be delayed until the next `CaughtUp`. If a key
-    /// changes several times meanwhile, the watch may skip its intermediate values. Deletions and the latest values are
-    /// delivered.
+    /// changes several times meanwhile, the watch may skip its intermediate values. It delivers the deletions and the
+    /// latest values, or else a `Reset`.
     Interrupted(Interruption),
     /// The watch cannot determine what has changed. **Discard your copy of the keys.** The current values of all
     /// watched keys follow.
@@ -139,8 +140,8 @@ pub enum WatchError {
     /// their current values.
     #[error("the history before revision {0} was compacted: begin again with the present values")]
     Compacted(u64),
-    /// A watch of `kv` was asked to start after a revision that the store has not reached. That revision must have come
-    /// from another store.
+    /// A watch of `kv` was asked to start after a revision that the store has not reached, for example a revision from
+    /// another store.
     #[error("the store has not reached the revision after which the watch should begin")]
     FutureRevision,
 }

@@ -65,8 +65,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to the cluster at these addresses, and fetches the cluster map (its nodes, keyspaces and groups). This
-    /// call and each later call wait for at most `timeout`.
+    /// Connects to the cluster at these addresses, and fetches the cluster map (its nodes, keyspaces and groups).
+    /// `timeout` limits this call, and each later request to the cluster.
     ///
     /// # Errors
     /// Returns `NotReached` if no node sent a map in time, or if the list of addresses is empty.
@@ -369,8 +369,8 @@ impl Client {
     /// Closes a session. Succeeds if the session is already gone.
     ///
     /// # Errors
-    /// Returns `TimedOut` if the group did not confirm the close in time. The session then expires after its session
-    /// timeout.
+    /// Returns `TimedOut` if the group did not confirm the close in time. The client then keeps trying to close the
+    /// session. Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
     pub fn close(&mut self, session: SessionKey) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();
         self.round_trip(|answer| Request::Close {
@@ -411,8 +411,8 @@ impl Client {
     /// handle and returns `Ok`.
     ///
     /// # Errors
-    /// Returns `TimedOut` if the close of a session was not confirmed in time. That session then expires after its
-    /// session timeout.
+    /// Returns `TimedOut` if the close of a session was not confirmed in time, or if a caller still waited for a query.
+    /// A session that was not closed expires after its session timeout.
     pub fn end(self) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();
         let (answer, receiver) = answer_channel();

@@ -22,7 +22,7 @@ const PERMIT_BYTES: usize = WAITING_BYTES_MAX / WAITING_COMMANDS_MAX;
 pub(super) struct CallSemaphore(Arc<Semaphore>);
 
 impl CallSemaphore {
-    /// Creates a semaphore with one permit for each command that may wait in a session.
+    /// Creates a semaphore with `WAITING_COMMANDS_MAX` permits, one for each command that may wait in a session.
     pub(super) fn new() -> Self {
         Self::with_permits(WAITING_COMMANDS_MAX)
     }

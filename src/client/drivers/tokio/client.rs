@@ -58,13 +58,15 @@ pub struct Client {
 
 impl Client {
     /// Connects to the cluster at these addresses, and fetches the cluster map (its nodes, keyspaces and groups).
-    /// Spawns the client's task on the current runtime. This call and each later call wait for at most `timeout`.
+    /// Spawns the client's task on the current runtime. `timeout` limits this call, and each later request to the
+    /// cluster.
     ///
     /// # Errors
     /// Returns `NotReached` if no node sent a map in time, or if the list of addresses is empty.
     ///
     /// # Panics
-    /// Panics outside of a Tokio runtime, or in a runtime without I/O and timers.
+    /// Panics outside of a Tokio runtime, or in a runtime without timers. In a runtime without I/O, the client's task
+    /// panics, and this call fails.
     pub async fn connect(
         endpoints: &[String],
         options: Options,
@@ -119,8 +121,8 @@ impl Client {
         Ok(client)
     }
 
-    /// Returns a handle to the same client with another timeout. The calls of that handle, and of the sessions that it
-    /// opens, wait for at most `timeout`.
+    /// Returns a handle to the same client with another timeout. `timeout` limits each request of that handle, and of
+    /// the sessions that it opens.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         let mut client = self.clone();
@@ -326,12 +328,12 @@ impl Client {
         self.post_query(question, bytes.into())
     }
 
-    /// Closes each session after its last command, and waits until the client's task has ended. Other handles of this
-    /// client cannot be used afterwards: their calls fail with `NotReached`.
+    /// Closes each session after its last command, and waits until the shutdown of the client is over. Other handles of
+    /// this client cannot be used afterwards: their calls fail with `NotReached`.
     ///
     /// # Errors
-    /// Returns `TimedOut` if the close of a session was not confirmed in time. That session then expires after its
-    /// session timeout.
+    /// Returns `TimedOut` if the close of a session was not confirmed in time, or if a caller still waited for a query.
+    /// A session that was not closed expires after its session timeout.
     pub async fn close(self) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();
         let (answer, receiver) = answer_channel();

@@ -64,7 +64,8 @@ impl Driver {
     }
 
     /// Runs the loop until the shutdown is over. The shutdown begins when the client is closed or its last handle is
-    /// dropped. It is over when the sessions are closed, or when its deadline has passed.
+    /// dropped. It is over when the sessions are closed and no caller waits for a query, or when its deadline has
+    /// passed.
     pub(super) async fn run(mut self) {
         while !self.dispatcher.is_shutdown_over(now_ns()) {
             poll_fn(|context| self.poll_turn(context)).await;

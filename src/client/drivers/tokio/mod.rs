@@ -14,22 +14,23 @@
 //!   let (second, first) = (second.await?, first.await?);
 //! ```
 //!
-//! The commands of a session are applied once each, in the order of the calls to [`Session::submit`], even when
+//! The commands of a session are applied at most once each, in the order of the calls to [`Session::submit`], even when
 //! connections break and leaders change.
 //!
 //! **Dropping a [`Call`]** cancels nothing. `submit` and `query` act when they are called, not when they are polled. If
-//! a `Call` is dropped, only its reply is lost. Its command is still sent, and is resent after failures until its
-//! outcome is decided. Later commands keep their order. You can also use `&mut call` in a `select!` or race it against
-//! a timeout, and await the call again afterwards.
+//! a `Call` is dropped, only its reply is lost. Its command is sent and retried just as if the call were awaited. Later
+//! commands keep their order. You can also use `&mut call` in a `select!` or race it against a timeout, and await the
+//! call again afterwards.
 //!
 //! **Dropping the future of [`Client::open`]** closes the session that it would have returned.
 //!
 //! **The deadline** of a call follows from the timeout of the handle that made the call. [`Session::within`] returns a
-//! handle with another timeout. A command that misses its deadline fails in one of two ways:
+//! handle with another timeout. A command that misses its deadline usually fails with one of these errors:
 //!
 //! * `TimedOut`: the command was not sent, and never will be.
 //! * `OutcomeUnknown`: the command was sent. It stays in flight as long as its session is open, and is applied at most
 //!   once.
+//! * `Refused` with `NoSpace`: the group lacked disk space or memory, and the command will not be applied.
 //!
 //! A query that times out is abandoned, and has changed nothing.
 //!

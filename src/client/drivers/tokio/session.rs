@@ -1,5 +1,5 @@
-//! Defines the session handle of the low-level Tokio driver. The commands of a session are applied once each, in the
-//! order in which they are submitted.
+//! Defines the session handle of the low-level Tokio driver. The commands of a session are applied at most once each,
+//! in the order in which they are submitted.
 //!
 //! Handles send requests to the client's background task through a bounded queue. Functions whose names end in
 //! `_in_turn` wait for free capacity instead of failing with `QueueFull`. The outcome of a call is a `Fate`, which
@@ -103,8 +103,8 @@ impl Session {
     }
 
     /// Runs a command and returns its output. If the session has too many concurrent calls, this waits for free
-    /// capacity, whereas [`Self::submit`] would fail. Commands are applied in the order in which they got their
-    /// capacity.
+    /// capacity, whereas [`Self::submit`] would fail. The command gets its position in the session's order only after
+    /// that wait.
     ///
     /// # Errors
     /// Fails like a call from [`Self::submit`]. Also returns `TimedOut` if no capacity became free in time.
@@ -288,8 +288,8 @@ impl Session {
     /// Closes the session for all its handles, after the commands that were already submitted.
     ///
     /// # Errors
-    /// Returns `TimedOut` if the group did not confirm the close in time. The session then expires after its session
-    /// timeout.
+    /// Returns `TimedOut` if the group did not confirm the close in time. The client then keeps trying to close the
+    /// session. Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
     pub async fn close(self) -> Result<(), ClientError> {
         let (session, deadline_ns) = (self.guard.key, self.client.deadline_ns());
         self.client

@@ -1,9 +1,9 @@
 //! Manages the sockets of a Tokio client. The `Protocol` (the client's I/O-free state machine) says when to connect,
 //! send and close. This file does that I/O, and passes the received bytes to the protocol.
 //!
-//! One task polls all sockets, because there are few of them. The client opens `Options::connections_per_shard`
-//! connections to each shard (server core) that it uses. Each poll reads at most one buffer from each socket, so that a
-//! busy connection does not starve the others.
+//! One task polls all sockets, because there are few of them. The client spreads its traffic to a shard (server core)
+//! over at most `Options::connections_per_shard` connections. Each poll reads at most one buffer from each socket, so
+//! that a busy connection does not starve the others.
 
 use crate::calls::Progress;
 use crate::clock::now_ns;

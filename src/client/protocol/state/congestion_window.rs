@@ -4,7 +4,7 @@
 //! wire. All of them must be resent, and may be refused again. So a session adapts its congestion window, much as TCP
 //! does:
 //!
-//! * A refusal halves the window, down to one command.
+//! * A refusal such as `Overloaded` or `NoSpace` at least halves the window, down to one command.
 //! * Each *round* of answers grows the window a little. A round is as many answers as the window's size.
 //!
 //! Together, the sessions converge on the load that the leader can handle, and few commands are refused.

@@ -38,7 +38,7 @@ pub(crate) struct HeldEvent {
     pub(crate) next_sequence: SequenceNumber,
 }
 
-/// The answer to a query, held because it reflects events or commands that the application has not received yet.
+/// The answer to a query, held until the events, commands and other held answers that precede it have been delivered.
 #[derive(Debug)]
 pub(crate) struct HeldAnswer {
     pub(crate) query: QueryKey,

@@ -2,8 +2,8 @@
 //! it.
 //!
 //! A link goes through the states `Idle`, `Dialing`, `Greeting` and `Ready`. While it is `Greeting`, the two sides
-//! exchange *hello* messages. If the connection is closed, refused or silent, the link returns to `Idle`, and backs off
-//! before it is dialed again.
+//! exchange *hello* messages. If the connection is closed, refused or silent, the link returns to `Idle`, and normally
+//! backs off before it is dialed again.
 //!
 //! A link exists as long as the client. Each dial increments the link's *generation*, so that late reports about an
 //! earlier connection can be recognised. Such reports come from the *driver*, the code that does the socket I/O.
@@ -87,7 +87,8 @@ pub(crate) struct Link {
     pub(crate) address_kind: AddressKind,
     /// The node that last accepted a hello on this link, identified by the id of its data directory.
     pub(crate) last_peer: Option<Incarnation>,
-    /// Whether the map has shown that `last_peer` has left the cluster, or has moved to another address.
+    /// Whether a map has shown that the link's node was removed, replaced or changed, for example by a new address. It
+    /// is reset when a connection becomes ready.
     pub(crate) has_node_left: bool,
     /// The reason why the last connection or dial failed. It is reset when a connection becomes ready.
     pub(crate) failure: Option<String>,
@@ -113,7 +114,7 @@ pub(crate) struct Link {
     pub(crate) retry_at_ns: u64,
     /// The time at which the client's hello was written.
     pub(crate) hello_sent_ns: u64,
-    /// The time that the server took to answer the hello.
+    /// The time from `hello_sent_ns` until the server's hello arrived. With TLS, that includes the TLS handshake.
     pub(crate) hello_rtt_ns: u64,
     /// When the connection became ready.
     pub(crate) ready_ns: u64,
@@ -130,7 +131,7 @@ pub(crate) struct Link {
     has_checksums: bool,
     /// The server's refusal, if the last connection ended because the server refused this client.
     pub(crate) refused: Option<Refusal>,
-    /// When the next keep-alive is due.
+    /// When the next keep-alive is due, or `u64::MAX` while no keep-alives are sent.
     pub(crate) keep_alive_at_ns: u64,
     /// The sessions bound to this connection, by attachment number.
     pub(crate) attachments: BTreeMap<u32, SessionKey>,

@@ -14,7 +14,7 @@
 //! The state of the whole client:
 //!
 //! * `link` holds the connection to one destination.
-//! * `query` holds the unanswered queries.
+//! * `query` holds the queries that have not completed.
 //! * `recovery_order` orders the forced recoveries of each group, after which log indexes may be reused.
 //! * `overload_queue` holds the sessions that wait for their turn at an overloaded leader.
 //! * `router` holds the map of the cluster and the known leaders.

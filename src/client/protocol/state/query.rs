@@ -1,4 +1,4 @@
-//! Stores the queries that have no answer yet. A query changes nothing, so it can be resent until its deadline. A few
+//! Stores the queries that have not completed. A query changes nothing, so it can be resent until its deadline. A few
 //! other requests that may be repeated are stored here too (see `QueryKind`).
 
 use crate::protocol::keys::{ConnectionId, QueryKey, SessionKey};
@@ -55,7 +55,7 @@ pub(crate) enum QueryKind {
     Identify(Index),
 }
 
-/// A query that has no answer yet.
+/// A query that has not completed. It has no answer yet, or its answer is held in its session's `Inbox`.
 #[derive(Debug)]
 pub(crate) struct PendingQuery {
     pub(crate) session: Option<SessionKey>,
@@ -74,7 +74,7 @@ pub(crate) struct PendingQuery {
     /// The last command of the session that must complete before this query, or 0. It is fixed when the query is
     /// submitted.
     pub(crate) after_command: SequenceNumber,
-    /// The last node that refused the query. Other nodes are asked first.
+    /// The last node that refused the query. If the query may go to any of several members, the others are asked first.
     pub(crate) refused_by: Option<NodeId>,
     pub(crate) backoff: Backoff,
     /// The query is not sent again before this time.
@@ -141,6 +141,7 @@ impl Queries {
             slot: 0,
             generation: 0,
         };
+        // The entries from this session's first query on. Despite the name, no command is involved.
         let after_command = self.by_session.range((session, first)..);
         let owned = after_command.take_while(|(owner, _)| *owner == session);
         owned.map(|(_, key)| *key).collect()
@@ -201,7 +202,7 @@ impl Queries {
         Some(key)
     }
 
-    /// Returns whether any query waits for an answer on this connection.
+    /// Returns whether any uncompleted query was last sent on this connection, and is not waiting to be resent.
     pub(crate) fn has_any_sent_on(&self, connection: ConnectionId) -> bool {
         let mut queries = self.slots.iter().filter_map(|(_, query)| query.as_ref());
         queries.any(|query| query.sent_on == Some(connection))

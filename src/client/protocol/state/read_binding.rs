@@ -48,7 +48,8 @@ pub(crate) struct ReadBinding {
     /// Until this time, the session's first queries wait for a read replica instead of going to the leader. The value
     /// is `u64::MAX` until the session is bound to the leader, and 0 once the wait is over.
     pub(crate) holds_until_ns: u64,
-    /// The highest event number that the client knows to exist, from any answer.
+    /// The highest event number that answers to commands, queries or renewals have shown to exist. An answer that did
+    /// not have to wait may not be recorded here.
     pub(crate) announced_event: u64,
     /// The number of events that the session had received when the replica was found to lag behind `announced_event`.
     /// The session leaves the replica if no more have arrived by the next check.

@@ -9,8 +9,8 @@ use margay_types::mutant::{self, Mutant};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The most unanswered renewals whose send time is remembered. This many renewals span more than a session timeout, so
-/// the confirmation of an older renewal could not end a suspension.
+/// The most unanswered renewals whose send time is remembered. This many periodic renewals span more than a session
+/// timeout, so the confirmation of an older renewal would normally be too old to end a suspension.
 const UNANSWERED_MAX: usize = 16;
 
 /// Returns the time at which a session becomes suspended, if its last confirmed request was sent at `confirmed_ns`.

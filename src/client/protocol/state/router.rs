@@ -164,7 +164,7 @@ impl Router {
         }
     }
 
-    /// Records that a node has answered as the leader of `term`.
+    /// Records that a node has answered as the leader of `term`, unless a higher term is known.
     pub(crate) fn on_leader(&mut self, group: GroupId, node: NodeId, term: Term) {
         let route = self.routes.entry(group).or_default();
         if term >= route.term {
@@ -186,7 +186,7 @@ impl Router {
     }
 
     /// Called when a node is unreachable. Each route that points to the node moves on to the next member. If the node
-    /// was a leader, its group will soon elect another.
+    /// was a leader and has failed, its group will soon elect another.
     pub(crate) fn on_unreachable(&mut self, node: NodeId) {
         let map = self.map.as_ref().map(|cluster_map| &cluster_map.map);
         for (group, route) in &mut self.routes {

@@ -11,10 +11,10 @@
 //! Commands complete in program order, so an answer that arrives early is held. The group may discard the outputs of
 //! the commands below `acknowledged_below`, because the application already has them.
 //!
-//! The leader accepts commands only in the order of their numbers, and a refused command does not use up its number. So
-//! a command that the group will never accept would block all later commands. Such a command is replaced by a *skip*, a
-//! no-op with the same number. If the answer is `Skipped`, the skip was applied. Any other outcome belongs to the
-//! original command: an earlier transmission of it had been applied after all.
+//! The leader accepts commands only in the order of their numbers, and a command that it does not accept does not use
+//! up its number. So a command that the group will never accept would block all later commands. Such a command is
+//! replaced by a *skip*, a no-op with the same number. If the answer is `Skipped`, the skip was applied. If the answer
+//! is an output, an earlier transmission of the original command had been applied after all.
 //!
 //! The session begins a new *epoch* whenever it rebinds to a leader or resends. *Events* are numbered messages from the
 //! state machine to the session, and are delivered in order with the answers.
@@ -24,7 +24,7 @@
 //! * A stored payload changes in only two ways: it is replaced by a skip, or its header gets the current
 //!   `acknowledged_below` before a transmission.
 //! * A refusal applies to one transmission, so each command records the epoch of its last transmission.
-//! * Payload buffers are reused: after the warm-up, only large commands allocate.
+//! * Payload buffers are reused, unless they are large.
 
 use crate::protocol::state::buffers::Buffers;
 use margay_machine::CommandView;
@@ -180,12 +180,14 @@ impl Sequencer {
         self.send_from - self.acknowledged_below
     }
 
-    /// Returns whether any command must be sent, for the first time or again.
+    /// Returns whether any command is at or after `send_from`. Such a command must be sent or resent, unless it is
+    /// already answered.
     pub(crate) fn has_unsent(&self) -> bool {
         self.send_from < self.next_number()
     }
 
-    /// Returns whether this submitted command must be sent, for the first time or again.
+    /// Returns whether this submitted command is at or after `send_from`. It must then be sent or resent, unless it is
+    /// already answered.
     pub(crate) const fn is_unsent(&self, sequence: SequenceNumber) -> bool {
         self.send_from <= sequence.number()
     }
@@ -193,9 +195,9 @@ impl Sequencer {
     /// Returns whether the command `sequence`, which was refused for lack of space, blocks a later command that may
     /// free space. If so, the caller may replace it by a skip.
     ///
-    /// * If its deadline is still ahead, any later unanswered command counts as blocked.
-    /// * Otherwise only a later command with a different operation counts. So a stream of similar writes without
-    ///   deadlines waits for free space, instead of being skipped.
+    /// * If the refused command has a deadline that is still ahead, any later unanswered command counts as blocked.
+    /// * If it has no deadline or is overdue, only a later command with a different operation counts. So a stream of
+    ///   similar writes without deadlines waits for free space, instead of being skipped.
     pub(crate) fn blocks_later(&self, sequence: SequenceNumber) -> bool {
         let operation =
             |it: &InFlightCommand| CommandView::decode(&it.payload).ok().map(|it| it.operation);

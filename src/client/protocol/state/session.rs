@@ -2,12 +2,12 @@
 //!
 //! A session numbers its commands so that each is applied once. It outlives connections, and can send commands only
 //! while it is *bound* to a connection to its group's leader. To bind, it sends a *bind request*, which opens a new
-//! session or attaches an existing one. The session becomes unbound if the connection is lost, or the node is not the
-//! leader. It ends if the group reports it as expired, replaced or unknown.
+//! session or attaches an existing one. The session becomes unbound, for example, if the connection is lost or the node
+//! is not the leader. It ends when it is closed, or when the group reports that it no longer exists.
 //!
-//! When a leader steps down, it refuses hundreds of commands in flight, and the session must react only to the first
+//! When a leader steps down, it may refuse hundreds of commands in flight, and the session must react only to the first
 //! refusal. So each bind request and each resend begins a new *epoch*, which the requests carry. The session ignores
-//! the refusal of a transmission from an earlier epoch, if it has since resent the request or is about to.
+//! the refusal of a transmission from an earlier epoch, unless that refusal is the command's final outcome.
 //!
 //! *Events* are numbered messages from the state machine to the session. An *idempotency key* lets any client retry one
 //! command without applying it twice. Such a key is implemented as a *keyed* session, which those clients share.
@@ -76,17 +76,19 @@ pub(crate) struct Session {
     pub(crate) binding: Binding,
     pub(crate) closing: CloseStage,
     pub(crate) sequencer: Sequencer,
-    /// Limits the commands on the wire.
+    /// Limits the number of commands that have been sent and have not completed.
     pub(crate) congestion: CongestionWindow,
     pub(crate) epoch: u8,
     /// The session sends no commands before this time. A session timer that was set for another time is outdated.
     pub(crate) paused_until_ns: Option<u64>,
     pub(crate) backoff: Backoff,
-    /// The last refusal of a command since the session last made progress.
+    /// The last refusal of a command since the session last made progress. A "not the leader" does not overwrite
+    /// `StoppedMachine`, which explains more.
     pub(crate) last_refusal: Option<Refusal>,
     /// How long commands have been refused for lack of disk space.
     pub(crate) shortage: SpaceShortage,
-    /// The number of redirects and resends since the session last made progress.
+    /// How often the session has had to bind again, or was asked for another sequence number, since it last made
+    /// progress.
     pub(crate) redirects: u32,
     /// Selects one of the parallel connections (*lanes*) to the leader's shard. It grows each time that the session
     /// moves to the next lane.
@@ -203,7 +205,7 @@ impl Session {
         }
     }
 
-    /// Resets the state of retries after a success.
+    /// Resets the state of retries, for example after a command has got its outcome.
     pub(crate) const fn on_progress(&mut self) {
         self.backoff.reset();
         self.last_refusal = None;

@@ -15,7 +15,7 @@
 //! | 100..=199 | the session does not exist, or has ended | `SessionExpired` |
 //! | 200..=299 | the outcome is final, but no output is available | `OutputGone` |
 //! | 300..=399 | the outcome is not known yet: retry | `LeadershipLost`, without a leader |
-//! | 400..=499 | the hello was refused | `VersionRefused` |
+//! | 400..=499 | the hello was refused, or access was denied | `VersionRefused` |
 //!
 //! A code in 1..=99 means that the request changed nothing. The exception is `NotReady`: an operator's request may get
 //! it after starting a change.
@@ -114,7 +114,7 @@ codes! {
         WindowFull = 4, "window full";
         /// Earlier commands of the session are missing. The refusal names the sequence number from which to resend.
         NextIs = 5, "earlier commands are missing";
-        /// The command exceeds the group's size limit.
+        /// The command exceeds the size limit, which the refusal names.
         CommandTooLarge = 6, "command too large";
         /// The operation (a command or a query) is unknown to the active version of the state machine, or cannot be
         /// decoded. A query that panics also gets this code.
@@ -125,7 +125,7 @@ codes! {
         /// The group lacks disk space or memory for the request, for example because the disks of a quorum are almost
         /// full.
         NoSpace = 9, "no space";
-        /// The request is malformed.
+        /// The request is malformed, or the server or its cluster version does not support it.
         BadRequest = 10, "malformed request";
         /// The request's *attachment* is unknown. An attachment is the number that identifies a session on one
         /// connection.
@@ -137,7 +137,8 @@ codes! {
         AttemptTooLow = 12, "a later attempt has replaced this one";
         /// A limit on the number of sessions is reached, for example that of the group or of the connection.
         TooManySessions = 13, "too many sessions";
-        /// The node does not belong to a cluster yet.
+        /// The node does not belong to a cluster yet. A request of a forced recovery also gets this code if it names
+        /// another cluster than the node's.
         NotFormed = 14, "the node belongs to no cluster yet";
         /// The keyspace or other object that the request names does not exist.
         NotFound = 15, "it does not exist, or was deleted";
@@ -166,12 +167,14 @@ codes! {
 
         /// The two sides have no protocol version in common.
         VersionRefused = 400, "no protocol version in common";
-        /// The node belongs to another cluster.
+        /// The node does not belong to the cluster that the hello names.
         OtherCluster = 401, "another cluster";
         /// The sender of the hello has reached a different node than it expected. Nodes are identified by the ids of
         /// their data directories.
         OtherNode = 402, "another node";
         /// The cluster does not know the node that sent the hello.
+        ///
+        /// In the response to a request, this code instead means that access is denied (`Refusal::DENIED`).
         UnknownPeer = 403, "unknown peer";
         /// The node does not have the shard that the hello asks for.
         UnknownShard = 404, "unknown shard";

@@ -5,11 +5,12 @@
 //!   │ length │ kind │ flags │ request │ crc │ body_crc │ body ...
 //! ```
 //!
-//! `length` is the length of the whole frame. The client chooses the number `request`, and the response repeats it.
+//! `length` is the length of the whole frame. In a request, the client chooses the number `request`, and the response
+//! repeats it.
 //!
-//! Both checksums are CRC-32C. `crc` covers the 16 bytes before it. `body_crc` covers the body if bit 0 of the flags is
-//! set, and is zero otherwise. This module leaves `flags` and `body_crc` zero, and the module `checksums` may fill them
-//! in later. The module `splitter` splits received bytes into frames.
+//! Both checksums are CRC-32C. `crc` covers the 16 bytes before it. `body_crc` is zero unless bit 0 of the flags is
+//! set. It then covers the body, except for the log records of a Raft append. This module leaves `flags` and `body_crc`
+//! zero, and the module `checksums` may fill them in later. The module `splitter` splits received bytes into frames.
 
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -142,7 +143,8 @@ pub struct Frame<'a, K = FrameKind> {
     /// Zero in the frames that `Splitter` returns. The only flag marks a body checksum, which `Splitter` handles
     /// itself.
     pub flags: u16,
-    /// The request number, which the client chooses and the response repeats.
+    /// The request number, which the client chooses and the response repeats. In an `Event` frame, it is instead the
+    /// number of events that were lost directly before this one.
     pub request: u64,
     /// Everything after the header.
     pub body: &'a [u8],

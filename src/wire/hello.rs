@@ -103,7 +103,7 @@ pub struct Hello {
     /// A random id of the sender's process (not a duration). It changes with each restart, and is zero for clients and
     /// operators.
     pub life: ProcessLife,
-    /// The shard that sends this hello.
+    /// The shard that sends this hello. It is `ShardId::ANY` for clients and operators.
     pub from_shard: ShardId,
     /// The shard that should respond, or `ShardId::ANY`.
     pub to_shard: ShardId,
@@ -288,8 +288,9 @@ impl Hello {
         AnyCode::from_number(layout.refusal.get()).filter(|code| *code != AnyCode::Done)
     }
 
-    /// Returns the counters in an encoded hello that [`Self::decode`] accepts. Normally they are the sender's counters.
-    /// A refusal instead contains either zeros or the counters of the refused hello.
+    /// Returns the counters in an encoded hello that [`Self::decode`] accepts. Between nodes, they are normally the
+    /// sender's counters. A refusal instead contains either zeros or the counters of the refused hello. A response to a
+    /// client or an operator contains zeros.
     #[must_use]
     pub fn counts(bytes: &[u8; HELLO_BYTES]) -> Counts {
         let layout: &Layout = zerocopy::transmute_ref!(bytes);

@@ -10,7 +10,8 @@
 //! * "Since protocol N": the receiver must have offered protocol version N or later in its *hello*, the handshake of
 //!   the connection.
 //! * "Since rules version N": the cluster's *rules version* must be at least N. That is the feature level that the
-//!   nodes have agreed on, and an upgrade raises it.
+//!   nodes have agreed on, and an upgrade raises it. An operator may send such a request as soon as the node has
+//!   offered protocol version N, but the node may refuse it until the upgrade.
 //!
 //! The comments use these terms:
 //!
@@ -125,8 +126,8 @@ kinds! {
         /// A shard's heartbeat (`peer`). It also lists the groups that stop their own heartbeats because they are idle,
         /// or that resume them. Since protocol 2.
         PeerRest = 0x0105, Peer;
-        /// Reports the *stamps* of groups (`peer`). A stamp is a generation number that distinguishes groups with the
-        /// same id. Since rules version 4.
+        /// Reports the *stamps* of groups (`peer`). A stamp is a number that distinguishes groups with the same id.
+        /// Since rules version 4.
         PeerStamps = 0x0106, Peer;
         /// Asks a node to create a replica (`peer`). Since rules version 4.
         PeerInvitation = 0x0108, Peer;
@@ -149,7 +150,7 @@ kinds! {
         Command = 0x0203, Client;
         /// A query, with or without a session (`client`).
         Query = 0x0204, Client;
-        /// Keeps all sessions of a connection alive (`client`).
+        /// Keeps the listed sessions of a connection alive (`client`).
         KeepAlive = 0x0205, Client;
         /// Closes a session (`client`).
         Close = 0x0206, Client;
@@ -170,7 +171,7 @@ kinds! {
         /// Forms a cluster (`admin::Bootstrap`), or reserves a node for a cluster that is about to be formed
         /// (`admin::Claim`).
         Bootstrap = 0x0402, Operator;
-        /// Creates a keyspace (`admin::KeyspaceCreate`).
+        /// Creates a keyspace (`admin::KeyspaceCreate` or `admin::KeyspaceCreateSpread`).
         KeyspaceCreate = 0x0403, Operator;
         /// Lists keyspaces (`admin::KeyspaceListRequest`), or describes one (`admin::KeyspaceDetailsRequest`).
         KeyspaceList = 0x0404, Operator;
@@ -188,7 +189,7 @@ kinds! {
         NodeReplace = 0x040A, Operator;
         /// Lets a group without a quorum continue (`admin::ReplicaRecover`). Since rules version 4.
         ReplicaRecover = 0x040B, Operator;
-        /// Skips the call that made a group's state machine panic (`admin::GroupSkip`).
+        /// Skips the call that made a group's state machine panic (`admin::GroupSkip`). Since rules version 5.
         GroupSkip = 0x040C, Operator;
     }
     added {
@@ -209,7 +210,7 @@ kinds! {
         RecoveryRestart = 0x0426, Operator;
         /// Raises the counter from which group 0 assigns group ids (`admin::GroupsCountOn`). Since rules version 6.
         GroupsCountOn = 0x0427, Operator;
-        /// Asks for a node's copy of the node table (`admin::KnownNodesRequest`). Since rules version 6.
+        /// Asks for a node's copy of the node table (`admin::KnownNodesRequest`). Since protocol 6.
         KnownNodes = 0x0410, Operator;
         /// Changes the node table (`admin::NodeChangeRequest`). Since rules version 6.
         NodeChange = 0x0411, Operator;
@@ -259,8 +260,8 @@ kinds! {
         Receipt = 0x020D, Client;
         /// A query that limits how stale its answer may be (`client::RecentQuery`). Since protocol 7.
         RecentQuery = 0x020E, Client;
-        /// Asks a replica for its group's stamp (generation number), and for the number that identifies the group's
-        /// last forced recovery (`client::Identify`). Since protocol 7.
+        /// Asks a replica for its group's stamp, which distinguishes groups with the same id, and for the number that
+        /// identifies the group's last forced recovery (`client::Identify`). Since protocol 7.
         Identify = 0x020F, Client;
         /// A long poll: a query that waits briefly for a new log entry (`client::LaterQuery`). Since protocol 11.
         LaterQuery = 0x0210, Client;

@@ -40,7 +40,8 @@
 //!   because an unknown kind closes the connection. All other requests on the connection are then lost. Before it
 //!   closes the connection of a client or an operator, the server responds with `BadRequest` and request number 0.
 //! * **Between nodes**, the sender may check the cluster version (`Rules`) instead of the hello. The cluster version
-//!   reaches a number only after every node has offered the protocol version with that number.
+//!   reaches a number only after every node has offered the protocol version with that number. A dead node can be
+//!   exempted from this, and then cannot rejoin until it supports that version.
 //! * **An operator's request** declares the protocol version that it needs in the constant `Question::SINCE` of the
 //!   client crate.
 //! * **A new request** within an existing frame kind may be sent to any server that knows the kind. The response

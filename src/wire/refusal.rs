@@ -12,7 +12,7 @@
 //! | 100..=199 | the session does not exist, or has ended |
 //! | 200..=299 | the outcome is final, but no output is available |
 //! | 300..=399 | the outcome is not known yet |
-//! | 400..=499 | the handshake of the connection was refused |
+//! | 400..=499 | the handshake of the connection was refused, or access was denied |
 
 use crate::code::Code;
 use crate::error::WireError;
@@ -51,9 +51,9 @@ pub enum Refusal {
         /// The sequence number of the first missing command.
         sequence: SequenceNumber,
     },
-    /// The command exceeds the group's size limit. Do not retry it.
+    /// The command exceeds the size limit. Do not retry it.
     CommandTooLarge {
-        /// The size of the largest payload that the group accepts.
+        /// The size of the largest payload that the server accepts.
         bytes_max: u32,
     },
     /// The state machine does not know the operation or cannot decode it, or a query has panicked. Do not retry it.
@@ -66,7 +66,7 @@ pub enum Refusal {
         /// How long to wait before the next attempt, in milliseconds.
         retry_after_ms: u32,
     },
-    /// The request is malformed or invalid.
+    /// The request is malformed or invalid, or the server or its cluster version does not support it.
     BadRequest,
     /// The session is not attached to this connection. Attach it again.
     UnknownAttachment,
@@ -77,7 +77,8 @@ pub enum Refusal {
     AttemptTooLow,
     /// A limit on the number of sessions is reached.
     TooManySessions,
-    /// The node does not belong to a cluster yet.
+    /// The node does not belong to a cluster yet. A request of a forced recovery also gets this refusal if it names
+    /// another cluster than the node's.
     NotFormed,
     /// The object that the request names does not exist.
     NotFound,
@@ -96,7 +97,8 @@ pub enum Refusal {
     Skipped,
     /// The command was applied or the query was evaluated, but the output exceeds the size limit.
     OutputTooLarge,
-    /// The command was appended, but is not known to be committed. Resend it to the next leader.
+    /// The command was appended, but the replica lost its leadership before it could respond. Resend the command to the
+    /// next leader.
     LeadershipLost {
         /// The new leader, as far as the responding node knows.
         leader: Option<NodeId>,
@@ -107,7 +109,7 @@ pub enum Refusal {
     StoppedMachine,
     /// The two sides have no protocol version in common.
     VersionRefused,
-    /// The node belongs to another cluster.
+    /// The node does not belong to the cluster that the sender has named.
     OtherCluster,
     /// The node at this address has a different data directory than the sender expects.
     OtherNode,

@@ -143,7 +143,7 @@ pub struct Splitter {
     at: u64,
     /// Whether a `FrameError` has occurred, after which no more frames are returned.
     is_broken: bool,
-    /// Whether memory for a whole frame is reserved as soon as its length is known (see `trust`).
+    /// Whether reassembly reserves memory for the whole frame at once (see `trust`).
     is_trusted: bool,
 }
 
@@ -167,10 +167,10 @@ impl Splitter {
         }
     }
 
-    /// Makes the splitter reserve memory for a whole frame as soon as it knows the length, which saves copies.
+    /// Makes the splitter reserve memory for the whole frame at once when it reassembles a frame, which saves copies.
     ///
     /// Call this only if the bytes come from a node, and not from a client. After this call, a sender can make the
-    /// splitter allocate a frame of the maximum size by sending only a header.
+    /// splitter allocate a frame of the maximum size by sending little more than a header.
     pub const fn trust(&mut self) {
         self.is_trusted = true;
     }

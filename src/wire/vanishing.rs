@@ -1,7 +1,7 @@
 //! Defines the TCP timeouts that detect a connection whose other side has disappeared without closing it.
 //!
 //! The other side disappears in this way when its computer loses power, a cable is cut, or a NAT forgets the
-//! connection. Clients and servers set the same socket options.
+//! connection. On Linux, clients and servers set the same socket options.
 
 use core::time::Duration;
 

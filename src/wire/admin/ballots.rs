@@ -78,16 +78,17 @@ pub enum RecoveryAction {
     /// Performs one of the steps `Look`, `StandAside` and `TakeOver`, which the older protocol without ballots also
     /// has.
     Step(RecoverStep),
-    /// Deletes a replica that is *set aside*: it takes no part in its group, and only retains its data. The run's
-    /// ballot is ignored.
+    /// Deletes a replica that is of no use to its group (see `Survivor::is_aside`). This is done even if the node has
+    /// promised a greater ballot than the run's.
     Drop,
     /// Like `Step`, for a recovery that abandons lost *kept entries* (log entries that are part of the state machine's
     /// state). The index is that of the first lost entry. Exists since protocol version 8.
     ///
-    /// Unlike `Step`, it is performed even if the group has a leader. It is refused with `NotLost` in these cases:
+    /// Unlike `Step`, it is performed even if the replica is the leader, and `StandAside` even if the replica follows a
+    /// leader. It is refused with `NotLost` in these cases:
     ///
     /// * The replica still has the entry, or its state includes the entry's effect.
-    /// * The replica is the leader, and another member may have the entry or its effect.
+    /// * The replica is the leader, and a member that answers may have the entry or its effect.
     /// * The step is `TakeOver`, and the replica has not yet tried and failed to get the entry from the other members.
     StepWithout(Index, RecoverStep),
 }
@@ -104,7 +105,7 @@ pub enum RecoveryAnswer {
     Outvoted(Ballot),
     /// The node's replica belongs to a different group with the same id. Nothing was changed.
     OtherGroup,
-    /// The replica cannot be dropped, because it is not set aside. Nothing was changed.
+    /// The replica cannot be dropped, because its `Survivor::is_aside` is false. Nothing was changed.
     InUse,
     /// The group has reached the maximum number of forced recoveries. Nothing was changed.
     HistoryFull,
@@ -136,8 +137,11 @@ pub struct Survivor {
     pub is_taking_over: bool,
     /// Whether group 0 (the metadata group) does not know this group.
     pub is_unknown: bool,
-    /// Whether the replica is set aside: it takes no part in its group, and only retains its data. The operator may
-    /// drop it.
+    /// Whether the replica is of no use to its group, so that the operator may drop it. That holds in three cases:
+    ///
+    /// * Group 0 does not know the group.
+    /// * The replica is new, has not caught up, and has no leader to catch up from.
+    /// * The replica has lost data, and nothing is known about its log.
     pub is_aside: bool,
 }
 

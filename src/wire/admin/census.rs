@@ -56,7 +56,7 @@ pub enum Standing {
     /// The group was deleted.
     Deleted,
     /// The census lists no group with this id and stamp. Group 0 had not created the group when the census was taken,
-    /// or has dropped it from the list of deleted groups.
+    /// has lost the entry that created it, or has dropped it from the list of deleted groups.
     Unknown,
 }
 

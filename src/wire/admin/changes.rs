@@ -67,8 +67,8 @@ pub enum Cause {
     Alter(String),
     /// An operator has asked to spread the replicas evenly.
     Rebalance,
-    /// Groups that have too few members get new ones. This is also the cause when groups return to their earlier
-    /// members after a change was cancelled.
+    /// Groups that have too few members get new ones. A change that has no other cause is also listed under this one,
+    /// for example when groups return to their earlier members after a cancellation.
     Refill,
     /// Group 0 asks the groups for their current members, after an upgrade or a forced recovery.
     Survey,

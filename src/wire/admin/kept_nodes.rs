@@ -1,7 +1,7 @@
 //! Defines the content of the files `nodes.a` and `nodes.b`, in which a node keeps its copy of the cluster's node
 //! table.
 //!
-//! The table has a row for each data directory that has belonged to the cluster. A directory is identified by its
+//! The table has rows for the current and former data directories of the cluster. A directory is identified by its
 //! *incarnation*. Group 0 (the metadata group) owns the table.
 //!
 //! In a *forced recovery*, an operator lets group 0 continue without its quorum. The table can then lose recent rows,

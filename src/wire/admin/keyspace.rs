@@ -14,7 +14,7 @@ pub struct KeyspaceCreate {
     pub name: String,
     /// The name of the groups' state machine, as it is registered in the servers.
     pub machine: String,
-    /// The version of the machine with which the groups start.
+    /// The version of the machine with which the groups start. With 0 or 1, the server chooses the version.
     pub machine_version: u32,
     /// The machine's options, encoded by its own codec.
     pub options: Vec<u8>,
@@ -49,7 +49,7 @@ pub enum KeyspaceRefusal {
     /// * Too few nodes answer to form a quorum of that many replicas.
     /// * The number exceeds the limit for one group.
     BadReplicaCount {
-        /// The largest number that is allowed.
+        /// The largest number that is allowed, or 0 if the server has not computed it.
         max: u16,
     },
 }
@@ -97,7 +97,7 @@ pub struct KeyspaceDelete {
 pub enum KeyspaceDeleted {
     /// The keyspace was deleted. Its nodes remove the groups at once.
     Deleted(Keyspace),
-    /// The keyspace does not exist, perhaps because an earlier request has deleted it.
+    /// No keyspace has this name and creation index, perhaps because an earlier request has deleted it.
     Gone,
     /// Nothing was deleted, because the cluster version is too old. The value is the version that is required.
     RulesNeeded(Rules),

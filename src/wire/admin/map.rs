@@ -20,7 +20,7 @@ pub struct MapRequest;
 pub struct Map {
     /// The id of the cluster.
     pub cluster: ClusterId,
-    /// The version of the map. A greater version is newer.
+    /// The version of the map. A greater version is newer, unless `ClusterMap::history` says otherwise.
     ///
     /// The lower seven bytes are the log index of group 0 (the metadata group) at which the map was read. The highest
     /// byte counts the forced recoveries of group 0, in which an operator let it continue without its quorum.
@@ -71,7 +71,8 @@ pub struct MapGroup {
     /// The number of forced recoveries of the group, in which an operator let it continue without its quorum. Despite
     /// the name, this is a counter, and not the id of a data directory like `MapNode::incarnation`.
     pub incarnation: u32,
-    /// The nodes that have a replica of the group, in ascending order.
+    /// The nodes that have a replica of the group, in ascending order. A new replica that is still catching up may be
+    /// missing.
     pub members: Vec<NodeId>,
     /// The leader, as far as the answering node knows.
     pub leader: Option<LeaderHint>,

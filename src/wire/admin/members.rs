@@ -1,6 +1,6 @@
 //! Defines the request that replaces a replica of a Raft group by a new replica on the same node, for example because
-//! the old one is lost or damaged. The new replica catches up with the leader, and then becomes a voter in place of the
-//! old one.
+//! the old one is lost or damaged. The new replica catches up with the leader. If the old one is a voter, the new one
+//! then becomes a voter in its place.
 
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Rules};
 use serde::{Deserialize, Serialize};
@@ -52,7 +52,7 @@ pub enum Replacement {
         /// The commit index of the group.
         commit: Index,
     },
-    /// The replacement is complete: the node has a voting replica.
+    /// The replacement is complete: the node has a newer replica than the one that the request names.
     Done {
         /// The number of that replica.
         replica: ReplicaNumber,

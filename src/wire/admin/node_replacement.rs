@@ -55,19 +55,19 @@ pub enum NodeReplaced {
     InForce(Welcome),
     /// `Join` has succeeded: the new node belongs to the cluster, and has recorded this on its disk.
     Joined,
-    /// The new node is not blank: it already belongs to the given cluster.
+    /// The new node is not blank: it already belongs to the given cluster, or is reserved for it.
     OtherCluster {
         /// That cluster's id.
         cluster: ClusterId,
         /// That cluster's name.
         name: String,
     },
-    /// The cluster has no node with this number, or that node's data directory is not the one that the request calls
-    /// `lost`.
+    /// The request does not fit the cluster's nodes. For example, no node has this number, or that node's data
+    /// directory is not the one that the request calls `lost`.
     NoSuchNode,
     /// The cluster version is too old for a replacement. The value is the version that is required. Finalize the
     /// upgrade first.
     RulesNeeded(Rules),
-    /// The old node is not lost: it is connected to the leader of group 0, or is that leader itself.
+    /// The old node is not lost: the leader of group 0 has recently heard from it, or runs on it.
     Connected,
 }

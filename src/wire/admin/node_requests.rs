@@ -6,8 +6,8 @@
 //! * `AddressesSet` overrides addresses in a node's copy, until the table in group 0 has these addresses too.
 //! * `NodeChangeRequest` asks the leader of group 0 to change the table.
 //!
-//! Any node answers the first two requests, without a quorum. So they work even if the addresses of all nodes have
-//! changed, and the nodes cannot reach each other.
+//! Any node of the cluster answers the first two requests, without a quorum. So they work even if the addresses of all
+//! nodes have changed, and the nodes cannot reach each other.
 
 use super::changes::Move;
 use super::node_replacement::Welcome;

@@ -1,9 +1,9 @@
 //! Defines the cluster's node table, which group 0 (the metadata group) stores, and the changes that can be made to it.
 //!
-//! The table has a row for each data directory that has belonged to the cluster. A directory is identified by its
-//! *incarnation*. When a node leaves the cluster, its row stays as a *tombstone* in the state `Gone`, so that the
-//! directory cannot return. A replacement inherits the node number (the `NodeId`), so several rows can have the same
-//! number.
+//! The table has a row for each data directory of the cluster. A directory is identified by its *incarnation*. When a
+//! node leaves the cluster, its row stays as a *tombstone* in the state `Gone`, so that the directory cannot return.
+//! Tombstones are dropped only when the table grows too long. A replacement inherits the node number (the `NodeId`), so
+//! several rows can have the same number.
 //!
 //! A node's state changes as follows:
 //!
@@ -62,7 +62,8 @@ impl fmt::Display for NodeState {
 pub enum NodeEnd {
     /// The node has left, after handing over all its replicas.
     Left,
-    /// An operator has removed the node because it was dead.
+    /// An operator has removed the node because it was dead. A `NodeChange::Merge` also uses this reason for a node
+    /// that it cannot add back, because the node's number is taken or the cluster is full.
     Removed,
     /// Another data directory has taken over the node's number.
     Replaced,
@@ -107,7 +108,7 @@ pub struct NodeRow {
     pub state: NodeState,
     /// The reason why the node is gone, or `None` if it is not gone.
     pub end: Option<NodeEnd>,
-    /// The index of the entry of group 0 that admitted the node. Zero for the nodes with which the cluster was formed.
+    /// The index of the entry of group 0 that added this row. Zero for the nodes with which the cluster was formed.
     pub since: Index,
 }
 

@@ -34,8 +34,8 @@ pub fn last_ballot(history: &History) -> Ballot {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Wanted {
-    /// The version of this record: the log index at which group 0 last changed it. An `Edit::Want` carries the version
-    /// that it expects to replace.
+    /// The version of this record: the log index at which group 0 last changed it, not counting an `Edit::Close`. An
+    /// `Edit::Want` carries the version that it expects to replace.
     pub at: Index,
     /// The last recovery ballots at the time when the members were chosen, as
     /// `(ballot of group 0, ballot of this group)`.
@@ -53,7 +53,8 @@ pub struct Wanted {
     pub renew: Vec<NodeId>,
     /// Whether a change of members is in progress: the group has not yet reported that it has the wanted members.
     pub is_open: bool,
-    /// The data for cancelling the change in progress, as `(cause of the change, previous members, previous counts)`.
+    /// The origin of the change in progress, as `(cause of the change, previous members, previous counts)`. It is used
+    /// to cancel the change, if the cause allows that.
     pub undo: Option<(Cause, Members, (u16, u16))>,
 }
 
@@ -68,7 +69,8 @@ impl Wanted {
     }
 }
 
-/// The committed configuration that the leader of a group reported last.
+/// The committed configuration that the leader of a group reported last. Until the first report, it lists the members
+/// with which the group was created.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Actual {
@@ -110,7 +112,7 @@ impl Actual {
 pub struct Placement {
     /// The id of the group.
     pub group: GroupId,
-    /// The generation number that distinguishes the group from other groups that were given the same id.
+    /// The number that distinguishes the group from other groups that were given the same id.
     pub stamp: Stamp,
     /// The name of the group's state machine, and the version with which the group was created. `None` for group 0.
     pub machine: Option<(String, u32)>,

@@ -59,7 +59,7 @@ pub struct LogEnd {
 pub enum ReplicaRecovered {
     /// The description of the node's replica.
     Found(Remains),
-    /// The node has no replica of the group.
+    /// The node has no replica of the group, or only one that group 0 (the metadata group) does not know.
     NoReplica,
     /// The replica has performed the step.
     Done,
@@ -71,7 +71,8 @@ pub enum ReplicaRecovered {
     TooDamaged,
     /// The group cannot continue with this replica, for one of two reasons:
     ///
-    /// * The replica is not a voter, and may lack any part of the log.
+    /// * The replica is not a voter, and may lack any part of the log. The newer request, `RecoveryStep`, also accepts
+    ///   a member that does not vote.
     /// * The group is being restored from a backup, and the replica has not received the restored state yet.
     NoVote,
     /// The cluster version is too old for a forced recovery. The value is the version that is required.

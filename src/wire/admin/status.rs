@@ -34,7 +34,8 @@ pub struct Status {
     pub up_ms: u64,
     /// The node's shards, in the order of their numbers.
     pub shards: Vec<ShardStatus>,
-    /// The node's replicas, sorted by group id, starting at `StatusRequest::from_group`.
+    /// The node's replicas, sorted by group id, starting at `StatusRequest::from_group`. A replica that is too damaged
+    /// to start is not listed.
     pub groups: Vec<GroupStatus>,
     /// The `StatusRequest::from_group` of the next page, or `None` on the last page.
     pub more_from: Option<GroupId>,
@@ -58,7 +59,7 @@ pub struct ShardStatus {
     /// The number of requests that made an extra hop: they arrived at another shard of the node, which forwarded them
     /// to this shard.
     pub hopped_requests: u64,
-    /// The total number of requests.
+    /// The total number of requests that this shard has handled, including the forwarded ones.
     pub requests: u64,
     /// The number of iterations of the shard's event loop. It stops growing if the shard hangs.
     pub turns: u64,
@@ -101,7 +102,7 @@ pub struct IoSettings {
     pub write_unit_bytes: u32,
     /// The maximum number of concurrent writes.
     pub in_flight_writes_max: u16,
-    /// Whether the write buffers are registered with io_uring.
+    /// Whether the write buffers are registered with io_uring. A node of this version always reports `false`.
     pub registered_buffers: bool,
     /// How writes are made durable, as text: `O_DIRECT RWF_DSYNC`, for example.
     pub sync: String,
@@ -182,7 +183,7 @@ pub struct GroupStatus {
     pub sessions: u32,
     /// The members in the replica's configuration. Their progress is included if the replica is the leader.
     pub members: Vec<MemberStatus>,
-    /// The reason why the replica's state machine has stopped, or `None` if it is running.
+    /// The reason why the replica's state machine has stopped or has not started yet, or `None` if it is running.
     pub stopped: Option<String>,
 }
 
@@ -197,8 +198,8 @@ pub struct MemberStatus {
     pub member_type: MemberType,
     /// The highest index that is known to be on the member's disk. Only a leader knows it.
     pub match_index: Option<Index>,
-    /// The time since the member last acknowledged the reporting replica as its leader, in milliseconds. Only a leader
-    /// knows it.
+    /// How long the reporting replica has gone without an acknowledgement from the member, in milliseconds. Only a
+    /// leader knows it. The count restarts when an idle group resumes its heartbeats.
     pub silent_ms: Option<u64>,
 }
 

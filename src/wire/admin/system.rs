@@ -137,8 +137,8 @@ impl SystemCommand for PlaceChange {
     type Output = ();
 }
 
-/// A query for the nodes whose original data directory has been replaced by a `PlaceChange`. The original directory is
-/// the one that the node had when the cluster was formed.
+/// A query for the current nodes whose data directory was added after the cluster was formed. Such a node has replaced
+/// a lost one through a `PlaceChange`, or has joined the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Places;
 
@@ -147,12 +147,12 @@ impl SystemQuery for Places {
     type Output = Vec<Placed>;
 }
 
-/// A node whose original data directory has been replaced.
+/// A node whose data directory was added after the cluster was formed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placed {
     /// The node with its current data directory.
     pub node: MapNode,
-    /// The index of the entry that last replaced the directory.
+    /// The index of the entry that added the directory.
     pub since: Index,
 }
 
@@ -185,7 +185,8 @@ impl SystemQuery for NodeChangeCheck {
 /// upgrade their groups to these versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachinesRaise {
-    /// The name of each machine, with its version.
+    /// The name of each machine, with its version. An item may instead be `(fingerprint, 1)`, which approves a
+    /// machine's serialised types (see `MachineTypes::fingerprint`).
     pub machines: Vec<(String, u32)>,
 }
 
@@ -194,8 +195,8 @@ impl SystemCommand for MachinesRaise {
     type Output = ();
 }
 
-/// A query for the settings with which the groups of a keyspace were created. The output is `None` for a keyspace that
-/// was created before version 2 of group 0's machine.
+/// A query for the settings with which the groups of a keyspace were created. The output is `None` if there is no such
+/// keyspace, or if it was created before version 2 of group 0's machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BirthSettings {
     /// The name of the keyspace.
@@ -207,7 +208,7 @@ impl SystemQuery for BirthSettings {
     type Output = Option<Vec<u8>>;
 }
 
-/// A query for the versions that groups should run. The output lists the name of each state machine with its version.
+/// A query for the versions that groups should run. The output has the same form as `MachinesRaise::machines`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineVersions;
 
@@ -231,8 +232,8 @@ impl SystemQuery for CensusRequest {
     type Output = Option<Census>;
 }
 
-/// A query for the groups that were created after the log index `above` of group 0, in the order of their creation. A
-/// node uses it to learn which replicas it must create.
+/// A query for the existing groups that were created after the log index `above` of group 0, in the order of their
+/// creation. A node uses it to learn which replicas it must create.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Creations {
     /// The index up to which the node has already handled all creations.
@@ -311,6 +312,7 @@ pub struct DirectoryGroup {
     /// The number of the group's forced recoveries. In a forced recovery, an operator lets a group continue without its
     /// quorum. This field is unrelated to the type `Incarnation`, which identifies a data directory.
     pub incarnation: u32,
-    /// The nodes that have a replica of the group, in ascending order.
+    /// The nodes that have a replica of the group, in ascending order. A new replica that is still catching up may be
+    /// missing.
     pub members: Vec<NodeId>,
 }

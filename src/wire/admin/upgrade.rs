@@ -59,9 +59,10 @@ pub struct MachineOffer {
     pub name: String,
     /// The oldest version of the machine that the binary can still run with unchanged behaviour.
     pub oldest: u32,
-    /// The newest version that the binary supports.
+    /// The newest version that the binary supports. While `in_force` is `None`, an `Upgrade` may report a lower
+    /// version, so that nodes can still go back to an earlier release.
     pub newest: u32,
-    /// The version of the machine that the cluster's groups should run. `None` if no group uses the machine, or if its
-    /// version was never raised.
+    /// The version of the machine that the cluster's groups should run. `None` if the cluster has not recorded one, for
+    /// example because no keyspace has used the machine yet.
     pub in_force: Option<u32>,
 }

@@ -99,7 +99,7 @@ pub struct Identify {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Identity<'a> {
-    /// The generation number that distinguishes groups with the same id.
+    /// The number that distinguishes groups with the same id.
     pub stamp: Stamp,
     /// The group's recovery number, which changes with each forced recovery.
     pub recovery: u32,

@@ -64,7 +64,8 @@ pub struct Attach {
     pub client: ClientId,
     /// The session.
     pub session: SessionId,
-    /// The number of events that the client has received so far, without gaps. Delivery continues after them.
+    /// The number of events that the client has received so far, without gaps. The request is refused if the next event
+    /// has been dropped and the session must not lose events. Events are sent only after a `Listen` request.
     pub events_received: u64,
     /// The Raft group of the session.
     pub group: GroupId,
@@ -159,7 +160,8 @@ pub struct KeepAliveItem {
     pub events_received: u64,
 }
 
-/// Closes a session, by appending a log entry.
+/// Closes a session, by appending a log entry. The session of a command with an idempotency key (see `Open::attempt`)
+/// is only unbound from this connection, and stays open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Close {
     /// The session's number on this connection.

@@ -31,7 +31,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 /// The fields that every response has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ResponseHead {
-    /// The responding replica's term, or 0 if the request is not for a group.
+    /// The responding replica's term. It is 0 if no replica has handled the request, and may be 0 in a refusal.
     pub term: Term,
     /// The index of the command's log entry, or of the state that a query saw.
     pub index: Index,

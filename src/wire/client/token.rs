@@ -32,7 +32,7 @@ pub struct Token {
 pub struct Position {
     /// The id of the group.
     pub group: GroupId,
-    /// The group's generation number, which distinguishes it from other groups with the same id.
+    /// The number that distinguishes the group from other groups with the same id.
     pub stamp: Stamp,
     /// The group's recovery number. It changes when an operator lets the group continue without its quorum. After such
     /// a recovery, the same index may refer to a different entry.

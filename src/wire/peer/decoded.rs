@@ -31,8 +31,7 @@ pub enum PeerFrame<'a> {
     /// The sending shard's heartbeat. It also lists the groups that go to *rest* or wake up. A group at rest is idle,
     /// and sends no heartbeats of its own.
     Rest(&'a [u8]),
-    /// Reports the *stamps* of the sender's groups. A stamp is a generation number that distinguishes groups with the
-    /// same id.
+    /// Reports the *stamps* of the sender's groups. A stamp is a number that distinguishes groups with the same id.
     Stamps(&'a [u8]),
     /// Lists the forced recoveries of a group that the sender's replica knows of. In a forced recovery, an operator
     /// lets a group continue without its quorum.

@@ -1,11 +1,12 @@
-//! Encodes and decodes the message that reports a Raft group's *history*, the list of its forced recoveries. The types
-//! of such messages between nodes have names that end in `Word`.
+//! Encodes and decodes the message that reports a Raft group's *history*, the list of its forced recoveries. The
+//! message is called `HistoryWord`.
 //!
 //! In a forced recovery, an operator lets a group continue without its quorum, which can lose committed entries.
 //! Replicas with different histories may have conflicting logs, so they must not exchange Raft messages.
 //!
-//! A node normally identifies a group to its peers with a `StampWord`, which has the group's generation number. For a
-//! group that was recovered, it sends a `HistoryWord` instead.
+//! A node normally identifies a group to its peers with a `StampWord`. That message has only the group's *stamp*, a
+//! number that distinguishes groups with the same id. For a group that was recovered, the node sends a `HistoryWord`
+//! instead.
 
 use crate::admin::{decode, encode};
 use crate::error::WireError;
@@ -19,7 +20,7 @@ use serde::{Deserialize, Serialize};
 pub struct HistoryWord {
     /// The id of the group.
     pub group: GroupId,
-    /// The group's generation number on the sender, which distinguishes groups with the same id.
+    /// The group's stamp on the sender, which distinguishes groups with the same id.
     pub stamp: Stamp,
     /// Whether the sender asks the receiver to reply with its own history, which the sender does not know yet.
     pub asks: bool,

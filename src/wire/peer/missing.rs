@@ -14,7 +14,7 @@
 //!
 //! * `group` is its id, which may have been assigned more than once.
 //! * `created` is the index of the entry that created the group, in the log of the cluster's metadata group.
-//! * `stamp` is a generation number that distinguishes groups with the same id.
+//! * `stamp` is a hash of that entry's index and time, which distinguishes groups with the same id.
 
 use crate::error::WireError;
 use crate::frame::{FrameKind, FrameWriter};
@@ -30,7 +30,8 @@ pub struct Missing {
     /// The group of the replica.
     pub group: GroupId,
     /// Two values that distinguish the group from others with the same id. The `Index` is that of the entry that
-    /// created the group, in the log of the cluster's metadata group. The `Stamp` is the group's generation number.
+    /// created the group, in the log of the cluster's metadata group. The `Stamp` is a hash of that entry's index and
+    /// time.
     pub origin: (Index, Stamp),
     /// The index of the first missing entry.
     pub first: Index,

@@ -25,8 +25,8 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum RestSays {
-    /// The leader announces that the group is quiescent. All members have the log up to `RestWord::last`, and shard
-    /// heartbeats replace the leader's Raft heartbeats from now on.
+    /// The leader announces that the group is quiescent. All members have the log up to `RestWord::last`, except for
+    /// non-voting members that are absent. Shard heartbeats replace the leader's Raft heartbeats from now on.
     Rest = 1,
     /// The sender is not quiescent, so the receiver must stop relying on shard heartbeats for this group.
     Wake = 2,

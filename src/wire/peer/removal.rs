@@ -17,7 +17,8 @@ pub struct Proof {
     /// The id of the group.
     pub group: GroupId,
     /// Two values that distinguish the group from others with the same id. The `Index` is that of the entry that
-    /// created the group, in the log of the cluster's metadata group. The `Stamp` is the group's generation number.
+    /// created the group, in the log of the cluster's metadata group. The `Stamp` is a hash of that entry's index and
+    /// time.
     pub origin: (Index, Stamp),
     /// The list of the group's forced recoveries. In a forced recovery, an operator lets a group continue without its
     /// quorum.

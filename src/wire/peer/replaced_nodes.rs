@@ -1,8 +1,8 @@
 //! Encodes and decodes the list of *node replacements*. A node is replaced when it gets a new data directory. A
 //! `Placed` describes one replaced node, and the names in this file call the list "places".
 //!
-//! A node that has just started knows only the replacements in its last checkpoint of the cluster's metadata group. It
-//! would refuse connections from nodes that were replaced later. If such a node leads the metadata group, the started
+//! A node that has just started may not know the latest replacements, for example because it was down when they were
+//! made. It would refuse connections from the new nodes. If such a node leads the cluster's metadata group, the started
 //! node could not catch up. Therefore the other nodes send the list to the started node.
 //!
 //! The body of the frame is the list, encoded with postcard.

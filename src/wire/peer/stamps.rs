@@ -2,8 +2,8 @@
 //! groups that both host.
 //!
 //! The cluster's metadata group assigns group ids. If an operator forces it to continue without its quorum, it may
-//! forget an id, and assign that id again. A stamp is a generation number that distinguishes groups with the same id,
-//! so that their replicas do not accept each other's messages.
+//! forget an id, and assign that id again. A stamp is a hash of the log index and the time at which a group was
+//! created. It distinguishes groups with the same id, so that their replicas do not accept each other's messages.
 //!
 //! One frame may contain many messages, each with this layout:
 //!
@@ -19,7 +19,7 @@ use margay_types::{GroupId, Stamp};
 use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// A message in which a shard reports the stamp (generation number) of one group to a peer.
+/// A message in which a shard reports the stamp of one group to a peer. A stamp distinguishes groups with the same id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StampWord {
     /// The id of the group.

@@ -63,7 +63,7 @@ impl Wishes {
 pub struct Step {
     /// The id of the group.
     pub group: GroupId,
-    /// The generation number that distinguishes groups with the same id.
+    /// The number that distinguishes groups with the same id.
     pub stamp: Stamp,
     /// The desired members, or `None` to ask only for a report.
     pub wishes: Option<Wishes>,
@@ -141,7 +141,7 @@ impl fmt::Display for Hold {
 pub struct Report {
     /// The id of the group.
     pub group: GroupId,
-    /// The generation number that distinguishes groups with the same id.
+    /// The number that distinguishes groups with the same id.
     pub stamp: Stamp,
     /// The version of the committed configuration: the group's history, and the configuration's log index. The initial
     /// configuration has index 0.
@@ -161,8 +161,8 @@ pub struct Report {
     /// Whether the request with the version `wanted_at` has just been fulfilled. The leader then forgets the request,
     /// so later reports have `false` here until another `Step` is fulfilled.
     pub is_settled: bool,
-    /// The reason why the request is not being fulfilled. `None` if it is fulfilled, or if the group is making
-    /// progress.
+    /// The reason why the request is not being fulfilled, if the leader has found one. `None` does not imply that the
+    /// group is making progress.
     pub hold: Option<Hold>,
 }
 

@@ -24,8 +24,9 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    /// Parses the command line `words`, and reads the environment variables that can replace an option. `app_version`
-    /// is the version of the application that embeds Margay, if it has one. `--version` then shows both versions.
+    /// Parses the command line `words`. If the subcommand needs them, also reads the environment variables that can
+    /// replace `--endpoints` and `--cluster`. `app_version` is the version of the application that embeds Margay, if it
+    /// has one. `--version` then shows both versions.
     ///
     /// # Errors
     /// Returns a `clap::Error` that describes the invalid argument. As usual with clap, a request for the help or the
@@ -77,7 +78,8 @@ impl Arguments {
     }
 
     /// Rejects the TLS options if the subcommand connects to no node. They configure a client, and the user might
-    /// otherwise believe that they protect a node. `dev` and `generate` are exempt, because they read these options.
+    /// otherwise believe that they protect a node. `dev` and `generate` are exempt, because `dev` and some subcommands
+    /// of `generate` read these options.
     fn reject_unused_tls(&self) -> Result<(), clap::Error> {
         let reads_tls_options =
             self.verb.is_client() || matches!(self.verb, Verb::Dev(_) | Verb::Generate(_));

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 fn main() {
-    // Without a `rerun-if` instruction, Cargo would rerun this script and rebuild the crate whenever any file changes.
+    // Without a `rerun-if` instruction, Cargo would rerun this script and rebuild the crate whenever any file of the
+    // package changes.
     print_instruction("rerun-if-env-changed=MARGAY_REPOSITORY");
     let manifest_dir = std::env::var("CARGO_MANIFEST_DIR").unwrap_or_default();
     let sources = manifest_dir
@@ -77,8 +78,9 @@ fn repository(sources: &Path) -> Option<String> {
     Some(fetched.split_whitespace().last()?.to_owned())
 }
 
-/// Converts a git address or a local path into a URL that Cargo accepts. Removes any `user:password@` part, so that no
-/// secret is embedded in the binary. An SSH address keeps its `user@`.
+/// Converts a git address or a local path into a URL that Cargo accepts. Removes the `user:password@` part, so that no
+/// secret is embedded in the binary. An SSH address is the exception: it keeps everything before the `@`, which is
+/// normally just the user.
 fn url(address: &str) -> String {
     let Some((scheme, rest)) = address.split_once("://") else {
         return match address.split_once(':') {

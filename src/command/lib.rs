@@ -97,8 +97,8 @@ fn execute(console: &Console, arguments: Arguments, program: Program<'_>) -> Out
     if verb.is_client() {
         globals.tls.apply()?;
     }
-    // Selecting the cluster may contact it. Servers skip this step, because they must first set up their signal
-    // handling and bind their address.
+    // Selecting the cluster may contact it. A server (`etcd` or `gateway`) does that later, because it must first set
+    // up its signal handling and bind its address.
     if verb.asks_cluster() && !verb.is_server() {
         cluster::select_cluster(console, &mut globals)?;
     }

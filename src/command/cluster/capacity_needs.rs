@@ -1,4 +1,5 @@
-//! Checks whether the nodes have enough memory and disk space, before a subcommand creates, moves or restores replicas.
+//! Checks whether the nodes have enough memory and disk space, for example before a subcommand creates, moves or
+//! restores replicas.
 //!
 //! If a Raft group's state has N bytes, the check assumes that each replica needs N bytes of memory and N bytes on
 //! disk. A replica often needs more, so passing the check does not guarantee that it fits.
@@ -107,7 +108,7 @@ impl CapacityNeeds {
         self.0.iter().filter_map(shortage).collect()
     }
 
-    /// Checks that every node has the capacity for its needs.
+    /// Checks that the nodes have the capacity for their needs. A node that has not reported its usage passes.
     ///
     /// # Errors
     /// Returns `WouldNotFit`, naming the nodes that lack memory or disk space.

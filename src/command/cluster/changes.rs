@@ -5,11 +5,11 @@
 //! * A *change* is the work that results from an order. It may involve many groups, and is identified by its `Cause`.
 //! * A *move* is the part of a change that concerns one group.
 //!
-//! The cluster also begins changes by itself. A `Survey` asks groups for their members, and a `Refill` adds missing
-//! members.
+//! The cluster also begins changes by itself. For example, a `Survey` asks groups for their members, and a `Refill`
+//! adds missing members.
 //!
-//! The leader of group 0 (the metadata group) directs each change. The subcommand only polls the progress, so it can be
-//! interrupted at any time and run again.
+//! The leader of group 0 (the metadata group) directs each change. Once the change has begun, the subcommand only polls
+//! the progress, so it can be interrupted and run again.
 
 use super::capacity_needs::CapacityNeeds;
 use super::cluster_choice::with_fallback_nodes;
@@ -272,7 +272,7 @@ struct Report {
     /// `planned`, `begun` or `done`.
     state: &'static str,
     moves: Vec<ReportMove>,
-    /// The groups that keep their members, and only get another preferred leader.
+    /// The groups that a rebalance leaves on the same nodes, and only gives another preferred leader.
     leader_changes: Vec<u32>,
 }
 

@@ -31,7 +31,7 @@ fn timed_out(nodes: &str, unreached: &[String]) -> Failure {
         .remedy("margay health   shows what the cluster waits for")
 }
 
-/// Converts a client error into a `Failure`. `endpoints` holds the addresses of the nodes that were contacted.
+/// Converts a client error into a `Failure`. `endpoints` holds the node addresses that the client was given.
 pub(crate) fn client_failure(endpoints: &[String], error: ClientError) -> Failure {
     let nodes = endpoints.join(",");
     match error {

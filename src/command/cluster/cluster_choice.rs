@@ -1,5 +1,6 @@
-//! Checks, before a subcommand runs, that its endpoints (the node addresses that the user gave) lead to one cluster. If
-//! the user named a cluster with `--cluster`, it must be that one.
+//! Makes sure that a subcommand talks to only one cluster. Without `--cluster`, its endpoints (the node addresses that
+//! the user gave) must not lead to different clusters. With `--cluster`, only the endpoints of the named cluster are
+//! used.
 //!
 //! This file also finds the endpoints of nodes that were *given up*, so that `Globals::addresses` can skip them. An
 //! operator gives nodes up in a *forced recovery*, which lets the cluster continue without them. Such a node may still
@@ -24,7 +25,7 @@ const IDENTITY_TIMEOUT: Duration = Duration::from_millis(500);
 /// # Errors
 /// * With `--cluster`, fails unless exactly one of the clusters that answer has that name. Endpoints of clusters with
 ///   other names are skipped.
-/// * Without `--cluster`, fails if the endpoints belong to different clusters.
+/// * Without `--cluster`, fails if the endpoints that answer belong to different clusters.
 pub(crate) fn select_cluster(console: &Console, globals: &mut Globals) -> Result<(), Failure> {
     let expected = globals.cluster.clone();
     let chosen = choose_cluster(&globals.addresses(), expected.as_deref(), globals.timeout());

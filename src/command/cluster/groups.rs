@@ -40,18 +40,18 @@ pub(crate) struct GroupOverview<'a> {
     pub(crate) members: Vec<MemberOverview<'a>>,
 }
 
-/// The state of a group, from best to worst.
+/// The state of a group, from best to worst. If several apply, the group is in the worst of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum GroupState {
     /// The group has a leader, and each member's node answers and has its replica.
     Ok,
     /// The group has a leader, but a member's node does not answer or lacks the replica.
     Degraded,
-    /// Enough voters for a quorum answer, but the group has no leader.
+    /// A quorum of voters answers and has the replica, but the group has no known leader.
     NoLeader,
     /// The state machine of a replica has stopped.
     Stopped,
-    /// There is no leader, and too few voters answer to elect one.
+    /// There is no known leader, and fewer than a quorum of voters answer and have the replica.
     NoQuorum,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct MemberOverview<'a> {
     pub(crate) status: Option<&'a GroupStatus>,
     /// The highest index that the leader knows to be on the member's disk.
     pub(crate) match_index: Option<Index>,
-    /// The time since the leader last heard from the member, in milliseconds.
+    /// The time since the member last acknowledged the leader, in milliseconds.
     pub(crate) silent_ms: Option<u64>,
     /// The number of committed entries that this member has not applied yet, measured against the group's `commit`.
     pub(crate) lag_entries: Option<u64>,
@@ -185,7 +185,7 @@ impl<'a> GroupOverview<'a> {
         self.voters().count() / 2 + 1
     }
 
-    /// Returns whether the state machine of any replica has stopped. A replica also reports `stopped` while it is
+    /// Returns whether the state machine of any member has stopped. A replica also reports `stopped` while it is
     /// loading its machine from a checkpoint, but that does not count.
     pub(crate) fn has_stopped_replica(&self) -> bool {
         let mut reports = self.members.iter().filter_map(|member| member.status);
@@ -211,15 +211,15 @@ impl GroupState {
     }
 }
 
-/// Returns whether the replica in the first argument was removed from its group. The replica itself may not know that,
-/// and then reports an outdated configuration.
+/// Returns whether the replica that `node` reports as `own` was removed from its group, according to the cluster map or
+/// to another report. The replica itself may not know that, and then reports an outdated configuration.
 fn is_removed(
     (node, own): &(NodeId, &GroupStatus),
     group: &MapGroup,
     reports: &ReplicaReports<'_>,
 ) -> bool {
-    // Replica numbers are assigned in increasing order, so the configuration with the higher maximum is the later one.
-    // The replica was removed if a later configuration lacks it.
+    // Replica numbers are assigned in increasing order. So a configuration with a higher number than any in `own` was
+    // made after this replica joined. If that configuration lacks the replica, the replica was removed.
     let supersedes = |other: &GroupStatus| {
         let max_number = |it: &GroupStatus| it.members.iter().map(|it| it.replica).max();
         max_number(other) > max_number(own).max(Some(own.replica))
@@ -266,7 +266,7 @@ fn members_from_map<'a>(group: &MapGroup) -> Vec<MemberOverview<'a>> {
     group.members.iter().map(member).collect()
 }
 
-/// The fields with which every JSON report about a group begins.
+/// The fields that the JSON reports of `margay group list` and `margay group show` have in common.
 #[derive(Debug, Serialize)]
 pub(crate) struct GroupSummary {
     pub(crate) group: u32,

@@ -20,11 +20,11 @@ use std::time::Duration;
 
 /// In a request to create a keyspace, this version number leaves the choice to the cluster. The cluster then takes the
 /// version in force. If there is none, it takes the oldest version, or the newest if the oldest is unfit for a new
-/// keyspace.
+/// keyspace or rejects its options.
 const CHOSEN_BY_CLUSTER: u32 = 1;
 
-/// The nodes get a quarter of the subcommand's timeout to list their machines, but at least this long. They never get
-/// more than the whole timeout.
+/// In `MachineOffers::ask`, the nodes get a quarter of the subcommand's timeout to list their machines. They get at
+/// least this long, unless the whole timeout is shorter.
 const ASK_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The nodes' reports about the state machines in their binaries.
@@ -133,7 +133,7 @@ impl<'a> MachineOffers<'a> {
             .max()
     }
 
-    /// Returns the names of the machines that at least one node has.
+    /// Returns the names of the machines that at least one answering node has.
     pub(crate) fn names(&self) -> BTreeSet<&str> {
         let offers = self.reports.iter().flat_map(|report| &report.machines);
         offers.map(|offer| offer.name.as_str()).collect()

@@ -98,8 +98,8 @@ pub(crate) fn flaws_of(endpoints: &[String], machine: &str) -> Vec<String> {
 /// Asks the nodes why the machine of `group` does not answer. Returns the code and text of the first health problem
 /// that is one of these:
 ///
-/// * The machine of this group has stopped, or a node's binary cannot run it.
-/// * A query has panicked. This problem names no group, so it may concern another machine.
+/// * `StoppedMachine` or `UnfitBinary` for this group: its machine has stopped, or a node's binary cannot run it.
+/// * `QueryPanicked`. This problem names no group, so it may concern another machine.
 pub(crate) fn machine_trouble(endpoints: &[String], group: GroupId) -> Option<(Code, String)> {
     let snapshot =
         ClusterSnapshot::of_group(endpoints, group, Deadline::after(DIAGNOSIS_TIMEOUT)).ok()?;
@@ -123,8 +123,8 @@ pub(crate) fn with_stop_reason(failure: Failure, trouble: Option<(Code, String)>
     }
 }
 
-/// Returns the replicas that cannot run with the binary of their node. Each item has the node, the name of the machine,
-/// and a message for the user.
+/// Returns the replicas that the answering nodes report as unable to run with their binary. Each item has the node, the
+/// name of the machine, and a message for the user.
 pub(crate) fn incompatible_replicas(
     endpoints: &[String],
     map: &Map,

@@ -28,7 +28,7 @@ pub(crate) const POLL_PAUSE: Duration = Duration::from_millis(100);
 /// is too old to have a table.
 ///
 /// # Errors
-/// Fails if the node does not answer.
+/// Fails if the node does not answer, or refuses the request for another reason.
 pub(crate) fn fetch_table(
     address: &str,
     deadline: Deadline,
@@ -41,10 +41,10 @@ pub(crate) fn fetch_table(
 }
 
 /// Fetches the table from the leader of group 0, by asking for a dry run of an empty change. Returns `None` if the
-/// leader refuses, as it does under rules older than `Rules::MEMBERS`.
+/// leader does not allow that change, as under rules older than `Rules::MEMBERS`.
 ///
 /// # Errors
-/// Fails if no leader answers.
+/// Fails if the request itself fails, for example because no leader answers.
 pub(crate) fn leader_table(
     endpoints: &[String],
     deadline: Deadline,
@@ -65,8 +65,8 @@ pub(crate) fn change_table(
 ) -> Result<NodeChanged, Failure> {
     loop {
         let answer = ask_for_change(endpoints, request, deadline)?;
-        // The leader refuses to treat a node as dead while the cluster is connected to it. If the node's host has just
-        // failed, these connections close within seconds, so retry.
+        // The leader refuses to remove a node while it is connected to that node. If the node's host has just failed,
+        // this ends within seconds, so retry.
         let is_transient = answer == Err(NodeRefusal::Connected);
         if !is_transient || deadline.left() < Some(2 * POLL_PAUSE) || !deadline.pause(POLL_PAUSE) {
             return answer.map_err(|refusal| refusal_failure(&refusal));

@@ -7,7 +7,8 @@ use margay_client::tls::is_refusal;
 use margay_engine::codes::{Code, Failure};
 use margay_wire::Refusal;
 
-/// The place on the command line where the user gave a node's address. The remedy tells the user to correct it there.
+/// Selects the remedy for a node that does not answer. The remedy tells the user where on the command line to correct
+/// the node's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AddressSource {
     /// The global option `--endpoints`.
@@ -15,7 +16,7 @@ pub(crate) enum AddressSource {
     /// The option `--nodes` of `margay bootstrap`. `margay upgrade` also uses this variant, for addresses from the
     /// cluster map.
     NodesOption,
-    /// A positional argument.
+    /// Any other argument, usually a positional one. The remedy names no option.
     Positional,
 }
 
@@ -29,7 +30,7 @@ impl AddressSource {
     }
 }
 
-/// Calls [`operator_failure`] for a node whose address came from `--endpoints`.
+/// Calls [`operator_failure`] with the remedy that refers to `--endpoints`.
 pub(crate) fn endpoint_failure(error: OperatorError) -> Failure {
     operator_failure(error, AddressSource::EndpointsOption)
 }

@@ -1,9 +1,9 @@
 //! Predicts the effect of taking some nodes away: which Raft groups would lose their quorum, and which might lose
-//! acknowledged writes. This serves `margay health`, and the `node` subcommands `stop-check`, `remove`, `replace` and
-//! `move`.
+//! acknowledged writes. This serves, for example, `margay health` and the `node` subcommands `stop-check`, `remove`,
+//! `replace` and `move`.
 //!
-//! * A voter is *intact* if its node answers, and reports neither damage to the replica nor the loss of a vote or log
-//!   entry.
+//! * A voter is *intact* if its node answers and has the replica, and the replica can take part in its group. For
+//!   example, a damaged replica cannot.
 //! * A voter is *ready* if it is intact and passes a test that the caller supplies, for example that it is up to date.
 //! * A set of voters *keeps its quorum* if some ready voter could lead it. That voter and the ready voters connected to
 //!   it must form a majority.
@@ -32,19 +32,20 @@ pub(crate) struct Outage {
     pub(crate) keyspace: String,
     /// The size of a majority in the *failing set*, which is the set of voters that would lose its quorum.
     pub(crate) quorum: usize,
-    /// The most votes that a candidate could still get in the failing set: the best-connected ready voter, and the
-    /// ready voters connected to it.
+    /// The ready voter of the failing set that has the most connections to other ready voters, and those voters. Nodes
+    /// that are taken away are not included.
     pub(crate) connected_ready: Vec<NodeId>,
-    /// The voters of the failing set that would remain, but are not in `connected_ready`.
+    /// The voters of the failing set that would remain, but are not ready or are cut off from the best-connected voter.
     pub(crate) unready: Vec<NodeId>,
-    /// Whether fewer than a quorum of intact voters would remain, so that waiting would not help.
+    /// Whether fewer than a quorum of intact voters would remain. Unless enough other voters come back, the group would
+    /// then need a forced recovery, in which an operator lets it continue without its quorum.
     pub(crate) needs_recovery: bool,
     /// Whether a quorum may have acknowledged writes that none of the remaining intact voters has.
     pub(crate) may_lose_writes: bool,
 }
 
-/// Returns the groups that have a voter on the nodes in `away`, and would have no quorum without these nodes.
-/// `is_ready` is the caller's additional test for a voter.
+/// Returns the groups that have a current or future voter on the nodes in `away`, and would have no quorum without
+/// these nodes. `is_ready` is the caller's additional test for a voter.
 pub(crate) fn find_outages(
     snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],
@@ -64,8 +65,8 @@ pub(crate) fn find_outages(
             away,
         };
         let evaluate = |set: &Vec<NodeId>| voters.evaluate(set, |it| is_ready(group, it));
-        // The future voters of a pending change have not acknowledged any write as voters, and the change can be
-        // cancelled. If only they lack a quorum, no recovery is needed and no write is lost.
+        // The future set of voters is not in force yet. If only that set lacks a quorum, no recovery is needed and no
+        // write is lost.
         let future_outage = future_voters.get(&group.group).and_then(evaluate);
         let future_outage = future_outage.map(|it| Outage {
             needs_recovery: false,
@@ -81,11 +82,13 @@ pub(crate) fn find_outages(
     groups.iter().filter_map(of_group).collect()
 }
 
-/// The groups that could lose writes if a node runs from a copy of its data directory, and the original directory is
-/// gone for good. Each group is listed with its keyspace.
+/// The groups that could lose writes when a node continues from a copy of its data directory, as after
+/// `margay node move`. The copy may be older than the original, which is never used again. Each group is listed with
+/// its keyspace.
 #[derive(Default)]
 pub(crate) struct CopyDataLoss<'a> {
-    /// The groups whose replica is missing from the copy, or is known to be outdated there.
+    /// The groups for which the node reports that the copy may have lost writes. Also the groups that depend on this
+    /// node for some writes, but have no intact replica in the copy.
     pub(crate) known: Vec<(GroupId, &'a str)>,
     /// The groups for which no other node can confirm that the copy has all their writes.
     pub(crate) possible: Vec<(GroupId, &'a str)>,
@@ -102,8 +105,8 @@ pub(crate) fn copy_data_loss<'a>(
         .filter(|it| it.may_lose_writes)
         .map(|it| it.group)
         .collect();
-    // A node reports an outdated replica as `OlderDiskInUse`. After a restart, it reports the same problem as
-    // `CommandsMayBeLost`.
+    // A node reports `OlderDiskInUse` for an outdated replica that its group cannot do without. After a restart, it
+    // reports the same problem as `CommandsMayBeLost`.
     let codes = [Code::OlderDiskInUse, Code::CommandsMayBeLost].map(Code::number);
     let reasons = snapshot.status(node).into_iter().flat_map(|it| &it.health);
     let outdated: BTreeSet<GroupId> = reasons
@@ -125,8 +128,14 @@ pub(crate) fn copy_data_loss<'a>(
     loss
 }
 
-/// Returns whether the member is intact: its node answers, has the replica, and reports none of the problems listed
-/// below. (`Mutant` is a switch with which tests inject a deliberate bug.)
+/// Returns whether the member is intact: its node answers, has the replica, and reports none of these problems for it:
+///
+/// * `GroupSplit`: the replica has diverged from its group, or the group continues without it.
+/// * `DamagedReplica`: the replica's data is damaged.
+/// * `ReplicasLeft`: the replica is no longer a member.
+/// * `ReplicaForgot`: the replica may have lost votes or entries, and does not vote until it has caught up.
+///
+/// `Mutant` is a switch with which tests inject a deliberate bug.
 pub(super) fn is_intact(
     snapshot: &ClusterSnapshot,
     group: GroupId,
@@ -176,11 +185,11 @@ impl Voters<'_> {
             .copied()
             .filter(|it| !self.away.contains(it))
             .collect();
-        // A node that is not a voter yet will become one only after it has caught up. So it counts as intact and ready
-        // if `is_available` holds.
         let intact_where = |predicate: &dyn Fn(&MemberOverview<'_>) -> bool| -> Vec<NodeId> {
             let qualifies = |node: &NodeId| match self.voter(*node) {
                 Some(it) => is_intact(self.snapshot, self.group.group, it) && predicate(it),
+                // The node is a future voter. It must catch up before it votes, so it is enough that it answers and is
+                // not draining.
                 None => self.is_available(*node),
             };
             staying.iter().copied().filter(qualifies).collect()
@@ -245,17 +254,17 @@ impl Voters<'_> {
 #[derive(Clone, Copy)]
 pub(crate) struct LossPolicy<'a> {
     pub(crate) console: &'a Console,
-    /// Whether the operator has accepted the loss with `--lose-writes`.
+    /// Whether to warn instead of failing, for example because the operator has accepted the loss with `--lose-writes`.
     pub(crate) is_accepted: bool,
 }
 
 impl LossPolicy<'_> {
     /// Checks whether the subcommand may exclude a node or data directory from the cluster. `what` describes that node
     /// or directory for messages. `groups` lists the groups, with their keyspaces, whose acknowledged writes may exist
-    /// only there. If the operator has accepted the loss, prints a warning for each affected keyspace.
+    /// only there. If `is_accepted` is set, prints a warning for each affected keyspace.
     ///
     /// # Errors
-    /// Returns `WouldLoseWrites` if `groups` is not empty, and the operator has not accepted the loss.
+    /// Returns `WouldLoseWrites` if `groups` is not empty and `is_accepted` is not set.
     pub(crate) fn check<'a>(
         self,
         what: &str,

@@ -55,9 +55,9 @@ pub(crate) struct NodeOverview {
 #[derive(Debug, Serialize)]
 pub(crate) struct GroupsOverview {
     pub(crate) count: usize,
-    /// Groups without a leader.
+    /// Groups without a known leader.
     pub(crate) without_leader: Vec<u32>,
-    /// Groups that cannot have a leader, because too few of their voters answer.
+    /// Groups without a known leader in which fewer than a quorum of voters have reported their replica.
     pub(crate) without_quorum: Vec<u32>,
     /// Groups in which the state machine of at least one replica has stopped.
     pub(crate) stopped: Vec<u32>,
@@ -94,7 +94,7 @@ impl Overview {
 }
 
 impl NodeOverview {
-    /// Returns whether the node answers.
+    /// Returns whether the node counts as up.
     pub(crate) fn is_up(&self) -> bool {
         self.state != DOWN
     }
@@ -109,7 +109,7 @@ impl NodeOverview {
     }
 }
 
-/// The value of `NodeOverview::state` for a node that does not answer.
+/// The value of `NodeOverview::state` for a node that counts as down, for example because it does not answer.
 const DOWN: &str = "down";
 
 /// Shown in a table when a value is unknown.
@@ -173,7 +173,7 @@ fn up_node_overview(
     }
 }
 
-/// Builds the record of a node that does not answer. Values that only the node could report are zero or empty.
+/// Builds the record of a node that counts as down. Values that only the node could report are zero or empty.
 fn down_node_overview(node: &MapNode) -> NodeOverview {
     NodeOverview {
         node: node.node.number(),

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 /// Asks all nodes of `cluster` for their state, and returns it as JSON for a node's web page. The call blocks.
 ///
-/// No quorum is needed, but without a quorum the list of membership changes is missing.
+/// No quorum is needed, but the list of membership changes is missing if group 0 (the metadata group) has no leader.
 ///
 /// # Errors
 /// Returns a message if none of the `endpoints` supplies the cluster map (the list of nodes and groups), if that map
@@ -47,7 +47,7 @@ pub fn describe_cluster(
         .map(|it| json!({ "node": it.node, "zone": it.zone }))
         .collect();
     // The page is also open to clients whose certificate grants no role. They must not learn who the administrators
-    // are, so copy only these three fields of the security report.
+    // are, so copy only the mode and the expiry from the security report.
     let security = SecurityOverview::all(&snapshot, deadline).into_iter();
     let shown = |it: SecurityOverview| {
         json!({

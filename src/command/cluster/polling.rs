@@ -4,7 +4,7 @@ use margay_client::operator::Deadline;
 use std::time::Duration;
 
 /// Returns an iterator that yields once for each attempt. It yields the first item immediately, and sleeps for `pause`
-/// before each later item. It ends when the deadline leaves no time for another pause.
+/// before each later item. It ends when the deadline leaves no time for another pause and attempt.
 pub(crate) fn attempts(deadline: Deadline, pause: Duration) -> impl Iterator<Item = ()> {
     let later = std::iter::from_fn(move || deadline.pause(pause).then_some(()));
     std::iter::once(()).chain(later)

@@ -23,7 +23,8 @@ use margay_wire::admin::{GroupStatus, HealthReason, NodeState, ReplicaRole};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A member counts as cut off if its leader has not heard from it for this long.
+/// A member counts as cut off if its leader has not heard from it for this long. This is also the time that a node gets
+/// to connect to its peers after it has started.
 const CUT_OFF_MS: u64 = 2_000;
 
 /// The maximum number of groups that one line names. Further groups are only counted.
@@ -33,9 +34,10 @@ const GROUPS_NAMED_MAX: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Reason {
     pub(crate) code: u16,
-    /// The address of the node, if the problem concerns a single node.
+    /// The address of the node under which the problem is listed, if any. For a broken connection, it is one of the two
+    /// nodes.
     pub(crate) node: Option<String>,
-    /// The number of the node, if the problem concerns a single node.
+    /// The number of the node whose address is in `node`.
     pub(crate) node_number: Option<u16>,
     /// How long the problem has existed, in milliseconds; null when that is unknown.
     pub(crate) since_ms: Option<u64>,
@@ -78,7 +80,7 @@ impl Reason {
     }
 }
 
-/// Returns all problems of the cluster. Problems of nodes come before problems of groups.
+/// Returns the problems of the cluster. Those that concern a group as a whole come last.
 pub(crate) fn reasons(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Reason> {
     let conflicts = snapshot.history_conflicts.iter();
     let conflicts = conflicts.map(|(code, text)| Reason::new(*code, text.clone()));
@@ -166,8 +168,11 @@ pub(super) fn own_reasons(
     reported.filter(move |reason| !is_due_to_hung_disk(reason))
 }
 
-/// Returns the problem of a group that has no leader or lacks a voter's replica. Returns `None` for a leaderless group
-/// that is being restored from a backup, or whose quorum may merely be unreachable from this host.
+/// Returns the problem of a group that has no leader or lacks a voter's replica. A missing leader is not reported in
+/// these cases:
+///
+/// * The group is being restored from a backup, and a quorum of its voters answers.
+/// * The group may have a quorum that is merely unreachable from this host.
 fn group_reason(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option<Reason> {
     let names = |members: &mut dyn Iterator<Item = &MemberOverview<'_>>| {
         node_names(&snapshot.map, members.map(|it| it.node))
@@ -245,7 +250,7 @@ fn group_reason(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option
 /// Returns whether to report that the member's node is up but lacks its replica. Returns `false` in these cases:
 ///
 /// * The node reports the lost or damaged replica itself.
-/// * The member has been silent for less than `CUT_OFF_MS`. Its replica may be about to be created.
+/// * No leader reports that the member has been silent for `CUT_OFF_MS`. Its replica may be about to be created.
 /// * The group is group 0 (the metadata group), which `unsynced_node_reasons` checks.
 fn lacks_replica(
     snapshot: &ClusterSnapshot,
@@ -262,7 +267,7 @@ fn lacks_replica(
     member.status.is_none() && is_overdue && !is_reported && group.group != GroupId::SYSTEM
 }
 
-/// Returns whether the node reports that its disk hangs. Such a node does not answer its leaders, although the network
+/// Returns whether the node reports that its disk hangs. Such a node may not answer its leaders, although the network
 /// works.
 fn has_hung_disk(snapshot: &ClusterSnapshot, node: NodeId) -> bool {
     let mut reported = snapshot.status(node).into_iter().flat_map(|it| &it.health);
@@ -370,8 +375,8 @@ fn link_reasons(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec
         .collect()
 }
 
-/// Returns a problem for each pair of nodes that are up, but whose connection one of them reports as silent. Skips the
-/// pairs for which `is_reported` returns `true`.
+/// Returns a problem for each pair of nodes that are up, but whose connection one of them reports as silent. Skips a
+/// pair if the state of one of its nodes explains the silence, or if `is_reported` returns `true` for it.
 fn silent_link_reasons(
     snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],
@@ -435,7 +440,7 @@ fn silent_link_reasons(
 }
 
 /// Formats problems as table rows with four cells: the code (such as `M212`), its title, the location, and the details.
-/// Problems that differ only in their group or their duration share a row.
+/// Problems of groups share a row if they have the same code, node, shard and text.
 pub(crate) fn rows(reasons: &[Reason]) -> Vec<Vec<String>> {
     let mut merged: Vec<(&Reason, Vec<u32>)> = Vec::new();
     for reason in reasons {

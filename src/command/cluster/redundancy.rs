@@ -1,9 +1,8 @@
 //! Warns of Raft groups that have too few voters to survive the loss of one node, although the cluster has nodes for
-//! more voters. There is one warning for each affected keyspace (a named set of groups), and one if group 0 (the
-//! metadata group) is affected.
+//! more voters. Each warning covers one keyspace (a named set of groups), or group 0 (the metadata group).
 //!
-//! Such a group serves normally, so no node reports a problem. The check counts the current voters of each group. A
-//! shortage has several possible causes:
+//! Such a group serves normally, so no node reports a problem. The check counts the current voters of each group.
+//! Typical causes of a shortage are:
 //!
 //! * The keyspace was created with `--replicas 1`.
 //! * New replicas are still catching up.
@@ -78,8 +77,8 @@ pub(super) fn shortages(
     warnings
 }
 
-/// Returns how many passive replicas the group can keep if it is to have `needed` voters. Returns `None` if it has no
-/// more than that.
+/// Returns how many passive replicas the group can keep if it is to have `needed` voters. Returns `None` if it can keep
+/// all its passive replicas.
 ///
 /// Each replica of a group needs a node of its own. If passive replicas occupy too many nodes,
 /// `keyspace alter --replicas` is refused unless `--passive` is lowered too.

@@ -1,5 +1,5 @@
 //! Asks the leader of a Raft group to replace the replica on one node with a new one, and waits until the new replica
-//! votes.
+//! has taken the old one's place.
 //!
 //! The group carries out the replacement by itself. So the caller may stop waiting at any time, and resume later.
 
@@ -18,7 +18,7 @@ use std::time::Duration;
 /// slightly longer than this.
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(25);
 
-/// The longest pause between two polls.
+/// The longest pause between two polls. It is also the timeout of the fast path in `plan`.
 const POLL_PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// Identifies the replica to replace, by its group and its node. The command's global options (`globals`) and the
@@ -68,11 +68,12 @@ impl ReplaceTarget<'_> {
         }
     }
 
-    /// Replaces the replica `old`, waits until the new replica votes, and returns its number. `on_progress` is called
-    /// whenever the progress text changes.
+    /// Replaces the replica `old`, waits until that is done, and returns the number of the new replica. `on_progress`
+    /// is called whenever the progress text changes.
     ///
     /// # Errors
-    /// Fails if the replica cannot be replaced. Also fails if a timeout expires, and then reports the progress so far.
+    /// Fails if the replica cannot be replaced. Also fails if a timeout expires, and then reports the progress so far,
+    /// if any.
     pub(crate) fn replace(
         &self,
         old: ReplicaNumber,
@@ -115,8 +116,8 @@ impl ReplaceTarget<'_> {
         }
     }
 
-    /// Sends the request to the leader. Retries until the deadline if the refusal is temporary: either another
-    /// replacement is in progress, or too few voters are up to date.
+    /// Sends the request to the leader. Retries until the deadline if the refusal may be temporary: another membership
+    /// change is in progress, or too few voters are up to date in a group that could spare one.
     fn ask(
         &self,
         replica: Option<ReplicaNumber>,

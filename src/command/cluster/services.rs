@@ -176,7 +176,7 @@ pub(crate) fn last_serving_children(
 /// Returns a warning if an etcd server may still be running on the port of a door. That is the case if another program
 /// has taken the port, or if a node does not answer.
 ///
-/// Returns `None` unless some door is configured for one of `keyspaces`.
+/// Returns `None` unless an answering node has a door that is configured for one of `keyspaces`.
 pub(crate) fn taken_port_warning(
     map: &Map,
     keyspaces: &[&str],

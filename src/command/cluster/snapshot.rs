@@ -42,7 +42,8 @@ pub(crate) struct ClusterSnapshot {
     pub(crate) answers: BTreeMap<NodeId, NodeAnswer>,
     /// For each node that does not answer at its own address, the endpoint at which it answers.
     pub(super) alternate_addresses: BTreeMap<NodeId, String>,
-    /// A message for each endpoint whose node belongs to this cluster, but knows a different list of forced recoveries.
+    /// Messages about endpoints whose nodes belong to this cluster, but know a different list of forced recoveries. See
+    /// `find_history_conflicts`.
     pub(super) history_conflicts: Vec<HistoryConflict>,
     /// Each answering node's report on its connections and on pending changes of voters. A node that is too old to
     /// report this has no entry.
@@ -50,7 +51,8 @@ pub(crate) struct ClusterSnapshot {
     /// Each answering node's report on its services (cluster founding, etcd proxy, JSON gateway). A node that is too
     /// old to report this has no entry.
     pub(crate) services: BTreeMap<NodeId, ServiceState>,
-    /// The newest node table that any node has. It holds the state of each node, such as joining, draining or gone.
+    /// The newest node table that any answering node has. It holds the state of each node, such as joining, draining or
+    /// gone.
     pub(super) table: Option<NodeTable>,
 }
 
@@ -59,7 +61,8 @@ pub(crate) struct ClusterSnapshot {
 pub(crate) enum NodeAnswer {
     /// The node answered with this state.
     Up(Box<Status>),
-    /// The node does not answer, or another node answers at its address. The failure gives the reason.
+    /// The node counts as down, for example because it does not answer, or another node answers at its address. The
+    /// failure gives the reason.
     Down(Failure),
 }
 
@@ -91,8 +94,8 @@ impl ClusterSnapshot {
         Ok(snapshot)
     }
 
-    /// Takes a partial snapshot, which asks each node only about one group. The fields `quorums`, `services`, `table`
-    /// and `history_conflicts` stay empty.
+    /// Takes a partial snapshot, which asks each node only about one group. A node that has no replica of `group` may
+    /// report another group instead. The fields `quorums`, `services`, `table` and `history_conflicts` stay empty.
     ///
     /// # Errors
     /// See [`Self::of`].
@@ -327,7 +330,7 @@ impl ClusterSnapshot {
         self.failure(node).map(Failure::code) == Some(Code::OutOfReach)
     }
 
-    /// Returns the nodes that answer, with their states.
+    /// Returns the nodes that count as up, with their states.
     pub(crate) fn up(&self) -> impl Iterator<Item = (&MapNode, &Status)> {
         let status = |node: &MapNode| self.status(node.node);
         self.map
@@ -389,7 +392,7 @@ fn wrong_address_failure(known: &MapNode, listen_address: &str) -> Failure {
         .with("reason", reason)
 }
 
-/// Counts the node as up if the request succeeded and the expected node answered. Otherwise counts it as down.
+/// Counts the node as up if the request succeeded and `identity_mismatch` finds nothing. Otherwise counts it as down.
 fn classify_answer(map: &Map, node: &MapNode, answer: Result<Status, OperatorError>) -> NodeAnswer {
     match answer {
         Ok(status) => match identity_mismatch(map, node, &status) {
@@ -400,8 +403,8 @@ fn classify_answer(map: &Map, node: &MapNode, answer: Result<Status, OperatorErr
     }
 }
 
-/// Returns a failure if the process that answers at the node's address is not that node. For example, the data
-/// directory may have been formatted again, or another node may have taken the port.
+/// Returns a failure unless the process at the node's address calls itself that node of this cluster. For example, the
+/// data directory may be blank, or another node may have taken the port.
 fn identity_mismatch(map: &Map, node: &MapNode, status: &Status) -> Option<Failure> {
     let failure = |code| Failure::new(code).with("node", &node.address);
     match &status.formation {

@@ -15,14 +15,15 @@ use std::time::Duration;
 
 /// The timeout for the nodes' answers. A node that misses it is omitted, and does not make the subcommand fail.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of keyspaces that `margay status` names.
+/// The maximum number of keyspaces whose sizes `margay status` prints.
 const KEYSPACES_NAMED_MAX: usize = 5;
 
 /// The usage reports of the nodes that answered. Nodes of older versions do not report their usage.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     nodes: BTreeMap<NodeId, UsageReport>,
-    /// For each group except group 0 (the metadata group), the usage of its largest replica.
+    /// For each reported group, the usage of its largest reported replica. Nodes do not report group 0 (the metadata
+    /// group).
     groups: BTreeMap<GroupId, GroupUsage>,
 }
 
@@ -41,7 +42,7 @@ pub(crate) struct NodeUsage {
 #[derive(Debug, Serialize)]
 pub(crate) struct KeyspaceUsage {
     name: String,
-    /// The total size of the keyspace's state, counting one replica of each group.
+    /// The total size of the keyspace's state, counting one replica of each reported group.
     state_bytes: u64,
     /// How full the keyspace's fullest group is, as a percentage of its state machine's limit.
     full_percent: Option<u16>,
@@ -91,7 +92,7 @@ impl Usage {
         self.groups.get(&group)
     }
 
-    /// Returns whether the node has the state of the group in its memory.
+    /// Returns whether the node has reported that it has the state of the group in its memory.
     pub(super) fn has_state(&self, node: NodeId, group: GroupId) -> bool {
         self.nodes
             .get(&node)
@@ -122,7 +123,7 @@ impl Usage {
         self.nodes.iter().map(node).collect()
     }
 
-    /// Returns the usage of a keyspace, or `None` if no node has the state of any of its groups.
+    /// Returns the usage of a keyspace, or `None` if no node has reported any of its groups.
     pub(crate) fn keyspace(&self, keyspace: &Keyspace) -> Option<KeyspaceUsage> {
         let groups = || keyspace.groups.iter().filter_map(|it| self.group(*it));
         groups().next().map(|_| KeyspaceUsage {

@@ -26,7 +26,8 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) struct Warning {
     code: u16,
     title: &'static str,
-    /// The number of the node, or 0 for an endpoint that is not a node of the cluster.
+    /// The number of the node, or 0 for an endpoint that is not a node of the cluster. A warning about a zone names the
+    /// zone's first node.
     node: u16,
     address: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -64,7 +65,7 @@ impl Warning {
             .collect()
     }
 
-    /// Prints a warning for each keyspace that has too few voters. Prints nothing if the cluster does not answer,
+    /// Prints the warnings about keyspaces that have too few voters. Prints nothing if the cluster does not answer,
     /// because the calling subcommand has already done its work.
     pub(crate) fn print_shortages(console: &Console, globals: &Globals) {
         let deadline = Deadline::after(globals.timeout().min(SNAPSHOT_TIMEOUT));
@@ -75,7 +76,8 @@ impl Warning {
         }
     }
 
-    /// Returns a warning for each keyspace that has too few voters.
+    /// Returns the warnings about keyspaces that have too few voters. If there are many such keyspaces, only the first
+    /// ones get their own warning.
     fn shortage_warnings(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec<Self> {
         let warning = |(node, text)| Self::new(snapshot, Code::NodeStopsGroups, node, Some(text));
         shortages(snapshot, groups)
@@ -104,8 +106,8 @@ impl Warning {
                     >= voters
         };
         let warning = |(zone, nodes): (&&str, &Vec<NodeId>)| {
-            // Count only groups that have too few voters outside the zone. `outage` also lists groups that have enough
-            // voters there, but unhealthy ones. That problem is reported separately.
+            // Count only groups that have too few voters outside the zone. `find_outages` also lists groups that have
+            // enough voters there, but unhealthy ones. That problem is reported separately.
             let outages = find_outages(snapshot, groups, nodes, |_, _| true).into_iter();
             let misplaced = outages.filter(|it| {
                 it.connected_ready.len() + it.unready.len() < it.quorum && is_avoidable(it.group)

@@ -11,7 +11,7 @@
 //!   <data>/manifest.new             an unfinished copy, left when `margay format` was interrupted
 //!   <data>/nodes.a  nodes.b         two copies of the cluster's node table, if its nodes have ever changed
 //!   <data>/lock                     locked by the process that uses the directory
-//!   <data>/lock.*                   identifies the mount through which that process uses the directory
+//!   <data>/lock.*                   marks the directory as in use, for file systems whose locks are per mount
 //!   <data>/probe                    a temporary file that tests the disk when a server starts
 //!   <data>/contacted-by-member      a cluster has contacted this blank node, so it must not start a new one
 //!   <data>/creates-store            the node may create an empty store while its cluster is first formed
@@ -24,8 +24,8 @@
 //!   <data>/lost+found               belongs to the file system, if the directory is a mount point
 //! ```
 //!
-//! Any other file is *foreign*, for example a core dump, notes or `nohup.out`. Foreign files are reported at each
-//! start, and left unchanged.
+//! A crash can also leave a temporary `NAME.new` next to one of the small files. Any other file is *foreign*, for
+//! example a core dump, notes or `nohup.out`. Foreign files are reported at each start, and left unchanged.
 
 use margay_engine::codes::{Code, Failure};
 use margay_node::runtime::is_lock_marker;

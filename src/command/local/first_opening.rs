@@ -14,8 +14,8 @@
 //!
 //! An operator can override the recorded objections and the need for a majority by creating the file `store-permitted`.
 //!
-//! Once any door has served the store, these rules no longer apply: a stray listener on one host must not keep the
-//! other doors closed.
+//! These rules are skipped if this node, or a node that answers, has already served the store: a stray listener on one
+//! host must not keep the other doors closed.
 
 use super::data_directory::{OPENED_STORE_FILE, PERMITTED_FILE, REFUSED_BY_FILE};
 use super::marker::Marker;
@@ -89,7 +89,7 @@ impl FirstOpening {
     /// Checks that the store with this group may open, and records that it has opened.
     ///
     /// # Errors
-    /// Fails if no door has served the store yet, and `require_consent` fails.
+    /// Fails if neither this node nor an answering node has served the store yet, and `require_consent` fails.
     pub(super) fn open(
         &mut self,
         keyspace: &str,
@@ -116,7 +116,7 @@ impl FirstOpening {
     ///
     /// Unless `store-permitted` exists, it also fails in these cases:
     ///
-    /// * Some node has recorded an objection that was not withdrawn.
+    /// * This node or an answering node has recorded an objection that was not withdrawn.
     /// * Fewer than a majority of the nodes have answered.
     fn require_consent(
         &self,

@@ -1,4 +1,4 @@
-//! Reads the identity of a node from its data directory before the server starts, and encodes a new identity for
+//! Reads the identity of a node directly from the files in its data directory, and encodes a new identity for
 //! `margay format`.
 //!
 //! * The *manifest* holds the node's cluster, its number, and its *incarnation* (the id of the data directory).
@@ -87,7 +87,7 @@ pub(crate) fn departed_founders(directory: &Path) -> Vec<String> {
     let rows = node_rows(directory).unwrap_or_default();
     let manifest = read(directory).ok();
     let genesis = manifest.and_then(|it| Genesis::decode(&it.genesis).ok());
-    // An empty table means that the nodes have never changed, so no founder has departed.
+    // An empty table means that the cluster has only its founders or their replacements. Report no founder then.
     let founders = genesis.iter().flat_map(Genesis::nodes);
     let founders = founders.filter(|_| !rows.is_empty()).map(|it| &it.address);
     // A directory of an old format has no genesis. So also treat each node numbered up to `NODES_MAX` as a possible

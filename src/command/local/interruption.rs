@@ -18,7 +18,8 @@ const SIGNAL_EXIT_BASE: i32 = 128;
 /// signals itself.
 static EXITS_ON_SIGNAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(true.into()));
 
-/// If this is process 1, installs handlers so that SIGINT and SIGTERM end it like any other process.
+/// If this is process 1, installs handlers so that SIGINT and SIGTERM end it like any other process. A signal that the
+/// process ignores gets no handler.
 pub(crate) fn exit_on_signals_as_init() {
     for signal in [SIGINT, SIGTERM] {
         if getpid().is_init() && !is_ignored(signal) {

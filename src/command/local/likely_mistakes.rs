@@ -46,8 +46,8 @@ pub(super) fn likely_mistakes(layers: &Layers) -> Vec<String> {
 }
 
 /// Returns a warning if no entry of `cluster.nodes` has the port on which this node listens. The nodes that form the
-/// cluster would then wait for this node at the wrong port. It is not an error, because the port may be forwarded, as
-/// for a container.
+/// cluster would then wait for this node at the wrong port. It is not an error, because this node may be meant to join
+/// later, or the port may be forwarded, as for a container.
 ///
 /// Warns only if the deadline for forming the cluster (`cluster.found_until`) is set and has not passed.
 fn unlisted_port_warning(layers: &Layers) -> Option<String> {

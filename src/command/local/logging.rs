@@ -44,7 +44,7 @@ pub(crate) fn start(globals: &Globals) -> WorkerGuard {
     guard
 }
 
-/// A writer to standard error that also keeps a copy of the log for `margay debug bundle`.
+/// A writer to standard error that also keeps the most recent lines in memory, for `margay debug bundle`.
 struct RecordingStderr;
 
 impl Write for RecordingStderr {

@@ -36,8 +36,8 @@ impl Marker {
         let sync = |path: &Path| File::open(path)?.sync_all();
         let line = format!("{text}\n");
         let written = if self.is_absent() {
-            // Write in place. On a full disk this may still create an empty file, and the file's existence matters more
-            // than its text.
+            // A new file needs no temporary name. On a full disk, writing it directly may still create an empty file,
+            // and the file's existence matters more than its text.
             fs::write(&self.0, line)
         } else {
             // Replace the file atomically, so that a crash or a full disk cannot erase the earlier text.

@@ -23,7 +23,8 @@ pub(crate) fn warning(data: &Path) -> Option<(Code, String)> {
     (user != 0 && rustix::process::geteuid().is_root()).then_some((Code::OtherOwner, text))
 }
 
-/// Checks that this user may read and write the directory and all files of the node.
+/// Checks that this user may read and write the directory, the entries that `is_expected_entry` accepts (except
+/// `lost+found`), and the manifests and segments of each log.
 ///
 /// # Errors
 /// Fails with the first path to which access is denied.

@@ -78,7 +78,8 @@ pub(crate) fn placements(
 }
 
 /// Returns the placements for `auto`. By default there is one shard for each physical core, except for the cores left
-/// to helper threads. `core_of` maps a hardware thread to its physical core.
+/// to helper threads. A CPU quota and `SHARDS_MAX` can lower that number. `core_of` maps a hardware thread to its
+/// physical core.
 ///
 /// If `fixed_count` is set, it gives the number of shards instead. Two shards are pinned to the same physical core only
 /// if there are more shards than physical cores.
@@ -110,7 +111,8 @@ fn auto_placements(
 
 /// Returns a warning in these cases, in which the node can start but will be slower than expected:
 ///
-/// * There are more shards than usable cores, unless the setting is `anywhere`.
+/// * With `auto`, there are more shards than usable cores.
+/// * With a list of cores, there are more shards than the CPU quota has cores.
 /// * `auto` leaves isolated cores (`isolcpus`) unused.
 /// * The process may run only on isolated cores.
 pub(crate) fn contention_warning(

@@ -1,4 +1,5 @@
-//! Converts errors of the node's runtime into a `Failure`, which has a message code, facts and a remedy for the user.
+//! Converts errors of the node's runtime into a `Failure` for the user: a message code, labelled details, and usually a
+//! remedy.
 
 use super::data_directory::io_failure;
 use margay_engine::codes::{Code, Failure};

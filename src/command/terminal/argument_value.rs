@@ -1,5 +1,5 @@
-//! Parsers for the values of command-line options. They run before any node is contacted, so that a malformed value
-//! never reaches a cluster.
+//! Parsers for the values of command-line options. Clap runs them while it reads the command line, so a malformed value
+//! is refused before any node is contacted.
 
 use margay_client::input;
 use margay_engine::codes::{Code, Exit};
@@ -28,7 +28,7 @@ pub(crate) fn time(text: &str) -> Result<Duration, String> {
     Ok(time)
 }
 
-/// Parses a duration that may be zero, which means "immediately".
+/// Parses a duration like `time`, but also accepts zero.
 ///
 /// # Errors
 /// Fails if the format is wrong.

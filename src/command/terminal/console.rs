@@ -29,7 +29,7 @@ pub(crate) struct Console {
     is_coloured: bool,
     is_quiet: bool,
     is_verbose: bool,
-    /// The first error from printing a result; `None` if all results were printed.
+    /// The first error from printing a result. A broken pipe does not count as an error.
     output_failure: RefCell<Option<Failure>>,
     /// Whether standard output is in use, because a result was printed or `reserve_output` was called. A JSON error
     /// object then goes to standard error.
@@ -60,7 +60,7 @@ pub(super) struct ErrorReport<'a> {
 struct ReportedError<'a> {
     code: String,
     title: &'static str,
-    /// The facts of the failure by name. The values of facts with the same name are joined with newlines.
+    /// The failure's details as name-value pairs, such as `reason`. Values with the same name are joined with newlines.
     facts: BTreeMap<String, String>,
     remedies: Vec<&'a str>,
 }
@@ -148,7 +148,7 @@ impl Console {
         }
     }
 
-    /// Checks that all results were printed.
+    /// Checks that no result was lost to a write error. A broken pipe does not count as an error.
     ///
     /// # Errors
     /// Returns `ResultLost` with the first write error, if there was any.
@@ -196,8 +196,7 @@ impl Console {
         }
     }
 
-    /// Prints an error about options or values that cannot be combined, in the style of clap's errors. Returns the exit
-    /// code.
+    /// Prints an error about wrong use of the command line, in the style of clap's errors. Returns the exit code.
     pub(crate) fn usage_error(&self, text: &str) -> Exit {
         let failure = Failure::new(Code::Misused).with("reason", text);
         let text = format!("error: {text}\n\nFor more information, try '--help'.");
@@ -210,14 +209,13 @@ impl Console {
         self.print_final_error(failure, &self.error_text(failure));
     }
 
-    /// Prints an error to standard error. Unlike `print_fatal`, this never uses standard output, which stays free for
-    /// results.
+    /// Prints an error to standard error, also with `-o json`. Use this if standard output must stay free for results.
     pub(crate) fn print_failure(&self, failure: &Failure) {
         self.print_error(failure, &self.error_text(failure));
     }
 
-    /// Prints the error that ends a subcommand. With `-o json` and an unused standard output, prints the JSON object
-    /// there and `text` to standard error. Otherwise acts like `print_error`.
+    /// The shared part of `print_fatal` and `usage_error`. With `-o json` and an unused standard output, prints the
+    /// JSON object there and `text` to standard error. Otherwise acts like `print_error`.
     fn print_final_error(&self, failure: &Failure, text: &str) {
         if self.output == Output::Json && !self.is_output_taken.get() {
             print_error_object(failure);

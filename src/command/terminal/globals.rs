@@ -40,8 +40,8 @@ pub(crate) struct Globals {
     #[command(flatten)]
     pub(crate) tls: TlsOptions,
 
-    /// The cluster that was selected by asking the endpoints, with the endpoints that belong to it. `None` if they were
-    /// not asked.
+    /// The cluster that `select_cluster` has chosen, with the endpoints that belong to it. `None` if that step has not
+    /// run.
     #[arg(skip)]
     chosen: Option<ChosenCluster>,
     /// The endpoints whose nodes were given up, as reported by another endpoint.

@@ -1,5 +1,5 @@
-//! Formats human-readable tables and paragraphs, fitted to the width of the terminal. Programs read the JSON output
-//! instead.
+//! Formats human-readable tables and paragraphs. Tables adapt to the width of the terminal, and paragraphs have a fixed
+//! width. Programs read the JSON output instead.
 
 use comfy_table::{ContentArrangement, Table, presets};
 use rustix::termios::tcgetwinsize;
@@ -65,7 +65,7 @@ pub(crate) fn columns(rows: impl Iterator<Item = Vec<String>>) -> String {
     render(table, rows)
 }
 
-/// Returns the width of the terminal, or `None` if standard output is not a terminal.
+/// Returns the width of the terminal, or `None` if standard output is not a terminal of known width.
 fn terminal_width() -> Option<usize> {
     let size = tcgetwinsize(stdout()).ok()?;
     (size.ws_col > 0).then_some(usize::from(size.ws_col))

@@ -37,7 +37,8 @@ impl TlsOptions {
     /// default TLS configuration of this process.
     ///
     /// # Errors
-    /// Fails if a required file is not specified, or is unreadable or invalid.
+    /// Fails if `MARGAY_TLS` is needed and names no valid mode. Also fails if a required file is not specified, or is
+    /// unreadable or invalid.
     pub(crate) fn apply(&self) -> Result<Choice, Failure> {
         let choice = self.explicit().or_environment().map_err(options_failure)?;
         tls::set_default(choice.resolve().map_err(options_failure)?);

@@ -1,7 +1,7 @@
 //! `margay access`: grants roles to principals (the names in certificates), revokes them, and lists them.
 //!
-//! Each node checks permissions against its own copy of the grants. After a change, the subcommand therefore waits
-//! until the running nodes have the new grants, and warns about each node that has not confirmed them.
+//! Each node checks permissions against its own copy of the grants. After a change, the subcommand therefore waits, up
+//! to the timeout, until the running nodes have the new grants. It warns about each node that has not confirmed them.
 
 use crate::cluster::{
     Cluster, ClusterSnapshot, SecurityOverview, access_failure, in_parallel, node_names, retry,
@@ -68,11 +68,11 @@ enum Action {
 #[derive(Serialize)]
 struct Report {
     grants: Vec<Grant>,
-    /// Maps each principal in the per-node setting `security.admin` to the nodes whose setting lists it.
+    /// The principals that the per-node setting `security.admin` names, each with the nodes that have reported it.
     administrators: BTreeMap<String, Vec<u16>>,
     /// The nodes that have not confirmed the newest revision of the grants, and may still enforce older grants.
     unconfirmed_nodes: Vec<NodeId>,
-    /// The nodes that accept connections without TLS. Such connections need no role.
+    /// The running nodes that have not reported that they require TLS. A connection without TLS needs no role.
     unprotected_nodes: Vec<NodeId>,
 }
 
@@ -164,8 +164,8 @@ pub(super) fn apply_change(
 }
 
 /// Polls each running node until its grants have at least the revision `wanted`, or until the timeout. Returns the
-/// newest grants among the answers, and the cluster's nodes that did not answer with that revision. Fails if no node
-/// has reached `wanted`.
+/// newest grants among the answers, and the cluster's nodes that did not answer with those grants. Fails if no node has
+/// reached `wanted`.
 fn newest_grants(
     snapshot: &ClusterSnapshot,
     globals: &Globals,

@@ -1,5 +1,5 @@
-//! `margay audit`: prints the cluster's audit log, which records who performed each operator action, when, and from
-//! which address.
+//! `margay audit`: prints the cluster's audit log. A record says what an operator did, who it was, when, and from which
+//! address.
 
 use crate::cluster::{Cluster, access_failure};
 use crate::terminal::{Console, Globals, Outcome, date, table};
@@ -39,9 +39,9 @@ struct Row {
     number: u64,
     time: String,
     time_ms: u64,
-    /// The name in the operator's certificate; null if the operator connected without TLS.
+    /// The name in the operator's certificate. It is null without TLS, and in a placeholder for unrecorded actions.
     principal: Option<String>,
-    /// The address from which the operator connected.
+    /// The address from which the operator connected. It is empty in a placeholder for unrecorded actions.
     from: String,
     node: u16,
     action: String,

@@ -1,7 +1,7 @@
 //! `margay change`: lists the membership changes that are in progress, or cancels one.
 //!
-//! A change moves the replicas of one or more Raft groups. It is identified by its `Cause`, such as a rebalancing,
-//! which also serves as its name.
+//! A change adds, removes or moves replicas of one or more Raft groups. It is identified by its `Cause`, such as a
+//! rebalancing, which also serves as its name.
 
 use crate::cluster::changes::{self, ChangeOptions, ReportMove};
 use crate::cluster::with_fallback_nodes;

@@ -4,7 +4,7 @@
 //! private keys. However, the bundle includes the panic messages of state machines, which may quote users' data.
 //!
 //! A bundle is needed most when the cluster is unhealthy. The nodes are therefore asked in parallel, and a failed
-//! request is merely listed in `missing.txt`. Only if a node denies access does a request make the subcommand fail.
+//! request is merely listed in `missing.txt`. The exception is a denial of access, which makes the subcommand fail.
 
 use super::status;
 use crate::cluster::{endpoint_failure, in_parallel};

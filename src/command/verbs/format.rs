@@ -74,17 +74,17 @@ impl Format {
     }
 }
 
-/// Creates a blank node with this incarnation in an empty directory.
+/// Creates a blank node with this incarnation in `directory`, which must be empty or missing.
 ///
 /// # Errors
-/// Fails if the directory is not empty, if permissions are missing, or if the file system is unsuitable.
+/// Fails if the directory is not empty, or cannot be locked or written.
 pub(super) fn format(directory: &Path, incarnation: Incarnation) -> Result<(), Failure> {
     require_empty(directory)?;
     let _lock = DirectoryLock::acquire(directory).map_err(runtime_failure)?;
     copy_on_write::turn_off(directory);
     let bytes = identity::blank_manifest(incarnation);
-    // The manifest holds the node's identity, and is stored in several copies. Write each copy under a temporary name
-    // and then rename it, so that an interruption cannot leave a partial manifest.
+    // The manifest holds the node's identity, and is stored in two copies. Write each copy under a temporary name and
+    // then rename it, so that an interruption cannot leave a partly written copy.
     let unfinished = directory.join(UNFINISHED_FILE);
     for name in MANIFEST_FILES {
         let path = directory.join(name);

@@ -11,9 +11,9 @@
 //! check is printed. A check is not cut short when the wait is nearly over, because it could then report a responsive
 //! node as silent.
 //!
-//! Founding a new cluster takes longer than the default timeout. So if `--timeout` is not given, the wait starts over
-//! whenever a check finds only *blank* nodes (nodes that belong to no cluster yet). The wait is extended in this way
-//! only during the first `FOUNDING_TIMEOUT`.
+//! Founding a new cluster can take longer than the default timeout. So if `--timeout` is not given, the wait starts
+//! over whenever a check fails because the nodes are still *blank* (they belong to no cluster yet). The wait is
+//! extended in this way only during the first `FOUNDING_TIMEOUT`.
 
 use crate::cluster::services::mismatch_warnings;
 use crate::cluster::{ClusterSnapshot, Overview, Reason, Warning, rows};

@@ -1,7 +1,7 @@
 //! `margay status`: queries all nodes of a cluster, and combines their reports.
 //!
-//! Each node reports only its own state. This subcommand finds the problems that appear only in the combined view: a
-//! group without a leader, an unreachable node, or a lagging replica.
+//! Each node reports only its own state. This subcommand finds the problems that appear only in the combined view, such
+//! as a group without a leader, an unreachable node, or a lagging replica.
 //!
 //! To add information to the status, change `src/engine/shard/turn/health/status.rs`, `src/wire/admin/status.rs` and
 //! `src/command/cluster/overview.rs`.
@@ -54,8 +54,9 @@ impl Status {
         Ok(Exit::Done)
     }
 
-    /// Shows the status repeatedly. The endpoints that the user gave may fail, so the nodes found in earlier rounds
-    /// serve as fallbacks. A round fails if it reaches a different cluster than the first successful round did.
+    /// Shows the status repeatedly. The endpoints that the user gave may fail, so the nodes found in the last
+    /// successful round serve as fallbacks. A round fails if it reaches a different cluster than the first successful
+    /// round did.
     fn watch(&self, console: &Console, globals: &Globals) -> Outcome {
         let (output, mut round_globals, mut cluster) = (
             WatchOutput::new(console, self.interval),

@@ -42,8 +42,8 @@ use std::time::Duration;
 const HOLD_PAUSE: Duration = Duration::from_millis(1);
 
 /// The time that the groups have to get ready, as a multiple of `--timeout`. It is generous because many groups change
-/// their leader when a node fails, and again when the node returns. The deadline is reset whenever a leader makes
-/// progress in writing an earlier checkpoint.
+/// their leader when a node fails, and again when the node returns. While a leader is writing an earlier checkpoint,
+/// each report of progress restarts the wait, with at least `STALL_TIMEOUT`.
 const PREPARE_TIMEOUT_FACTOR: u32 = 2;
 
 /// The interval at which the pins are renewed.
@@ -53,7 +53,7 @@ const PIN_RENEWAL_INTERVAL: Duration = Duration::from_nanos(BACKUP_PIN_TIMEOUT_N
 pub(super) enum Obstacle {
     /// Another attempt may succeed.
     Transient(String),
-    /// Retrying will not help, but it may be possible to save the groups one by one.
+    /// The cut is not attempted again, but it may be possible to save the groups one by one.
     Persistent(String),
     /// The keyspace of this group has nothing to save, because it was deleted or is still being restored.
     NothingToSave(GroupId, String),
@@ -267,8 +267,8 @@ impl Drop for ConsistentCut {
 }
 
 impl Readiness {
-    /// Summarises the replies. A node that does not answer is ignored, because it may not lead any group. Fails if a
-    /// node reports a persistent obstacle.
+    /// Summarises the replies. A node that does not answer is ignored, because other nodes may lead all its groups.
+    /// Fails if a node reports a persistent obstacle.
     fn of(replies: Vec<Reply>) -> Result<Self, Obstacle> {
         let mut readiness = Self::default();
         for reply in replies {

@@ -34,7 +34,7 @@ pub(super) enum FillStage {
     Nothing,
     /// A member has received part of the state.
     Begun,
-    /// A member has received the complete state.
+    /// A member needs no more data from the backup. It has the complete state, or will get it from its leader.
     Received,
     /// A quorum has the state, so the group can be opened.
     Ready,
@@ -136,7 +136,7 @@ impl GroupRestore<'_, '_> {
         }
     }
 
-    /// Polls all members, and chooses the one with which to continue. If any member has the complete state, the most
+    /// Polls all members, and chooses the one with which to continue. If any member has reached `Received`, the most
     /// advanced member is chosen. Otherwise the member with the fewest attempts is chosen, and a partly received state
     /// breaks a tie.
     ///
@@ -223,8 +223,8 @@ impl GroupRestore<'_, '_> {
             .map(drop)
     }
 
-    /// Sends one step of a state transfer, and returns the member's new stage. While the member is busy, repeats the
-    /// request until the timeout. Returns `AttemptError::Retry` if the request fails, or if the member has dropped the
+    /// Sends one step of a state transfer, and returns the member's new stage. Repeats the request after a temporary
+    /// refusal, until the timeout. Returns `AttemptError::Retry` if the request fails, or if the member has dropped the
     /// data or stopped accepting it.
     fn step(&mut self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, AttemptError> {
         let deadline = self.nodes.globals.deadline();

@@ -2,7 +2,8 @@
 //!
 //! The group's leader *pins* a checkpoint (a snapshot of the state): it retains the checkpoint until the backup has
 //! fetched it. `GroupSaver` either requests that pin itself, or uses a pin that the module `consistent_cut` has
-//! obtained for many groups at once.
+//! obtained for many groups at once. That module's request is `HoldStep`. Its action `Look` reports on both kinds of
+//! pin, so this file uses it too.
 //!
 //! The state is fetched in chunks, followed by the *kept entries*. These are log entries that the state machine keeps
 //! as part of its state.
@@ -40,7 +41,7 @@ const CHECKPOINTS_MAX: usize = 5;
 /// because the pin may still exist on the node.
 const RECONNECTS_MAX: usize = 3;
 
-/// How long a checkpoint may make no progress before the attempt fails, unless `--timeout` is longer. It is generous
+/// How long the backup waits for a checkpoint that makes no progress, unless `--timeout` is longer. It is generous
 /// because the node may be encoding another group's checkpoint first.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -72,8 +73,8 @@ impl CheckpointProgress {
     /// Records the byte count from the latest answer. A new checkpoint has begun if the count is lower than before, or
     /// if the previous answer had no count.
     ///
-    /// Returns `None` if the count is unchanged. Otherwise returns the time that the caller should wait from now on:
-    /// `timeout`, raised to at least `STALL_TIMEOUT` while a checkpoint is being written.
+    /// Returns a new timeout if the count has changed. That is `timeout`, raised to at least `STALL_TIMEOUT` while a
+    /// checkpoint is being written.
     fn record(&mut self, written: Option<u64>, timeout: Duration) -> Option<Duration> {
         let before = std::mem::replace(&mut self.written, written);
         let is_new = written.is_some_and(|now| before.is_none_or(|before| now < before));
@@ -89,7 +90,8 @@ pub(super) struct GroupSaver<'a, 'b> {
     /// The group's keyspace. `None` for group 0, which holds the cluster's metadata.
     pub(super) keyspace: Option<&'a Keyspace>,
     pub(super) group: GroupId,
-    /// The random id by which the node identifies the pin. Each call of `pin` chooses a new id.
+    /// The random id by which the node identifies the pin. For `save_pinned`, it is the cut's `attempt_id`. Each call
+    /// of `pin` chooses a new id.
     pub(super) pin_id: u64,
 }
 
@@ -151,6 +153,8 @@ impl GroupSaver<'_, '_> {
 
     /// Waits until the pinned checkpoint can be read, and returns the node's description of it, including its size and
     /// hash. Returns `None` if the node's version is too old to provide a description.
+    ///
+    /// After `pin`, this only fetches the description. A checkpoint from `consistent_cut` may still be being written.
     fn wait_for_pinned_state(&mut self, node: NodeId) -> Result<Option<PinnedState>, AttemptError> {
         let poll = HoldStep::new(self.pin_id, HoldAction::Look, vec![self.group]);
         let timeout = self.nodes.globals.timeout().max(STALL_TIMEOUT);
@@ -324,8 +328,8 @@ impl GroupSaver<'_, '_> {
         }
     }
 
-    /// Sends a request. While the node is busy, repeats the request until the timeout. If the connection is lost,
-    /// repeats it up to `RECONNECTS_MAX` times.
+    /// Sends a request. Repeats it after a temporary refusal, until the timeout. If the node cannot be reached, repeats
+    /// it up to `RECONNECTS_MAX` times.
     ///
     /// The inner result is the node's last answer. The outer error means that the command was interrupted.
     fn ask_with_retries<Q: Question>(

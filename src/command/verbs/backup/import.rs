@@ -215,7 +215,7 @@ fn import(
 }
 
 /// Checks the `db` file of an etcd member against the member's write-ahead log. Fails if the log has writes that the
-/// file certainly lacks. Only warns if the log is missing, or if the file may lack writes.
+/// file certainly lacks, or cannot be read. A missing log, or writes that the file may lack, cause only a warning.
 fn check_against_wal(console: &Console, path: &Path, applied: AppliedIndex) -> Result<(), Failure> {
     console.warn("warning: the file has no hash, as the db of a member. A changed byte in a value goes unnoticed");
     let log = MemberLog::read_for_db(path, applied);

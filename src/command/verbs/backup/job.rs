@@ -40,7 +40,7 @@ pub(super) struct RestoreJob {
 pub(super) struct RestoredKeyspace {
     pub(super) name: String,
     pub(super) machine: String,
-    /// Whether an earlier command had already restored the keyspace, so that this command left it unchanged.
+    /// Whether an earlier command had already restored the keyspace, so that this command sent it no data.
     pub(super) existed: bool,
     pub(super) groups: Vec<u32>,
     /// The groups in `groups` that were missing from the backup, and therefore started empty.
@@ -53,7 +53,8 @@ pub(super) struct RestoredKeyspace {
 
 impl RestoreJob {
     /// Checks that the cluster can run the saved states. Fails if the cluster version (`Rules`) is too old, or if a
-    /// node lacks a state machine version that the states need. `offers` says which versions the nodes support.
+    /// node lacks a state machine version that the states need. `offers` has the versions of the nodes that have
+    /// answered. Other nodes are not checked.
     ///
     /// Nodes without a replica are checked too, because any node may get a replica later.
     pub(super) fn require_compatible(
@@ -101,8 +102,9 @@ impl RestoreJob {
         let mut request = self.request.clone();
         request.intent = intent;
         if intent == Intent::Plan {
-            // The check also compares the request with a keyspace that an earlier run has created. Relax it for that
-            // case: 0 accepts any number of replicas, and the era may be as low as that run's.
+            // The check also compares the request with a keyspace that an earlier run has created, so relax the
+            // request. Without `--replicas`, send 0, which accepts any number of replicas. Accept an era as low as that
+            // run's.
             request.asked.replicas = self.replicas.unwrap_or(0);
             request.era = self.min_era_of_earlier_run;
         }

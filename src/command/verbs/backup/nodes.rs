@@ -15,7 +15,7 @@ use margay_wire::admin::{Keyspace, Map, MapRequest, NodeInfo, NodeInfoRequest};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The minimum of `identity_timeout`.
+/// The least time that a node gets to identify itself.
 const IDENTITY_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// How long a node is skipped after a request to it has timed out. Without this backoff, the command would wait for the
@@ -37,7 +37,7 @@ pub(super) struct NodeConnections {
     pub(super) globals: Globals,
     pub(super) map: Map,
     addresses: BTreeMap<NodeId, String>,
-    /// The open connection to each node.
+    /// The open connection (`Line`) to each node that has one.
     connections: BTreeMap<NodeId, Line>,
     /// The nodes whose requests have timed out, each with the time until which it is skipped.
     skipped_until: BTreeMap<NodeId, Deadline>,
@@ -160,8 +160,8 @@ impl NodeEndpoint {
     }
 }
 
-/// Returns how long to wait for a node to identify itself, or to answer a similarly cheap request. It is a fraction of
-/// the command's timeout, so that an unresponsive node does not use up all of that.
+/// Returns how long to wait for a node to identify itself, or to answer a similarly cheap request. It is a fifth of the
+/// command's timeout, so that an unresponsive node does not use up all of that, but at least `IDENTITY_TIMEOUT_MIN`.
 fn identity_timeout(globals: &Globals) -> Duration {
     IDENTITY_TIMEOUT_MIN.max(globals.timeout() / 5)
 }

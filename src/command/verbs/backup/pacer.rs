@@ -17,7 +17,8 @@ pub(super) const SHORT_PAUSE: Duration = Duration::from_millis(5);
 
 /// The reason why an attempt to save or restore a group has failed.
 pub(super) enum AttemptError {
-    /// Another attempt may succeed, perhaps with another node.
+    /// The failure need not end the command. Usually another attempt may succeed, perhaps with another node. Some
+    /// functions document that it means "skip this group or keyspace" instead.
     Retry(String),
     Fatal(Failure),
 }
@@ -58,7 +59,7 @@ pub(super) struct Pacer<'a> {
     next_transfer_at: Duration,
     /// The time at which the progress bar was last drawn.
     drawn_at: Duration,
-    /// The time at which the first part began.
+    /// The time at which a part with the index 0 last began.
     started_at: Duration,
     /// The index of the current part, and the number of parts.
     part: (usize, usize),

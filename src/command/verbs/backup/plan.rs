@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 /// A keyspace, merged from one or more backups.
 pub(super) struct KeyspaceBackup {
     pub(super) cluster: String,
-    /// When the first backup with this keyspace was taken, and the current time. `restore --above now` derives the
-    /// keyspace's new version numbers from both.
+    /// The time of the backup, and the current time. If several backups have this keyspace, the one that is named first
+    /// counts. `restore --above now` derives the keyspace's new version numbers from both times.
     pub(super) hours: Hours,
     /// The description of the keyspace. Its field `groups` is empty, because the saved groups were moved to `states`.
     pub(super) keyspace: SavedKeyspace,

@@ -173,8 +173,8 @@ impl Restore {
         Ok(Exit::Done)
     }
 
-    /// Checks all keyspaces, and then restores them. A keyspace that an earlier run has completely restored is left
-    /// unchanged. Fails if that applies to all keyspaces.
+    /// Checks all keyspaces, and then restores them. A keyspace that an earlier run has completely restored is not
+    /// restored again. Fails if that applies to all keyspaces.
     fn restore_keyspaces(
         &self,
         from: &[PathBuf],

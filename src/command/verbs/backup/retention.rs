@@ -26,7 +26,7 @@ const DAMAGED_REASON: &str = "it is damaged; `backup verify` says where";
 type NewBackup<'a> = (&'a Path, &'a Manifest);
 
 /// Removes the unfinished backups that killed commands have left in `folder`, because the next backup may need the
-/// space.
+/// space. A `*.partial` directory with a valid manifest stays, because it may be complete.
 pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
     for path in backups_in(folder).unwrap_or_default() {
         if is_partial(&path) && Manifest::read(&path).is_err() && remove_partial(&path).is_ok() {
@@ -35,8 +35,9 @@ pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
     }
 }
 
-/// Retains `newest` and the latest `count - 1` older backups that have no defect (see `defect_of`), and deletes the
-/// backups that are older than those. Returns the paths of the deleted backups.
+/// Retains `newest` and the latest `count - 1` older backups that are intact and have no defect (see `defect_of`).
+/// Deletes the backups that are older than those, and returns their paths. A stopped node's backup stays if it has a
+/// group that the newer backups lack.
 ///
 /// Deletes nothing if `newest` itself has a defect. Backups that `validate_older` rejects are neither counted nor
 /// deleted.

@@ -47,7 +47,8 @@ struct Backup<'a, 'b> {
     is_full_backup: bool,
     /// The keyspaces to save.
     chosen: Vec<Keyspace>,
-    /// The index in the log of group 0 up to which `chosen` takes the creation of keyspaces into account.
+    /// The index in the log of group 0 at which the keyspaces were listed. `chosen` has no keyspace that was created
+    /// later.
     listed_index: Index,
     /// The assignment of keys to groups, if it has been read.
     slots: Option<SlotMap>,
@@ -283,7 +284,8 @@ impl Backup<'_, '_> {
     }
 
     /// Omits a keyspace from the backup because it was deleted, or is still waiting for a restore to give it a state.
-    /// Fails instead if the operator has named the keyspace.
+    /// Fails instead if the operator has named the keyspace, or if it is being restored and one of its groups may
+    /// already serve clients.
     fn leave_out(&mut self, keyspace: &Keyspace, reason: &str) -> Result<(), Failure> {
         if !self.is_full_backup {
             return Err(not_taken_failure(keyspace, reason)

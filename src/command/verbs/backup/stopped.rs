@@ -182,8 +182,9 @@ impl ClusterMetadata {
         })
     }
 
-    /// Adds to each saved keyspace that group 0 knows its complete list of groups, its key layout and its number of
-    /// replicas. If `names` is empty, also lists in `manifest.left_out` each keyspace that has no saved group.
+    /// Completes the manifest's entry for each saved keyspace that group 0 knows, with the full list of groups, the key
+    /// layout and the number of replicas. If `names` is empty, also lists in `manifest.left_out` each keyspace that has
+    /// no saved group.
     fn fill_in(&self, manifest: &mut Manifest, names: &[String]) {
         for known in &self.directory.keyspaces {
             let all_groups: Vec<u32> = known.groups.iter().map(|it| it.number()).collect();

@@ -2,8 +2,8 @@
 //! use a *private folder*, a temporary directory in `TMPDIR` that only its owner can access.
 //!
 //! The writer first writes the files of one Raft group to the private folder, verifies them there, and then sends them.
-//! It therefore needs space for one group. If a group is saved again after a failed attempt, its files can occur twice
-//! in the archive. The later copy wins, as with `tar`.
+//! It therefore needs space for one group. If a group is saved again after a failed attempt, its files can occur more
+//! than once in the archive. The last copy wins, as with `tar`.
 //!
 //! The reader unpacks the complete archive into the private folder, because a restore verifies its files before it
 //! creates anything.
@@ -205,8 +205,9 @@ pub(super) struct LocalInput {
     _unpacked: Option<TempDir>,
 }
 
-/// Makes the input that the user has named readable at a local path. Standard input (`-`), a pipe, an archive or a
-/// compressed file is unpacked into a private folder. Other paths are returned unchanged.
+/// Makes the input that the user has named readable at a local path. Standard input (`-`), a pipe, an archive or a file
+/// compressed with gzip or zstd is unpacked into a private folder. Other paths are returned unchanged. Fails, for
+/// example, for another known compression format, or for a folder of several backups.
 pub(super) fn resolve_input(path: &Path, pacer: &mut Pacer<'_>) -> Result<LocalInput, Failure> {
     let unreadable = |error: io::Error| {
         let failure = Failure::new(Code::FileUnreadable).with("file", path.display());
@@ -303,7 +304,8 @@ fn copy_to_file(mut input: impl Read, path: &Path, pacer: &mut Pacer<'_>) -> Res
     Ok(bytes)
 }
 
-/// Extracts a tar archive into `folder`. Fails unless the archive contains the files of exactly one backup.
+/// Extracts a tar archive into `folder`. Fails if the archive is cut short, has a file that no backup has, or seems to
+/// contain several backups. The files are not checked against the manifest here.
 fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), Failure> {
     let mut archive = tar::Archive::new(input);
     let mut first_parent: Option<PathBuf> = None;

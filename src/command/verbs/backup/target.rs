@@ -4,7 +4,7 @@
 //! until all its files are durable and have been read back, and is then renamed to `DIR`.
 //!
 //! A command that fails removes `DIR.partial`. If the command is killed, the next command for the same `DIR` clears and
-//! reuses the directory, unless it may contain a complete backup.
+//! reuses the directory. It refuses to do so if, for example, the directory may contain a complete backup.
 //!
 //! A *streamed* backup goes to standard output as a tar archive. Its directory is temporary, only stages the files, and
 //! is never renamed.

@@ -29,7 +29,7 @@ use std::time::Duration;
 pub(in crate::verbs) const FOUND_UNTIL_AHEAD_MAX: u64 = 24 * 60 * 60;
 pub(in crate::verbs) const FAR_AHEAD_REASON: &str =
     "`cluster.found_until` is more than a day ahead";
-/// The timeout of a step that asks all nodes in parallel. Such a step takes at most seven round trips, with TLS.
+/// The timeout of a step that asks all nodes in parallel. Such a step takes several round trips, especially with TLS.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that is added to `STEP_TIMEOUT` for each node, when the nodes are first reserved and then made members.
 /// Both steps contact one node after the other.

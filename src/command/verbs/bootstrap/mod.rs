@@ -3,14 +3,14 @@
 //! An attempt has these steps:
 //!
 //! 1. Ask each node for its *incarnation*, the id of its data directory.
-//! 2. Build the *genesis*, the cluster's initial configuration. It has the cluster's name, and the incarnations in the
-//!    order of `--nodes`. Its hash is the cluster's id. Each node must be blank, or already have this genesis.
+//! 2. Build the *genesis*, the cluster's initial configuration. It includes the cluster's name, and each node's address
+//!    and incarnation. Its hash is the cluster's id. Each node must be blank, or already have this genesis.
 //! 3. *Claim* the nodes, which reserves them for this attempt (see `claims`).
 //! 4. *Form* the nodes by sending them the genesis. Each node makes the genesis durable before it votes.
 //! 5. Wait until group 0, the Raft group for the cluster's metadata, has a leader.
 //!
-//! The command itself stores nothing. The same name and nodes yield the same genesis, so an interrupted command can be
-//! repeated from any host.
+//! The command itself stores nothing. The same name and the same list of nodes yield the same genesis, so an
+//! interrupted command can be repeated from any host.
 
 mod candidate;
 mod claims;

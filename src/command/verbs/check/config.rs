@@ -1,11 +1,12 @@
-//! `margay check config`: looks for problems that would keep a node from starting, and changes nothing.
+//! `margay check config`: looks for problems that would keep a node from starting, and for some others, such as a
+//! certificate that expires soon. It changes nothing.
 //!
 //! The exit code is 10 if a problem is found. It is 3 if the check is impossible because a configuration file cannot be
 //! read.
 //!
 //! The settings can be checked on a different host than the node's. If they are valid, the certificate files that they
-//! name are checked too, so those files must be present. If this host has the node's data directory, the check also
-//! covers that directory, the CPU cores and the process limits.
+//! name are checked too, so those files must be present. If this host has the node's formatted data directory, the
+//! check also covers that directory, the CPU cores and the process limits.
 //!
 //! The check does not test whether the port is free. It does not read the logs either; `margay inspect verify` does
 //! that.
@@ -112,7 +113,8 @@ impl CheckConfig {
 }
 
 /// Checks whether the node could start on this host, given its data directory, the CPU cores and the file descriptor
-/// limit. Returns the first problem. Returns `None` if there is none, or if this host does not have the data directory.
+/// limit. Returns the first problem. Returns `None` if there is none, or if the data directory is missing or not
+/// formatted on this host.
 fn host_problem(config: &Config, layers: &Layers) -> Option<Problem> {
     if !has_manifest(&config.data) {
         return None;

@@ -30,7 +30,7 @@ pub(super) struct CheckDisk {
     measure: bool,
 }
 
-/// The JSON output of `margay check disk`. `probe` is null if the probe could not write to the disk.
+/// The JSON output of `margay check disk`. `probe` is null if the disk was too full for the probe's writes.
 #[derive(Serialize)]
 struct DiskReport {
     #[serde(flatten)]

@@ -20,7 +20,7 @@ pub(crate) struct Config {
     verb: ConfigVerb,
 }
 
-/// What to show.
+/// The subcommands of `margay config`.
 #[derive(Debug, Subcommand)]
 enum ConfigVerb {
     /// List all settings with their defaults, units and ranges

@@ -43,8 +43,8 @@ use tls::DevTls;
 
 /// Name of the cluster.
 const CLUSTER_NAME: &str = "dev";
-/// The general key-value keyspace. It is named `kv`, but runs the built-in machine `map`. Its keys are not spread over
-/// its groups, so they can be listed in order.
+/// The general key-value keyspace. It is named `kv`, but runs the built-in machine `map`. It is created without
+/// `--spread`, so `margay kv` keeps all keys in its first group, and can list them in order.
 const KEY_VALUE: Keyspace = Keyspace {
     groups: 4,
     ..Keyspace::new("kv", "map")
@@ -53,7 +53,7 @@ const KEY_VALUE: Keyspace = Keyspace {
 const LOCKS: Keyspace = Keyspace::new("locks", "lock");
 /// The keyspace for `margay queue`.
 const QUEUES: Keyspace = Keyspace::new("queues", "queue");
-/// The keyspace for the example commands that `dev` prints. It runs the machine `kv`, which supports `--ttl`.
+/// The keyspace for the `margay kv` examples that `dev` prints. It runs the machine `kv`, which supports `--ttl`.
 const DEMO: Keyspace = Keyspace::new("demo", "kv");
 /// The note that is printed if the binary was built without optimisations.
 const UNOPTIMISED: &str = "this build is not optimised: fine for trying things out, not for benchmarks; \
@@ -404,8 +404,8 @@ fn create_keyspace(
     attempt: Deadline,
 ) -> Result<Option<&'static str>, Failure> {
     let (name, machine, groups) = (wanted.name, wanted.machine, wanted.groups);
-    // Ask which version of the machine all nodes support. After a transient failure, let the caller retry: the
-    // fallback, version 1, lacks commands that the printed examples use.
+    // Ask which version of the machine to create. After a transient failure, let the caller retry: the fallback,
+    // version 1, lacks commands that the printed examples use.
     let version = try_version_of_all(endpoints, machine, attempt);
     let machine_version = match version.map_err(endpoint_failure) {
         Err(failure) if is_transient(&failure) => return Err(failure),

@@ -3,8 +3,8 @@
 //! No node process is left behind, however `dev` ends:
 //!
 //! * Normally the nodes get SIGTERM, and are killed if they do not stop in time.
-//! * After an error, dropping `DevNodes` kills them.
-//! * If `dev` itself is killed, the kernel kills them.
+//! * If a node cannot be spawned, dropping `DevNodes` kills those that were already started.
+//! * If `dev` itself is killed, the kernel kills the nodes.
 
 use super::folder::{DevNodeSpec, listen_address};
 use crate::local::data_directory::io_failure;
@@ -90,7 +90,7 @@ impl DevNodes {
         self.0.iter()
     }
 
-    /// Returns whether any node process has not been reaped yet.
+    /// Returns whether at least one node process has not been reaped yet.
     pub(super) fn is_any_running(&self) -> bool {
         self.0.iter().any(|node| node.child.is_some())
     }

@@ -32,7 +32,7 @@ pub(super) struct Report {
     pub(super) endpoints: Vec<String>,
     pub(super) nodes: Vec<ReportNode>,
     pub(super) elapsed_ms: u128,
-    /// The name of the keyspace for the example commands; null if `dev` did not create it.
+    /// The name of the keyspace for the `margay kv` examples; null if `dev` did not create it.
     pub(super) demo: Option<&'static str>,
     /// The URL of the JSON gateway, if it was requested.
     pub(super) gateway: Option<String>,

@@ -176,8 +176,8 @@ pub(super) fn open(
         match Door::connect(settings) {
             // Retry, because the node that answered may not have learned of the new keyspace yet.
             Err(ClientError::NoKeyspace(name)) if name == keyspace && deadline.pause(PAUSE) => {}
-            // A custom server binary may have replaced the built-in state machine `kv` with its own, which a door
-            // cannot use.
+            // `NoKeyspace` also means that the keyspace is unusable. For example, a custom server binary may have
+            // replaced the built-in state machine `kv` with its own.
             Err(error @ ClientError::NoKeyspace(_)) => {
                 return Err(Failure::new(Code::DoorWithoutStore)
                     .with("keyspace", keyspace)

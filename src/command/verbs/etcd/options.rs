@@ -1,5 +1,6 @@
 //! Defines the command-line options of a door (a proxy that serves etcd's API). The subcommands `etcd` and
-//! `generate systemd --etcd` take them. `dev --etcd` runs its door with their defaults.
+//! `generate systemd --etcd` take them, and so does a node's setting `etcd.options`. `dev --etcd` runs its door with
+//! their defaults.
 
 use crate::local::door::{self, Admission, address};
 use crate::terminal::argument_value;

@@ -89,8 +89,8 @@ pub(in crate::verbs) fn ensure_for_node(
     if find_and_check(&list.keyspaces, name).is_some() {
         return Err(missing("this node does not know of it yet"));
     }
-    // Five nodes get five replicas, so that the store survives the loss of two nodes, as a five-member etcd does. The
-    // value 0 selects the default count.
+    // With five or more nodes, the store gets five replicas, so that it survives the loss of two nodes, as a
+    // five-member etcd does. The value 0 selects the default count.
     let replicas = if map.nodes.len() >= usize::from(REPLICAS_IF_LARGE) {
         REPLICAS_IF_LARGE
     } else {
@@ -215,8 +215,8 @@ fn require_servable(keyspace: &Keyspace) -> Result<(), Failure> {
         .remedy("the door of a node takes --keyspace in `etcd.options`"))
 }
 
-/// Builds the failure for a cluster that refuses `MACHINE` as unknown. `is_on_some_node` says whether any node has that
-/// machine. If one does, the cluster's upgrade still has to be finalized.
+/// Builds the failure for a cluster that refuses `MACHINE` as unknown. `is_on_some_node` says whether a node has
+/// reported that it has that machine. If so, the failure advises the user to finish the cluster's upgrade.
 fn unknown_machine_failure(name: &str, is_on_some_node: bool) -> Failure {
     let failure = Failure::new(Code::DoorWithoutStore).with("keyspace", name);
     let finalize = "start the new binary on all nodes, then: margay upgrade finalize";

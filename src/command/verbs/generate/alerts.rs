@@ -140,7 +140,7 @@ fn failure_alerts(job: &str) -> Vec<Alert> {
     }
 }
 
-/// Returns the alerts for slowness, and for conditions that will lead to a failure.
+/// Returns the alerts for lesser problems, such as slowness, overload, or resources that are running out.
 fn warning_alerts(job: &str) -> Vec<Alert> {
     let series = |metric: &Metric| format!("{}{{{job}}}", metric.name);
     let p99 = |metric: &Metric| {

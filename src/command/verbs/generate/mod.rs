@@ -1,7 +1,7 @@
 //! `margay generate`: generates configuration files, systemd units, monitoring rules, manual pages and similar files.
 //!
-//! The generated files call the program by the name of the running binary. That name need not be `margay`, because
-//! users can build their own server on Margay.
+//! Units, alerts, completions and manual pages call the program by the name of the running binary. That name need not
+//! be `margay`, because users can build their own server on Margay.
 
 mod alerts;
 mod backup;
@@ -25,7 +25,7 @@ use clap::{Args, Command, Subcommand};
 use margay_engine::codes::{Exit, program};
 use serde::Serialize;
 
-/// Print settings, a unit for systemd or another file, or write a new project
+/// Generate settings, a systemd unit, monitoring rules or a new project
 #[derive(Args, Debug)]
 pub(crate) struct Generate {
     #[command(subcommand)]
@@ -77,7 +77,7 @@ impl Generate {
         Ok(Exit::Done)
     }
 
-    /// Returns whether the subcommand reads the configuration of a node.
+    /// Returns whether the subcommand may read the configuration file of a node.
     pub(super) const fn reads_file(&self) -> bool {
         matches!(self.verb, GenerateVerb::Systemd(_))
     }

@@ -104,8 +104,8 @@ impl fmt::Display for Source {
     }
 }
 
-/// Returns the commit that this binary was built from. A release build has it embedded. Otherwise, it is approximated
-/// by the current `HEAD` of the source tree that was built.
+/// Returns the commit that this binary was built from, if it is known. A release build has the commit embedded. Other
+/// builds approximate it by the current `HEAD` of the source tree that was built.
 fn build_commit() -> Option<String> {
     option_env!("MARGAY_BUILT_AT")
         .map(str::to_owned)

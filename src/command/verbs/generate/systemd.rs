@@ -184,7 +184,8 @@ impl Service {
             + INSTALL_SECTION)
     }
 
-    /// Returns the paths that the node and its proxies use, and the targets of any symbolic links among them.
+    /// Returns the paths that the unit depends on: the data directory, the binary, the files for settings and TLS, and
+    /// the absolute paths in the options of the node's proxies. Includes the targets of symbolic links.
     fn paths(&self, data: &str) -> Vec<String> {
         let profile = self
             .options
@@ -264,7 +265,8 @@ impl Service {
         Ok(lines)
     }
 
-    /// Returns whether the node or one of its proxies listens on a port that needs `CAP_NET_BIND_SERVICE`.
+    /// Returns whether the `listen` setting of the node, of its HTTP server or of one of its proxies has a port that
+    /// needs `CAP_NET_BIND_SERVICE`.
     fn has_privileged_port(&self) -> bool {
         let http = self
             .layers

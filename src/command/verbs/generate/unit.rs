@@ -4,7 +4,7 @@ use super::unit_word::word;
 use margay_engine::codes::{Failure, program};
 use std::path::Path;
 
-/// Binding a port below this number requires `CAP_NET_BIND_SERVICE`.
+/// By default, binding a port below this number requires `CAP_NET_BIND_SERVICE`.
 pub(super) const UNPRIVILEGED_PORT_MIN: u16 = 1024;
 
 /// The last section of a unit that starts at boot.

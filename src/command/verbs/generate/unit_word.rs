@@ -39,8 +39,8 @@ pub(super) fn program(path: &str) -> Result<String, Failure> {
     word(path)
 }
 
-/// Makes `path` absolute, and resolves any `..`. A unit needs absolute paths, because the service has a different
-/// working directory than this process.
+/// Makes `path` absolute. A unit needs absolute paths, because the service has a different working directory than this
+/// process. A path that contains `..` is canonicalized, so it must exist.
 pub(super) fn absolute(path: &Path) -> Result<String, Failure> {
     let resolved = match path.components().any(|it| it == Component::ParentDir) {
         true => path.canonicalize(),

@@ -14,8 +14,8 @@ use margay_wire::admin::{KeptReport, KeptRequest};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// Each node's report about the live entries of its replica. A node is missing if it did not answer, or runs a version
-/// without this request.
+/// The reports about live entries, from the nodes that have a replica of the group. Such a node is missing if it did
+/// not answer, or runs a version without this request.
 #[derive(Debug, Default)]
 pub(super) struct KeptReports(pub(super) BTreeMap<NodeId, KeptReport>);
 

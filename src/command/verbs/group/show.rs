@@ -71,7 +71,7 @@ struct Member {
     match_index: Option<u64>,
     /// The log index of the member's checkpoint.
     checkpoint: Option<u64>,
-    /// The time since the leader last heard from the member, in milliseconds.
+    /// The time since the member last responded to the leader, in milliseconds.
     silent_ms: Option<u64>,
     chain_index: Option<u64>,
     /// The hash of the member's effect chain at `chain_index`, in hexadecimal.

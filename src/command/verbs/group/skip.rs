@@ -4,8 +4,8 @@
 //! is identified by a pair: the index of its log entry, and its number within that entry. To skip a callback, each
 //! replica rebuilds its machine and leaves out that call.
 //!
-//! Without `--force`, every replica must first confirm that it has stopped too. A replica that did not panic may have
-//! answered later commands, and the skip could undo those answers.
+//! Without `--force`, the other replicas must first confirm that they have stopped too, except non-voting ones that do
+//! not answer. A replica that did not panic may have answered later commands, and the skip could undo those answers.
 
 use super::kept::KeptReports;
 use crate::cluster::{ClusterSnapshot, ask_leader, node_name, read_map, require_known_group};
@@ -132,7 +132,7 @@ impl Skip {
     /// Returns whether it is too early to decide on the skip. That is so in two cases:
     ///
     /// * The leader's machine is running, and has not reached `--index` yet.
-    /// * `--yes` is given without `--force`, and some replica has not confirmed that it has stopped too.
+    /// * `--yes` is given without `--force`, and `unsure` still lists nodes that have not confirmed the panic.
     fn must_wait(&self, state: &SkipState) -> bool {
         match state {
             SkipState::Runs(applied) => Some(applied.number()) < self.index,

@@ -127,7 +127,7 @@ impl DataDirectory {
     /// data that was read is unreliable.
     ///
     /// # Errors
-    /// Fails if a server has locked the directory, or if a file has changed since `open`.
+    /// Fails if a server has locked the directory, or if a file in `file_states` has changed since `open`.
     pub(super) fn require_unused(&self) -> Result<(), Failure> {
         match DirectoryLock::holder_of(&self.path) {
             Ok(Some(process)) => Err(in_use(&self.path, &process)),

@@ -1,8 +1,8 @@
 //! Detects whether a directory was modified while it was being read.
 //!
-//! Checking the directory's lock is not enough, because the kernel's list of locks omits processes in other containers.
-//! So the sizes and modification times of the files are recorded before the read, and compared afterwards. This detects
-//! writes by a server in another container, and by a program that is still copying the directory.
+//! Checking the directory's lock is not enough, because the kernel's list of locks can omit processes in other
+//! containers. So the sizes and modification times of the files are recorded before the read, and compared afterwards.
+//! This detects writes by a server in another container, and by a program that is still copying the directory.
 
 use super::read_only_disk::{ReadOnlyDisk, poll_once};
 use margay_engine::storage::Disk;

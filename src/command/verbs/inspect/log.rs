@@ -2,9 +2,10 @@
 //! A *batch* is one durable write to a log. Several Raft groups share a log, so a batch may contain records of any of
 //! them.
 //!
-//! Batches are read and printed one at a time, so even a large log needs little memory. The output marks damaged
-//! batches. It also marks the unacknowledged batches at the end of a log as `cut`, because the node would discard them
-//! when it starts. To learn whether the damage affects any group, use `inspect verify`.
+//! The headers of all batches are read first. The records are then read and printed one batch at a time, so that the
+//! log need not fit in memory. The output marks damaged batches. It also marks the unacknowledged batches at the end of
+//! a log as `cut`, because the node would discard them when it starts. To learn whether the damage affects any group,
+//! use `inspect verify`.
 
 use super::data_directory::{DataDirectory, LogDirectory};
 use super::data_option::DataOption;
@@ -165,7 +166,8 @@ fn batch_row(batch: &BatchOutline, contents: Option<&BatchContents>) -> BatchRow
     }
 }
 
-/// Returns what is wrong with the batch as a whole, if anything. Damaged records are reported in their own rows.
+/// Returns the text for `BatchRow::reason`: why the batch is cut or lost, or that its header or its directory is
+/// damaged. Damaged records and a damaged witness are reported separately.
 fn reason(batch: &BatchOutline, contents: Option<&BatchContents>) -> Option<&'static str> {
     match (batch.outcome, contents) {
         (BatchOutcome::CutOff, _) => Some("never acknowledged"),

@@ -89,7 +89,7 @@ impl LogHead {
 /// The fields of a batch, without its records.
 #[derive(Serialize)]
 pub(super) struct BatchRow {
-    /// The sequence number of the batch.
+    /// The sequence number of the batch. If the row stands for several lost batches, this is the number of the last.
     pub(super) batch: u64,
     /// The number of the segment (log file) that contains the batch.
     pub(super) segment: Option<u32>,
@@ -102,7 +102,8 @@ pub(super) struct BatchRow {
     pub(super) epoch: Option<u64>,
     /// The highest sequence number up to which all batches were known to be durable when this batch was written.
     pub(super) durable: Option<u64>,
-    /// What is wrong with the batch as a whole, or null if nothing is.
+    /// Why the batch is cut or lost, or that its header or its list of records is damaged. Otherwise null, even if
+    /// `state` is `damaged` for another reason.
     pub(super) reason: Option<&'static str>,
     pub(super) witness: Option<WitnessView>,
 }
@@ -136,7 +137,7 @@ pub(super) struct RecordRow {
     pub(super) offset: u32,
     /// The kind of the record. Null for damaged records, for which only `class` is known.
     kind: Option<&'static str>,
-    /// A coarser category than `kind`. For example, one class covers all entries that change a group's membership.
+    /// A coarser category than `kind`. For example, one class covers plain commands, session changes and ticks.
     class: &'static str,
     /// The group of the record. Null for a record that belongs to the log itself rather than to a group.
     group: Option<u32>,

@@ -53,8 +53,9 @@ struct NodeView {
     placement_epoch: u64,
     /// The boot id: the random id of the process run that wrote the manifest. Null if the node was never started.
     process_life: Option<String>,
-    /// The election timeout with which the node starts, in ticks. 0 means the default. After hearing from a leader, a
-    /// follower promises not to vote for another node for one election timeout, and must honour that after a restart.
+    /// The election timeout that the node honours after a restart, in ticks. 0 means the default. After hearing from a
+    /// leader, a follower promises not to vote for another node for one election timeout. A restart must not break that
+    /// promise.
     honoured_election_ticks: u32,
     /// An index in the log of group 0 (the metadata group), whose entries tell nodes to create replicas. This node has
     /// carried out all such entries up to this index.

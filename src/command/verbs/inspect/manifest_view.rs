@@ -13,7 +13,7 @@ use std::path::Path;
 /// The state of the two on-disk copies of a manifest, for the JSON and text output.
 #[derive(Serialize)]
 pub(super) struct CopiesView {
-    /// Whether both copies are the same.
+    /// Whether both copies are intact and identical.
     pub(super) agree: bool,
     copies: [CopyView; 2],
 }
@@ -206,12 +206,12 @@ pub(super) fn manifest_failure(
         .remedy("leave this node down and check the others, which have its data: margay status")
 }
 
-/// Returns the file name of a segment, such as `00000012`.
+/// Returns the file name of a segment without its extension, such as `00000012`.
 pub(super) fn segment_name(number: u32) -> String {
     format!("{number:08}")
 }
 
-/// Formats a size in the largest unit that divides it exactly.
+/// Formats a size in the largest of GiB, MiB, KiB and bytes that divides it exactly.
 pub(super) fn format_size(bytes: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
     let unit = UNITS

@@ -12,8 +12,8 @@
 //! appends to its logs, and overwrites some files in place. A concurrent read could therefore see a state that never
 //! existed, and report a healthy node as damaged.
 //!
-//! After everything has been read, the directory's lock is checked again. The lock of a server in another container is
-//! not visible, so the sizes and modification times of the files must also be unchanged.
+//! After everything has been read, the directory's lock is checked again. The lock of a server in another container may
+//! not be visible, so the sizes and modification times of the files must also be unchanged.
 
 mod data_directory;
 mod data_option;

@@ -95,8 +95,8 @@ fn read_full(file: &File, offset: u64, into: &mut [u8]) -> io::Result<usize> {
             Ok(0) => break,
             Ok(count) => bytes_read += count,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            // A short read means that the file has ended. It also leaves the next offset unaligned, which direct I/O
-            // rejects with this error. So treat the error as the end of the file.
+            // This error after a short read means that the file has ended: the next offset is unaligned, which direct
+            // I/O rejects. So treat the error as the end of the file.
             Err(error) if error.kind() == ErrorKind::InvalidInput && bytes_read > 0 => break,
             Err(error) => return Err(error),
         }

@@ -29,7 +29,7 @@ pub(super) struct LogView {
     manifest: CopiesView,
     segment_bytes: Option<u64>,
     segments: Vec<SegmentView>,
-    /// The number of batches in the log, not counting `cut_batches`.
+    /// The number of batches in the log, not counting `cut_batches`. A range of lost batches may count as one.
     batches: usize,
     first_batch: Option<u64>,
     /// The number of unacknowledged batches that follow the end of the log. The node discards them when it starts.
@@ -86,7 +86,8 @@ pub(super) struct ReplicaView {
     /// The first index of the damaged range of entries, which ends at `damaged_to`. Both are null if `serves` is true.
     damaged_from: Option<u64>,
     damaged_to: Option<u64>,
-    /// The number of kept entries (also called live entries) that the replica's checkpoint depends on.
+    /// The number of kept entries (also called live entries) that the replica's checkpoint depends on. This is 0 for a
+    /// damaged replica, because its checkpoint is not loaded.
     live_entries: usize,
     /// The indexes of the kept entries for which the log has no intact record.
     pub(super) lacking_entries: Vec<Index>,
@@ -176,6 +177,7 @@ impl LogView {
     }
 
     /// Returns whether no damage was found: neither in the log, nor in a replica, its checkpoint or its kept entries.
+    /// One usable copy of the log's manifest is enough.
     pub(super) fn is_clean(&self) -> bool {
         let is_intact = |group: &ReplicaView| {
             group.serves && group.has_intact_checkpoint() && group.lacking_entries.is_empty()

@@ -33,17 +33,17 @@ pub(super) struct Delete {
 /// The JSON output, which describes the keyspace that was deleted, or would be deleted with `--yes`.
 #[derive(Serialize)]
 struct Report {
-    /// Whether the keyspace existed. If not, nothing was deleted.
+    /// Whether the keyspace existed. Also false if it was already gone when the last request to delete it arrived.
     existed: bool,
     deleted: bool,
     /// Null if the keyspace did not exist.
     keyspace: Option<ReportKeyspace>,
     /// The approximate number of log entries that the keyspace's groups have written. Null if the keyspace did not
-    /// exist, or if no replica of one of its groups answered.
+    /// exist, or if it has a group on which no node reported.
     entries: Option<u64>,
     /// The number of open client sessions. Null whenever `entries` is null.
     sessions: Option<u64>,
-    /// The nodes that are not known to have removed their replicas.
+    /// The nodes that are not known to have removed their replicas. Empty unless `deleted` is true.
     pending_nodes: Vec<PendingNode>,
 }
 

@@ -75,7 +75,8 @@ impl OptionsUpdate<'_> {
         Ok(changes.len())
     }
 
-    /// Applies the operator's arguments to a group's current options `from`, and returns the encoded result.
+    /// Returns a group's new options, encoded. `NAME=VALUE` arguments modify its current options `from`. A file
+    /// replaces them entirely.
     fn encode(&self, from: &GroupOptions) -> Result<Vec<u8>, Failure> {
         let encoded = options::read(
             self.catalog,
@@ -152,8 +153,8 @@ pub(crate) fn alter_restored(
     })
 }
 
-/// Prints a note if a node would run out of memory or disk space before the keyspace reaches the size limit in
-/// `options`. This is not an error, because a limit does not reserve any space.
+/// Prints a note if a node would run out of memory or disk space before the keyspace's first group reaches the size
+/// limit in `options`. This is not an error, because a limit does not reserve any space.
 pub(super) fn note_capacity_shortage(
     console: &Console,
     map: &Map,

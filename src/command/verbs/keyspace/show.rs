@@ -137,7 +137,7 @@ impl Show {
     }
 
     /// Fetches the details of the keyspace, which include the options with which it was created. Returns `None` if the
-    /// nodes run a version that is too old to report them.
+    /// keyspace does not exist, or if the nodes run a version that is too old to report them.
     fn details(
         &self,
         endpoints: &[String],

@@ -73,7 +73,8 @@ type DeleteResult = ((u64, Option<u64>), Option<String>);
 #[derive(Default)]
 struct Progress {
     deleted_count: u64,
-    /// Whether any deletion was sent. If so, some keys may be gone even if the command fails.
+    /// Whether some keys may be gone even if the command fails. For `map`, this is set once a deletion was sent. For
+    /// `kv`, it is set only if a deletion was confirmed.
     has_sent: bool,
 }
 

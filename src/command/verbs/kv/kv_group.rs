@@ -27,8 +27,8 @@ pub(super) struct KvGroup {
     pub(super) endpoints: Vec<String>,
     /// The name of the keyspace.
     pub(super) name: String,
-    /// Caches whether the group runs at least version 3 of the machine, which has users and permissions. If so,
-    /// requests are wrapped in `As(Caller::Owner, ..)`, so that no permissions restrict them.
+    /// Caches whether the group runs at least version 3 of the machine, which has users and permissions. If so, the
+    /// requests that permissions apply to are wrapped in `As(Caller::Owner, ..)`, which exempts them.
     pub(super) supports_callers: OnceCell<bool>,
 }
 
@@ -63,8 +63,8 @@ impl KvGroup {
     /// Runs a query, and passes its decoded answer to `read`.
     ///
     /// The query is sent within a client session because of *forced recoveries*, in which an operator makes a group
-    /// continue without its quorum. The machine learns of a recovery when a session is opened. A query in a session
-    /// therefore does not read the state from before the recovery.
+    /// continue without its quorum. The machine learns of a recovery when a session is opened, so a query in a session
+    /// is answered by a machine that knows of it.
     pub(super) fn ask<Q: Query<Kv> + Copy, T>(
         &self,
         query: &Q,
@@ -213,8 +213,8 @@ impl KvGroup {
             (Some(_), Some(version)) => Some(version).filter(|it| *it > 0),
             (None, None) => None,
             (None, Some(_)) => self.version(key, Position::after(committed.revision))?,
-            // The change was applied, but a failure of this read may say that nothing was changed. So replace that
-            // failure.
+            // The change was applied, but the message of a failed read may claim that nothing was changed. So replace
+            // that failure.
             (Some(revision), None) => {
                 let old_version = self.version(key, Position::new(revision, 0));
                 old_version.map_err(|failure| {
@@ -286,8 +286,8 @@ impl KvGroup {
 
     /// Commits a transaction. If it is too large for one command, it is split over several.
     ///
-    /// Even a single put can be too large. `margay kv put` applies the size limit of the other key-value machine,
-    /// `map`, whose commands have less overhead than a transaction.
+    /// Even a single put can be too large. `margay kv put` accepts any value that fits into a command of the other
+    /// key-value machine, `map`, and a transaction has more overhead than such a command.
     fn commit(&self, txn: &Txn<'_>) -> Result<Result<Committed, Refused>, Failure> {
         if self.supports_callers()? {
             return self.commit_as_owner(txn.clone().into());

@@ -169,8 +169,8 @@ impl List {
         table(&header[..shown], rows)
     }
 
-    /// Formats as much of a value as fits into the table. A truncated value ends with the marker `\..`. No complete
-    /// value looks like that, because `\.` is not an escape sequence that the table uses.
+    /// Formats as much of a value as fits into the table. A truncated value ends with the marker `\..`. The marker is
+    /// unambiguous, because a backslash in the value itself is printed as `\\`.
     fn value_cell(&self, entry: &KeyEntry) -> String {
         let mut shown = entry.value.as_slice();
         loop {
@@ -244,7 +244,7 @@ impl ListRequest {
                 let keys: Vec<KeyEntry> = page.entries.iter().map(KeyEntry::new).collect();
                 (keys, page.has_more)
             })?;
-            // Each page gets the full timeout, so a long list continues as long as answers arrive.
+            // The next page gets the full timeout, so a long list continues as long as answers arrive.
             store.renew_deadline();
             entries.extend(page);
             if !has_more || entries.len() >= self.limit {

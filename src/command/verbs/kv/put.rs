@@ -185,7 +185,8 @@ impl Put {
         COMMAND_BYTES_MAX - COMMAND_HEADER_BYTES - (encoded.len() - key.len() + 2)
     }
 
-    /// Returns the value from the argument or from `--file`. Returns `None` if the file is too large for a command.
+    /// Returns the value from the argument or from `--file`. Returns `None` if the file is so large that it was not
+    /// read to its end. The caller checks the exact size limit.
     fn value(&self) -> Result<Option<Vec<u8>>, Failure> {
         match (&self.value, &self.file) {
             (Some(value), _) => self.byte_format.read("value", value).map(Some),

@@ -89,7 +89,8 @@ impl ReadSource {
     /// read.
     ///
     /// # Errors
-    /// Fails if `--from` names a node that the cluster does not have, or that lacks a replica of one of `groups`.
+    /// Fails if `--from` names a node that the cluster does not have, or that lacks a replica of one of `groups`. Also
+    /// fails if `Store::change_client` does.
     pub(super) fn apply_to(&self, store: &mut Store, groups: &[GroupId]) -> Result<(), Failure> {
         let cluster_map = store.map();
         let read_at = match &self.from {
@@ -138,7 +139,7 @@ impl ReadOptions {
     /// # Errors
     /// Fails in these cases:
     ///
-    /// * [`ReadSource::apply_to`] fails.
+    /// * [`ReadSource::apply_to`] or `Store::change_client` fails.
     /// * A token is refused, or cannot be checked.
     /// * `--revision` is given for a keyspace that runs the state machine `map`, which has no revisions.
     pub(super) fn apply_to(

@@ -83,7 +83,7 @@ impl Store {
     /// Replaces the client by one that `change` derives from it, for example to read at another replica.
     ///
     /// # Errors
-    /// Fails if the keyspace no longer exists.
+    /// Fails if the keyspace cannot be looked up again, for example because it no longer exists.
     pub(super) fn change_client(
         &mut self,
         change: impl FnOnce(&Client) -> Client,
@@ -150,8 +150,8 @@ impl Store {
         self.deadline = Deadline::after(self.timeout);
     }
 
-    /// Opens a new session for writing, in the Raft group of the client's shared session `shared_session`. If the user
-    /// wants a token, also checks that a token can be issued, so that the subcommand fails before it writes anything.
+    /// Opens a new session for writing. `shared_session` only selects its Raft group. If the user wants a token, also
+    /// checks that a token can be issued, so that a failure comes before anything is written.
     ///
     /// # Errors
     /// Fails if the session cannot be opened, or if the wanted token is not available.
@@ -230,7 +230,7 @@ impl Drop for Store {
     }
 }
 
-/// The option of the verbs that write.
+/// The option with which `put` and `delete` print a token.
 #[derive(Args, Clone, Copy, Debug)]
 pub(super) struct PrintToken {
     /// Print only a token of this write, for `get --at-least`

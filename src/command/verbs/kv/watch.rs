@@ -1,8 +1,8 @@
 //! `margay kv watch`: prints the changes of a key or a prefix as they happen, one per line.
 //!
 //! The keyspace runs one of two state machines. For `map`, the client's `Watcher` delivers the changes. For `kv`, this
-//! file queries the history of changes itself. The output calls the position of a change its *version*; `kv` calls it a
-//! *revision*.
+//! file queries the history of changes itself. Each line begins with a *version*, which for `kv` is the *revision*: the
+//! number of the transaction that made the change.
 
 use super::key::Key;
 use super::kv_group::KvGroup;
@@ -289,7 +289,8 @@ impl Watch {
             {
                 let (pair, position) = (&change.pair, change.pair.position);
                 let entry = kv.fetch_entry(pair, self.level(), u32::MAX)?;
-                // A deleted key has `pair.version` 0.
+                // `pair.version` is not the printed version. It counts the puts since the key was created, and is 0
+                // after a deletion.
                 let value = (pair.version > 0).then_some(entry.value.as_slice());
                 self.print_change(console, entry.version, &entry.key, value);
                 console.require_printed()?;

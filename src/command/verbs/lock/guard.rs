@@ -11,7 +11,8 @@
 //!
 //! 1. The guard sends `READY`.
 //! 2. `margay lock` sends the first `ALLOW`, with a deadline.
-//! 3. The guard starts the command, and sends `STARTED` or `FAILED`.
+//! 3. The guard starts the command, and sends `STARTED` or `FAILED`. If the deadline has already passed, it sends
+//!    `EXPIRED` instead, and exits.
 //! 4. Each further `ALLOW` extends the deadline.
 //! 5. If the deadline passes, the guard sends `EXPIRED`, and kills the command.
 //! 6. When the command has ended, the guard sends `ENDED`.
@@ -35,7 +36,7 @@ use std::time::Duration;
 pub(super) const ALLOW: u8 = 1;
 /// Reports that the guard is ready. The message has the guard's process id, as `/proc` shows it.
 pub(super) const READY: u8 = 2;
-/// Reports that the command has started. The message has its process id.
+/// Reports that the command has started. The message has its process id, in the guard's PID namespace.
 pub(super) const STARTED: u8 = 3;
 /// Reports that the command could not be started. The message has the `errno`.
 pub(super) const FAILED: u8 = 4;
@@ -54,8 +55,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs the guard process. `argv` are the command and its arguments.
 pub(super) fn run(argv: &[OsString]) -> io::Result<()> {
-    // Signals to the process group are meant for the command, so the guard catches them instead of dying. The handler
-    // for `SIGCHLD` also interrupts a wait on the channel when a child ends.
+    // A signal to the process group, such as SIGINT, is meant for the command, so the guard catches it instead of
+    // dying. The handler for `SIGCHLD` also interrupts a wait on the channel when a child ends.
     let signals = Signals::catch();
     set_child_subreaper(Some(getpid()))?;
     let (channel, id) = (Channel::inherited()?, Process::current()?.id);

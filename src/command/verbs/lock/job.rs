@@ -177,8 +177,8 @@ impl Job {
         denied_pids
     }
 
-    /// Forwards `signals` to the command, but not to its descendants. Skips a signal that was sent to the whole process
-    /// group. `caught` holds the signals that are still pending in this process.
+    /// Forwards `signals` to the command, but not to its descendants. Skips a signal that the witness has seen, because
+    /// it went to the whole process group. `caught` holds the signals that are still pending in this process.
     pub(crate) fn forward_to_command(&mut self, signals: &[Signal], caught: &Signals) {
         let (seen, mut command) = (self.witness.take_seen(caught), self.members());
         command.retain(|it| Some(it.id) == self.guard_state.command);
@@ -224,7 +224,7 @@ impl Job {
         }
     }
 
-    /// Returns all live processes of the job.
+    /// Returns the live processes of the job. A process that starts during the call may be missing.
     pub(crate) fn members(&self) -> Vec<Process> {
         match (self.guard_state.exit_status, &self.guard_tree) {
             (None, Some(guard_tree)) => guard_tree.members(),

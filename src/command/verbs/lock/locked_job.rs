@@ -1,4 +1,5 @@
-//! Supervises a job (the user's command and its descendants) so that it runs only while its lock is held.
+//! Supervises a job (the user's command and its descendants) so that the command runs only while its lock is held. If
+//! the command exits by itself, its descendants keep running without the lock.
 //!
 //! The lock is *in doubt* when the cluster has not confirmed it for most of its TTL. The job then gets SIGTERM, so that
 //! it can stop in time. When the lock is lost, the job gets SIGKILL.
@@ -20,7 +21,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 /// How long the descendants of a command may outlive it before they are killed. This applies only if a signal has asked
-/// the command to end, either from the user or because the lock is in doubt.
+/// the command to end, either from the user or because the lock is in doubt. A loss of the lock cuts it short.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// The reason that is shown when the lock counts as lost because the cluster has not confirmed it in time.
@@ -32,12 +33,12 @@ pub(super) const NOT_STARTED: &str = "was not started";
 /// How a job has ended.
 #[derive(Debug)]
 pub(super) enum JobOutcome {
-    /// The command ended while the lock was held.
+    /// The command ended while the lock was held, and was not terminated because of a doubt about the lock.
     Completed(ExitStatus),
     /// This signal arrived before the command was started.
     Interrupted(Signal),
     NotRunnable(io::Error),
-    /// The lock was lost, or the guard has died.
+    /// The lock was lost, the job was terminated because the lock was in doubt, or the guard has died.
     Lost {
         /// The reason for the loss.
         why: String,
@@ -79,7 +80,8 @@ impl<'a> LockedJob<'a> {
         }
     }
 
-    /// Supervises the job until it ends. Returns its outcome, and the signal that asked for it to end, if any.
+    /// Supervises the job until its outcome is known. Returns the outcome, and the signal that asked for the job to
+    /// end, if any.
     pub(super) fn run(mut self, signals: &Signals) -> (JobOutcome, Option<Signal>) {
         loop {
             self.job.poll_guard();
@@ -198,7 +200,7 @@ impl<'a> LockedJob<'a> {
         self.grace_deadline.is_some_and(|it| it.left().is_none())
     }
 
-    /// Kills the job after the loss of its lock or guard, and describes how far the command got.
+    /// Kills the job for one of the reasons of `JobOutcome::Lost`, and describes how far the command got.
     fn kill_after_loss(&mut self, why: String) -> JobOutcome {
         if !self.job.was_allowed() {
             let command = NOT_STARTED.to_owned();

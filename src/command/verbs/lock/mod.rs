@@ -330,7 +330,7 @@ impl LockRun<'_> {
                 self.close(RELEASE_TIMEOUT)
             }
             JobOutcome::Lost { .. } => self.close(QUICK_CLOSE_TIMEOUT),
-            // The job is still running, so do not release the lock. No other client can then take the lock until it
+            // The job is still running, so do not release the lock. That keeps other clients out until the session
             // expires.
             JobOutcome::Unkillable { .. } => std::mem::forget(lock),
         }

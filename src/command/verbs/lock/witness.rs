@@ -84,7 +84,7 @@ impl Witness {
     }
 }
 
-/// Returns whether `process` is the witness of any `margay lock`.
+/// Returns whether `process` is the witness of any `margay lock` or `margay queue work`.
 pub(super) fn is_witness(process: &Process) -> bool {
     let cmdline = std::fs::read(format!("/proc/{}/cmdline", process.id));
     cmdline.is_ok_and(|it| it.starts_with(b"witness\0lock\0"))

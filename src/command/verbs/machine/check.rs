@@ -1,5 +1,5 @@
-//! `margay machine check`: checks before a rollout whether the state machines of this binary can read the existing
-//! data.
+//! `margay machine check`: checks before a rollout whether the application's own state machines in this binary can read
+//! the existing data.
 //!
 //! A change to a machine's types could make the new binary misread stored bytes. The *shape* of the types describes how
 //! they are serialised. The check compares the shapes in this binary with older shapes, from a cluster's nodes or from

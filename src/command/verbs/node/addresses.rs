@@ -1,15 +1,16 @@
 //! `margay node move`: notifies the cluster that nodes run at new addresses, with their existing data.
 //!
-//! The addresses are stored in the *node table*, which has one row per node. Group 0 (the cluster's metadata Raft
+//! The addresses are stored in the *node table*, which has a row for each node. Group 0 (the cluster's metadata Raft
 //! group) maintains the table, and every node has a copy. A row identifies its node by the *incarnation*, which is the
 //! id of the node's data directory.
 //!
 //! To move one node, the command checks that the node answers at the new address, and commits that address in group 0.
-//! If all addresses have changed, group 0 has no quorum. So `--all` first sends the new addresses directly to each
-//! listed node. The nodes then reconnect, and group 0 can commit.
+//! If all addresses have changed, the nodes cannot reach each other to commit. So `--all` first sends the new addresses
+//! directly to each listed node. The nodes then reconnect, and group 0 can commit.
 //!
 //! A node may have been moved by copying its data directory, and the old directory must not be used again. So as the
-//! last step, `move_counts::confirm` makes the cluster reject the old directories.
+//! last step, `move_counts::confirm` makes the cluster reject the old directories, if the cluster's version supports
+//! that.
 
 use super::change::{self, fetch_node_info, find_row, reject_stray_copy};
 use super::move_counts::{confirm, require_intact_copies};
@@ -72,7 +73,7 @@ type LocatedNode = (NodeRow, String);
 
 impl Move {
     /// Returns whether the command contacts the nodes of `--endpoints`. With `--all` it does not, because those
-    /// addresses are outdated.
+    /// addresses may be outdated.
     pub(super) const fn asks_endpoints(&self) -> bool {
         self.all.is_empty()
     }
@@ -107,9 +108,9 @@ impl Move {
         }
     }
 
-    /// Checks that the moved nodes lack no acknowledged writes that only their old data directories have. Runs before
-    /// anything is changed. Some losses become visible only after the nodes have reconnected, so `confirm` repeats the
-    /// check.
+    /// Fails if acknowledged writes are known to exist only in the old data directory of a moved node, unless
+    /// `--lose-writes` accepts that. Runs before anything is changed. Some losses become visible only after the nodes
+    /// have reconnected, so `confirm` repeats the check.
     fn check_losses(
         &self,
         console: &Console,

@@ -26,7 +26,7 @@ use serde::Serialize;
 use std::fmt::Display;
 use std::time::Duration;
 
-/// The timeout of a request that only checks whether a node is running at an address.
+/// The timeout of a request to a single node that may be down.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The node that a verb is about.

@@ -12,7 +12,7 @@ use margay_wire::admin::{
     GroupStatus, MemberType, NodeChange, NodeRow, NodeState, NodeTable, ReplicaRole,
 };
 
-/// Move all leaders off a node and give it no new replicas; it keeps its data and votes
+/// Move leaders off a node and avoid it for new replicas; it keeps its data and votes
 #[derive(Args, Debug)]
 pub(super) struct Drain {
     #[command(flatten)]
@@ -52,7 +52,8 @@ impl Drain {
 /// Waits until the node of `row` leads no group that has a successor. A *successor* is a node that is a voter of the
 /// group (`MemberType::Active`), is in the state `NodeState::Active`, and answers status requests.
 ///
-/// Returns the number of groups that the node still leads because they have no successor. Fails at the timeout.
+/// Returns the number of groups that the node still leads because they have no successor, or 0 if the node does not
+/// answer. Fails at the timeout.
 fn wait_for_handover(
     globals: &Globals,
     table: &NodeTable,

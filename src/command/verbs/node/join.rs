@@ -3,8 +3,8 @@
 //! 1. The command checks that the node is blank, and that its binary can run the cluster's state machines.
 //! 2. Group 0, the cluster's metadata Raft group, admits the node and assigns it the next node number. Its answer
 //!    contains a *welcome* message. The command forwards that message to the node, which stores its membership.
-//! 3. The command waits until the node has its first replicas: one of group 0, and one of each group that lacks a
-//!    replica or can now grow.
+//! 3. Without `--no-wait`, the command waits until the node has a replica of group 0. It also waits while other groups
+//!    add replicas that they lacked, on this node or on others.
 //!
 //! A node is identified by its *incarnation*, which is the id of its data directory.
 
@@ -33,7 +33,7 @@ pub(super) struct Join {
     #[arg(value_name = "ADDRESS")]
     address: Endpoint,
 
-    /// Its zone, such as a rack: the replicas of a group go to different zones
+    /// Its zone, such as a rack: a group's replicas are spread over the zones
     #[arg(long, value_name = "ZONE")]
     zone: Option<String>,
 
@@ -102,7 +102,8 @@ impl Join {
             .map_err(|error| operator_failure(error, AddressSource::Positional))
     }
 
-    /// Checks that the node is blank, or that it was admitted by an earlier run of this command.
+    /// Checks that the node is blank, or that this cluster has already admitted it. The second case lets the operator
+    /// repeat the command.
     fn require_blank_or_admitted(
         &self,
         map: &Map,

@@ -25,8 +25,8 @@ use std::time::Duration;
 /// short, because a node may be down.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The extra wait in `await_rollback_check`, after the moved node has found the leader of group 0 (the metadata Raft
-/// group). The node's other threads may need this much longer to contact their groups.
+/// The extra wait in `await_rollback_check`, which first waits for the moved node to find the leader of group 0 (the
+/// metadata Raft group). The node's other threads may need this much longer to contact their groups.
 const ROLLBACK_CHECK_DELAY: Duration = Duration::from_millis(500);
 
 /// Makes the cluster reject the old directories of the moved nodes in `located`, whose pairs hold a row and a new
@@ -85,8 +85,8 @@ pub(super) fn confirm(
     }
 }
 
-/// Checks that no group needs data that is only in the old directory of a moved node. `copies` holds the rows of the
-/// moved nodes, with their new addresses.
+/// Checks that no group is known to need data that is only in the old directory of a moved node. `copies` holds the
+/// rows of the moved nodes, with their new addresses.
 ///
 /// # Errors
 /// Fails with a list of the groups that need such data, unless `policy` accepts the loss.

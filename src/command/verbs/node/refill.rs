@@ -2,8 +2,8 @@
 //! replica on the new node. Both nodes have the same node number.
 //!
 //! Group 0 (the metadata group) is refilled first, because the new node learns about the other groups from it. The
-//! other groups are refilled several at a time. A group that fails or is stuck does not block the rest, and is reported
-//! at the end. A group that is deleted in the meantime is skipped.
+//! other groups are refilled several at a time. If one of them fails, the rest continue, and the failure is reported at
+//! the end. A group that is deleted in the meantime is skipped.
 
 use crate::cluster::{
     AddressSource, LeaderError, ReplaceTarget, ReplaceTimeouts, ask_pooled, node_name,

@@ -6,7 +6,8 @@
 //!    to work without the old node.
 //! 2. Group 0 assigns the node number to the new incarnation, and the new node stores its membership.
 //! 3. Refill: each group, beginning with group 0, gets a new replica on the new node. From cluster version 6 on, the
-//!    cluster drives this step itself. In older clusters, this command drives it through the module `refill`.
+//!    cluster drives this step itself. This command drives it through the module `refill` in older clusters, and also
+//!    if some group cannot be refilled.
 //!
 //! Each step can be repeated, so a repeated command continues where the previous run stopped.
 
@@ -174,11 +175,11 @@ impl Replace {
         Ok(())
     }
 
-    /// Checks that the new node is not simply the old node at another address, which needs `node move` instead. Also
-    /// refuses a new node that has left this cluster or was removed from it.
+    /// Refuses a new node that has left this cluster or was removed from it. Also refuses one that is simply the old
+    /// node at another address, which needs `node move` instead.
     ///
-    /// The first check skips a node that was admitted after the cluster was formed (`since` is not zero). An earlier
-    /// run of this command may have admitted that node with another address, which this run then corrects.
+    /// Another address is accepted for a node that was admitted after the cluster was formed (`since` is not zero). An
+    /// earlier run of this command may have admitted that node with a wrong address, which this run then corrects.
     fn reject_moved_node(
         &self,
         table: Option<&NodeTable>,

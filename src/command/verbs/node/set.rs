@@ -6,7 +6,7 @@ use clap::Args;
 use margay_engine::codes::Exit;
 use margay_wire::admin::NodeChange;
 
-/// Put a node in a zone: the replicas of a group go to different zones
+/// Put a node in a zone: a group's replicas are spread over the zones
 #[derive(Args, Debug)]
 pub(super) struct Set {
     #[command(flatten)]

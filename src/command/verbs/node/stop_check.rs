@@ -1,11 +1,12 @@
 //! `margay node stop-check`: checks whether every Raft group stays available if the given nodes stop now. It is meant
 //! for scripts that reboot hosts.
 //!
-//! The exit code is 0 if stopping is safe. Otherwise it is 10, and the causes are printed:
+//! The exit code is 0 if stopping is safe. It is 10 if stopping is unsafe, and the causes are printed:
 //!
 //! * A group with a voter on these nodes would lack a quorum of *ready* voters. A ready voter is up to date, and can
 //!   store more entries.
-//! * One of the nodes has data that exists only in its memory (see `Report::unrebuildable` and `Report::rewriting`).
+//! * One of the nodes holds data that it might not be able to read back from disk after a restart. Either log entries
+//!   that a state machine needs are lost, or the node is still rewriting damaged log segments.
 //!
 //! Under load, a voter nearly always lacks the newest entries. So the command takes up to two samples of the cluster's
 //! state. A voter is up to date if, in the last sample, it has the entries that were committed in the first.
@@ -59,8 +60,8 @@ struct Report {
     unrebuildable: Vec<u32>,
     /// The given nodes that are rewriting damaged or deleted log segments.
     rewriting: Vec<u16>,
-    /// The services that no other node would still provide: `etcd` for the etcd proxy, and `gateway` for the JSON
-    /// gateway.
+    /// The services that the given nodes provide, and that no other node would still provide: `etcd` for the etcd
+    /// proxy, and `gateway` for the JSON gateway.
     last_serving: Vec<String>,
 }
 
@@ -71,10 +72,10 @@ struct QuorumLoss {
     keyspace: String,
     /// The size of the group's quorum.
     needed: usize,
-    /// The remaining nodes whose voters are ready, and so count towards the quorum.
+    /// The nodes that keep running and count towards the quorum. Their voters are ready, and can reach a common leader.
     left: Vec<u16>,
-    /// The remaining nodes whose voters do not count towards the quorum. For example, they are behind, draining, unable
-    /// to store entries, or cut off from the nodes in `left`.
+    /// The other nodes with a voter, apart from those to be stopped. These voters do not count towards the quorum. For
+    /// example, they are down, behind, draining, unable to store entries, or cut off from the nodes in `left`.
     lacking: Vec<u16>,
 }
 
@@ -93,8 +94,9 @@ impl StopCheck {
             .map(|(node, _)| (node.node, first.contact_address(node)));
         let logs = logs_of(up, globals.deadline());
         let mut groups = quorum_losses([&first, &first], &logs, &nodes, &commits);
-        // Take a second sample if a voter was not ready, or if a node sent no `LogsReport`. That report says whether a
-        // log was full recently. Older nodes do not send it, so a second sample must make up for it.
+        // Take a second sample if a group would lose its quorum and has a voter that does not count, which may only be
+        // behind. Also take one if a node sent no `LogsReport`, as older nodes do not. A full log can look free for a
+        // moment. The report would reveal that, and without it a second sample is a second chance to see the log full.
         if logs.len() < first.up().count() || groups.iter().any(|it| !it.lacking.is_empty()) {
             std::thread::sleep(SAMPLE_PAUSE);
             groups = quorum_losses([&first, &sample()?], &logs, &nodes, &commits);

@@ -54,8 +54,8 @@ impl<'a> Lease<'a> {
             .saturating_sub(KILL_MARGIN_NS)
     }
 
-    /// Handles the answer to the pending extension, if any. Sends a new extension on another thread once a third of the
-    /// lease has passed. Never blocks.
+    /// Handles the answer to the pending extension, if any. Sends a new extension on another thread once a third of
+    /// `duration` has passed since `confirmed_ns`. Never blocks.
     ///
     /// Returns `false` if the lease must be considered lost: the group has reported its end, or an extension has failed
     /// with an error that is not transient.

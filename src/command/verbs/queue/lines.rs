@@ -43,9 +43,9 @@ impl Lines {
         })
     }
 
-    /// Reads the next line, and adds the complete lines that are already buffered, up to `BATCH_ITEMS_MAX` in all. Does
-    /// not wait for more input, so that a slow pipe does not delay the lines that have arrived. Returns an empty batch
-    /// at the end of the input.
+    /// Waits for the next line, and adds the complete lines that are already buffered, up to `BATCH_ITEMS_MAX` in all.
+    /// Does not wait for further lines, so that a slow pipe does not delay those that have arrived. Returns an empty
+    /// batch at the end of the input.
     pub(super) fn next_batch(&mut self) -> Result<Vec<Vec<u8>>, Failure> {
         let mut batch = Vec::from_iter(self.next_line()?);
         while batch.len() < BATCH_ITEMS_MAX && self.input.buffer().contains(&b'\n') {

@@ -1,12 +1,13 @@
 //! `margay queue work`: runs a command for each item of a queue.
 //!
-//! The worker takes an item under a lease, and keeps extending the lease while the *job* (the command and its
-//! descendants) runs. If the lease ends, the item returns to the queue, so the job must be killed before then.
+//! The worker takes an item under a lease, and keeps extending the lease while the command runs. If the lease ends, the
+//! item returns to the queue. So if the lease cannot be extended, the *job* (the command and its descendants) is killed
+//! in time.
 //!
 //! An item has a limited number of tries. After the job, the worker does one of three things with the item:
 //!
 //! * It *acknowledges* the item, which removes it, if the command has exited with 0.
-//! * It *gives back* the item, which uses up a try, if the command has failed or was killed.
+//! * It *gives back* the item, which uses up a try, if the command has failed or the worker had to kill it.
 //! * It *puts back* the item, which uses up no try, if the command was not started, or has failed while the worker was
 //!   stopping.
 //!
@@ -37,8 +38,8 @@ use std::process::ExitStatus;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// How long the descendants of a command may outlive it before they are killed. This applies only while the worker is
-/// stopping.
+/// How long a stopping worker lets the descendants of a command outlive it before it kills them. A worker that is not
+/// stopping neither waits for such descendants nor kills them.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// How long a stopping worker waits for the answer to a pending `take` request. If the answer has an item, the worker
@@ -279,8 +280,8 @@ impl Worker<'_> {
             };
             match taken {
                 Ok(Some(taken)) if self.try_admit(&taken) => return Ok(Some((taker, taken))),
-                // The item may not run yet, so put it back. The other workers then get the same item next, and so start
-                // no new items.
+                // The item may not run yet, so put it back. The other workers normally get the same item next, and so
+                // start no new items.
                 Ok(Some(taken)) => {
                     self.settle(&taken, &JobOutcome::Postponed)?;
                     self.isolation.iter_mut().for_each(IsolationLock::leave);
@@ -371,8 +372,9 @@ impl Worker<'_> {
         Ok(Job::prepare(&self.work.command, &variables)?.with_input(input.into()))
     }
 
-    /// Supervises a job until it ends. The job has a *guard*, a helper process that starts the command after the first
-    /// `Job::allow`. The guard kills the job at the deadline of the latest `allow`, even if this process is suspended.
+    /// Supervises a job until its outcome is known. The job has a *guard*, a helper process that starts the command
+    /// after the first `Job::allow`. The guard kills the job at the deadline of the latest `allow`, even if this
+    /// process is suspended.
     fn supervise(&mut self, mut job: Job, mut lease: Lease<'_>) -> JobOutcome {
         let mut grace = None;
         let deadline = Deadline::after(self.work.job_timeout.unwrap_or(Duration::MAX));

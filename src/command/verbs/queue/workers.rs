@@ -18,7 +18,7 @@ use std::process::Child;
 /// Starts up to `workers` copies of this `margay` process, forwards signals to them, and waits for them. `runs` is the
 /// total number of times that the user's command may run, and is divided among the workers.
 ///
-/// Returns 0 if all workers succeed. When a worker fails, the others get SIGTERM. The result is then the failed
+/// Returns 0 if all workers succeed. When the first worker fails, the others get SIGTERM. The result is then that
 /// worker's exit code, or 1 if a signal has killed it.
 pub(super) fn run(workers: u64, runs: u64) -> Result<i32, Failure> {
     let signals = Signals::catch();

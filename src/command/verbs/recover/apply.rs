@@ -1,5 +1,5 @@
 //! `margay recover apply`: forces Raft groups that have lost their quorum to continue. For each group, it keeps the log
-//! of one surviving replica.
+//! of one surviving replica. With `--empty`, a group that has no replica left restarts without data.
 //!
 //! It also recovers groups that have lost *kept entries*. These are log entries that a state machine retains as part of
 //! its state, so their loss stops the machine.
@@ -10,7 +10,8 @@
 //! 2. It picks a unique number (a *ballot*), and makes the reachable nodes promise to reject runs with lower ballots.
 //!    It then checks that the choices still hold.
 //! 3. It recovers group 0, which holds the cluster's metadata, if that group is among the chosen ones.
-//! 4. It *gives up* the nodes named by `--lost`: it records in group 0 that they must not return with their data.
+//! 4. It *gives up* the nodes named by `--lost`: it records in group 0 that they must not return with their data. This
+//!    step is skipped if group 0 has no quorum, or if the cluster's version is too old.
 //! 5. It recovers the other groups.
 
 use super::lost_nodes::{require_disconnected, require_no_other_loss, warn_of_losses};
@@ -85,7 +86,7 @@ struct RecoveryReport {
     /// The node whose log the first group in `groups` continues with, or 0 if `groups` is empty.
     kept: u16,
     groups: Vec<GroupReport>,
-    /// The nodes that are given up.
+    /// The nodes of `--lost` that do not answer, and so are to be given up.
     lost: Vec<u16>,
 }
 
@@ -240,8 +241,8 @@ impl Apply {
 
         let group_0_node = kept.iter().find(|it| it.group == 0).map_or(0, |it| it.node);
         let runner = runner.acquire_ballot(NodeId::new(group_0_node))?;
-        // Now that the nodes have promised the ballot, no other run can change a replica. Read the replicas again, and
-        // check that the choices are unchanged.
+        // The nodes have promised the ballot, so a run with a lower ballot can no longer change a replica. Read the
+        // replicas again, and check that the choices are unchanged.
         let groups: Vec<GroupId> = all_survivors
             .iter()
             .map(|survivors| survivors.group)
@@ -285,10 +286,11 @@ impl Apply {
     }
 
     /// Selects the groups that the command line asks for, and collects their surviving replicas. Returns the groups to
-    /// recover, and the groups that `--all` leaves out. `--all` leaves out a group in two cases:
+    /// recover, and the groups that `--all` leaves out. Of the groups that need a recovery, `--all` leaves out two
+    /// kinds:
     ///
-    /// * No reachable node has a replica of it, and `--empty` is not given.
-    /// * The reachable nodes have only new replicas of it, which never caught up.
+    /// * No reachable node has a replica of the group, and `--empty` is not given.
+    /// * The reachable nodes have only new replicas of the group, which never caught up and take no part in it.
     fn all_survivors(
         &self,
         runner: &Runner<'_>,
@@ -416,8 +418,8 @@ fn carry_out(
     }
 }
 
-/// Makes the other replicas stop taking part in the group, and makes the replica on `node` the leader. `last` is the
-/// end of that replica's log.
+/// Makes the other reachable replicas stop taking part in the group, and makes the replica on `node` the leader. `last`
+/// is the end of that replica's log.
 fn force_leader(
     runner: &Runner<'_>,
     survivors: &GroupSurvivors,

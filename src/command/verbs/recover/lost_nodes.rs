@@ -1,7 +1,8 @@
 //! Safety checks before a forced recovery *gives up* lost nodes, which bars them from ever returning with their data.
 //!
 //! Giving up a node affects every group with a replica on it, not only the groups that are being recovered. These
-//! checks therefore verify that the node is really down, and that no other group depends on it.
+//! checks therefore verify that no surviving node is still connected to the node, and that no other group depends on
+//! it.
 //!
 //! A node is *silent* if it does not answer this command.
 
@@ -21,8 +22,8 @@ use std::time::Duration;
 /// still counts as connected for a few seconds.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Checks that no surviving node is connected to any of the `lost` nodes. A connection would show that the supposedly
-/// lost node is still running, although this command cannot reach it.
+/// Checks that no surviving node is connected to any of the `lost` nodes. A connection that lasts beyond
+/// `SILENCE_TIMEOUT` shows that the supposedly lost node is still running, although this command cannot reach it.
 ///
 /// # Errors
 /// Fails with the name of a node that is still running.
@@ -41,8 +42,8 @@ pub(super) fn require_disconnected(lost: &[NodeId], runner: &Runner<'_>) -> Resu
         .remedy("run this command on a host that reaches it, or stop it for good"))
 }
 
-/// Warns if a surviving node is still connected to a silent node of these groups. The output of `recover plan` wrongly
-/// treats such a node as down.
+/// Warns if a surviving node is still connected to a silent node of these groups. `recover plan` treats such a node as
+/// down, although it may be running.
 pub(super) fn warn_if_connected(
     all_survivors: &[GroupSurvivors],
     runner: &Runner<'_>,

@@ -9,7 +9,7 @@
 //!
 //! `apply` first picks a unique number (a *ballot*), and makes the reachable nodes promise to reject recoveries with
 //! lower ballots. In each group, the chosen replica then becomes the leader without an election, after the other
-//! replicas have stopped taking part. Afterwards, the other nodes get new replicas of the group.
+//! reachable replicas have stopped taking part. Afterwards, the other nodes get new replicas of the group.
 //!
 //! Group 0 holds the cluster's metadata. It is recovered first, because it must record that the lost nodes may not
 //! return with their data.

@@ -30,8 +30,8 @@ fn tls_failure(error: OperatorError) -> Option<Failure> {
     (failure.code() == Code::TlsRefused).then(|| failure.remedy(remedy))
 }
 
-/// Contacts the nodes of `--endpoints`, and then all nodes that they know of. A node that belongs to another cluster
-/// counts as not answering.
+/// Contacts the nodes of `--endpoints`, and then all nodes that they know of. A node that belongs to another cluster,
+/// or to none, counts as not answering.
 ///
 /// # Errors
 /// Fails if no node of the cluster answers, or if the TLS setup of a running node does not match this command's.
@@ -80,8 +80,8 @@ pub(super) fn find(globals: &Globals) -> Result<Nodes, Failure> {
     }
 }
 
-/// Discovers the nodes like `find`. Then waits briefly until each node has created the replicas that the cluster map
-/// assigns to it.
+/// Discovers the nodes like `find`. Then waits up to `CREATION_TIMEOUT` for the nodes to create the replicas that the
+/// cluster map assigns to them.
 ///
 /// # Errors
 /// Fails if [`find`] fails.
@@ -90,7 +90,7 @@ pub(super) fn find_after_creations(globals: &Globals) -> Result<Nodes, Failure> 
     let deadline = globals.deadline();
     for (node, address) in &nodes.up {
         let mut groups = nodes.map.iter().flat_map(|map| &map.groups);
-        // Groups are created in the order of their ids, so it is enough to wait for the last group.
+        // Wait only for the node's last group, because groups are created in the order of their ids.
         let Some(last_group) = groups.rfind(|it| it.members.contains(node)) else {
             continue;
         };

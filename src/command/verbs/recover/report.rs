@@ -44,7 +44,7 @@ pub(super) struct Report<'a> {
     silent: Vec<NodeId>,
     /// The node with the best log to continue with, as `GroupSurvivors::best` chooses it.
     best: Option<NodeId>,
-    /// The number of intact voters.
+    /// The number of intact voters on the nodes that answer.
     well: usize,
     /// The number of voters that an election requires.
     needed: usize,

@@ -1,8 +1,8 @@
 //! Sends the requests of a forced recovery to the nodes, and interprets their answers.
 //!
 //! Two concurrent runs of `recover apply` could choose different logs for one group. A run therefore first picks a
-//! *ballot*, a number above those of earlier runs. As in Paxos, each node then *promises* to reject requests with a
-//! lower ballot. A node whose version predates ballots gets the requests without one.
+//! *ballot*, a number above those that the reachable nodes have seen. As in Paxos, each of these nodes then *promises*
+//! to reject requests with a lower ballot. A node whose version predates ballots gets the requests without one.
 
 use crate::cluster::{ask_pooled, endpoint_failure, in_parallel, retry};
 use crate::terminal::refused;
@@ -67,7 +67,8 @@ impl<'a> Runner<'a> {
     }
 
     /// Asks all reachable nodes to promise this runner's ballot. Returns the highest ballot that any of them has
-    /// promised, to this run or to another. A node that is too old for ballots answers `BadRequest`, and is ignored.
+    /// promised, to this run or to another. A runner without a ballot uses this to learn that highest ballot. A node
+    /// that is too old for ballots answers `BadRequest`, and is ignored.
     fn request_promises(&self) -> Result<Ballot, Failure> {
         let addresses: Vec<&String> = self.nodes.up.values().collect();
         let (request, deadline) = (RecoveryPromise(self.run), self.deadline());
@@ -116,11 +117,12 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Sends `action` to the replica on `node`, and retries until the replica has performed it. Returns `false` if the
-    /// node has no replica of the group.
+    /// Sends `action` to the replica on `node`. Retries, until the timeout, while the node is not ready or the replica
+    /// still follows a leader. Returns `true` if the replica has performed the action, and `false` if the node has no
+    /// replica of the group.
     ///
     /// # Errors
-    /// Fails if the replica refuses, or if the outcome is unknown.
+    /// Fails if the node is unreachable, if the replica refuses, or if the outcome is unknown.
     pub(super) fn send_action(
         &self,
         node: NodeId,

@@ -140,7 +140,7 @@ fn ask_replica(
         .map_or("", String::as_str);
     let reply = match ask_with_retries(address, request, runner.deadline()) {
         Ok(report) => KeptEntryStatus::from(report),
-        // The node's version is too old to have kept entries, or its replica has just been removed.
+        // For example, the node's version is too old to have kept entries, or its replica has just been removed.
         Err(error) if error.refusal().is_some() => KeptEntryStatus::default(),
         Err(error) => return Err(endpoint_failure(error).with("group", request.group)),
     };

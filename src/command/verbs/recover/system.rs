@@ -3,7 +3,7 @@
 //! Group 0 must bar the lost nodes from returning with their old data. If group 0 was itself recovered, it may also
 //! have lost entries. Two requests make up for that:
 //!
-//! * `GroupsCountOn` makes it skip the ids of existing groups when it creates new groups.
+//! * `GroupsCountOn` makes it give new groups higher ids than any group that the reachable nodes know.
 //! * `merge_tables` restores its table of nodes from the copies on the surviving nodes. The same request bars the lost
 //!   nodes.
 
@@ -18,7 +18,7 @@ use margay_types::{GroupId, NodeId};
 use margay_wire::admin::GroupsCountOn;
 use margay_wire::refusal::Refusal;
 
-/// Records the recovery and the `lost` nodes in group 0.
+/// Updates group 0 after a recovery, and records the `lost` nodes there.
 ///
 /// Records nothing if group 0 has no quorum, or if the cluster's feature version (its *rules*) is too old. If there are
 /// `lost` nodes, a note then says that they are not yet barred.

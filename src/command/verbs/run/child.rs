@@ -22,7 +22,8 @@ const SILENT_POLLS_MAX: u32 = 50;
 /// The child's command line is checked for being outdated once in this many polls, which is once per second.
 const OUTDATED_CHECK_POLLS: u64 = 10;
 /// The shortest delay before a restart. The delay doubles, up to `RESTART_DELAY_MAX`, each time the process exits
-/// early. An exit is early if the process has run for less than `RESTART_DELAY_MAX`. Any other exit resets the delay.
+/// early, including the first time. An exit is early if the process has run for less than `RESTART_DELAY_MAX`. Any
+/// other exit resets the delay to this value.
 const RESTART_DELAY_MIN: Duration = Duration::from_millis(250);
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(8);
 /// How long a child may take to exit after SIGTERM. A door gives its in-flight calls three seconds to finish.

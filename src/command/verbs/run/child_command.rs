@@ -106,7 +106,7 @@ impl ChildCommand {
     /// files may change while the node runs, so this is done before each start of the process.
     ///
     /// `--caller-roles` limits each caller to its own roles, instead of giving it all rights of the child. It is
-    /// necessary in two cases:
+    /// necessary in either of these cases:
     ///
     /// * The child accepts callers with certificates from the cluster's own certificate authorities.
     /// * The child is a gateway, and authenticates to the cluster with a node's certificate.
@@ -240,7 +240,7 @@ impl ChildCommand {
         (self.arguments.iter()).any(|it| it.split('=').next() == Some(flag))
     }
 
-    /// Adds an option, unless the operator has already given it.
+    /// Adds an option, unless the command line already has it. So the operator's own value takes precedence.
     fn add(&mut self, flag: &str, value: impl Display) {
         if !self.has(flag) {
             self.arguments.push(format!("{flag}={value}"));

@@ -24,11 +24,11 @@ const POLL_PAUSE: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Polls the former addresses of founders for a day, and then returns. The day starts when this function first sees
-/// that the node is a member.
+/// that the node is a member, and so starts anew with each restart of the node.
 ///
 /// A day is enough for the original configuration file. That file permits founding only until the time in
-/// `cluster.found_until`, which may be at most a day in the future. The poll does not protect against a file that is
-/// generated later.
+/// `cluster.found_until`, which was at most a day away when the cluster was founded. The poll does not protect against
+/// a file that is generated later.
 pub(super) fn poll(data: &Path) {
     let mut deadline: Option<Deadline> = None;
     while deadline.is_none_or(|it| it.left().is_some()) {

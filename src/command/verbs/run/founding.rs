@@ -1,8 +1,8 @@
 //! Lets a node take part in *founding* its cluster, which means forming the cluster from the node's settings, without
 //! `margay bootstrap`.
 //!
-//! If founding is permitted, the node formats a new data directory itself. It then tries to form the cluster for as
-//! long as it is *blank* (belongs to no cluster).
+//! If founding is permitted, the node formats a new data directory itself, except under systemd. It tries to form the
+//! cluster for as long as it is *blank* (belongs to no cluster).
 //!
 //! If a member of the cluster contacts a blank node, the cluster already exists, and the node must not found it again.
 //! The node records such a contact on disk.

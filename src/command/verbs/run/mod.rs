@@ -7,11 +7,11 @@
 //! The shards are the node's per-core threads. `margay::Server` starts them, because it knows the application's state
 //! machines.
 //!
-//! A node that belongs to no cluster is *blank*. It waits for `margay bootstrap`, unless its settings let it *found*
-//! (form) a cluster automatically.
+//! A node that belongs to no cluster is *blank*. It waits for `margay bootstrap`, `node join` or `node replace`, unless
+//! its settings let it *found* (form) a cluster automatically.
 //!
-//! The node's data is changed only after all checks have passed. The exception is a node that may found a cluster: it
-//! formats an empty directory first.
+//! The node's data is changed only after the checks in the diagram have passed. The exception is a node that may found
+//! a cluster: it formats an empty directory first.
 
 mod child;
 mod child_command;
@@ -77,8 +77,8 @@ pub struct PreparedNode {
     pub lock: DirectoryLock,
     /// The node's certificates and security settings, or `None` if the node does not use TLS.
     pub security: Option<Arc<Security>>,
-    /// The information that the node reports to other nodes: its settings for founding a cluster, and the URL of its
-    /// etcd proxy.
+    /// The information that the node reports to other nodes, such as its settings for founding a cluster and the URL of
+    /// its etcd proxy.
     pub services: margay_wire::admin::Services,
 }
 
@@ -222,7 +222,8 @@ impl PreparedNode {
         })
     }
 
-    /// Returns the first line of output, which says which node is starting and to which cluster it belongs.
+    /// Returns the line that announces the start. It says which node is starting, and to which cluster the node
+    /// belongs.
     fn startup_line(&self) -> String {
         let node = &self.node;
         let founding = self.config.services.founding.as_ref();

@@ -119,7 +119,8 @@ impl Services {
         }
     }
 
-    /// Returns the memory limit for the node's own process, which excludes the memory of its children.
+    /// Returns the memory limit for the node's own process, which excludes the memory of its children. Returns `None`
+    /// if the node has neither children nor a configured limit.
     pub(super) const fn node_memory_bytes(&self) -> Option<u64> {
         self.node_memory_bytes
     }
@@ -216,7 +217,7 @@ impl Services {
     /// Returns the command line of a child if the child can start now. For a door, first creates the store if it is
     /// missing and may be created.
     ///
-    /// Returns `None` if the caller should try again: while the node is blank, and after creating the store.
+    /// Returns `None` if the caller should try again, for example while the node is blank, or after creating the store.
     fn prepare_start(
         &self,
         command: &ChildCommand,

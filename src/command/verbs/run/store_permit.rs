@@ -1,12 +1,12 @@
 //! Decides whether this node may create an empty *store*, the keyspace that its etcd proxy (*door*) serves.
 //!
 //! A store may be missing because it is about to be restored. An empty store in its place would accept writes that must
-//! later be discarded. A node therefore creates a store only while its cluster is being *founded* (first formed from
-//! the nodes' settings).
+//! later be discarded. A node therefore creates a store only while its cluster is new, that is, until the deadline for
+//! *founding* (first forming) the cluster.
 //!
-//! The deadline for founding, `cluster.found_until`, is not enough to decide that: regenerating the configuration file
-//! sets a new deadline even in an old cluster. The node also needs a permit file. It writes this file only while it is
-//! *blank* (belongs to no cluster), and removes it on seeing that the store exists.
+//! That deadline, `cluster.found_until`, is not enough by itself: regenerating the configuration file sets a new
+//! deadline even in an old cluster. The node also needs a permit file. It writes this file only while it is *blank*
+//! (belongs to no cluster), and removes it on seeing that the store exists.
 
 use crate::local::data_directory::CREATES_STORE_FILE;
 use crate::local::identity::Membership;

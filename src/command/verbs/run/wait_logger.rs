@@ -1,12 +1,14 @@
 //! Logs the reason why a thread of the node is waiting, without flooding the log. Nothing is logged in the first
-//! seconds of a wait. After that, a new reason is logged at once, and an unchanged reason once a minute.
+//! seconds of the thread's first wait. After that, a new reason is logged at once, and an unchanged reason once a
+//! minute.
 
 use margay_client::operator::Deadline;
 use margay_engine::codes::{Code, Failure};
 use std::time::Duration;
 
 const REPEAT_AFTER: Duration = Duration::from_mins(1);
-/// How long a wait must last before it is logged. Short waits are a normal part of every startup.
+/// How long a logger stays quiet after the first call of `begin` or `log`. Short waits are a normal part of every
+/// startup.
 const INITIAL_DELAY: Duration = Duration::from_secs(3);
 
 pub(super) struct WaitLogger {
@@ -54,7 +56,7 @@ impl WaitLogger {
 /// Formats the cause of a wait and its remedies as one line.
 pub(super) fn in_one_line(failure: &Failure) -> String {
     // The usual titles of `Refused` and `NodeNotBlank` are written for an operator who has typed a command. They would
-    // confuse in a node's log, so omit or replace them.
+    // be confusing in a node's log, so omit or replace them.
     let code = failure.code();
     let title = if code == Code::Refused {
         String::new()
@@ -73,8 +75,8 @@ pub(super) fn in_one_line(failure: &Failure) -> String {
     title + &failure.facts_line() + &String::from_iter(remedies)
 }
 
-/// Returns a replacement for the usual remedy of `code`, if it needs one. The usual remedies of these codes name
-/// command-line options such as `--timeout`, which do not apply to the node's own requests.
+/// Returns a replacement for the usual remedy of `code`, if it needs one. The usual remedies of these codes are meant
+/// for an operator's command, not for the node's own requests. For example, they name `--timeout`.
 fn remedy_for_log(code: Code) -> Option<&'static str> {
     let remedies = [
         (

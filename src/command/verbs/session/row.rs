@@ -48,7 +48,7 @@ pub(super) struct Row {
     address: Option<String>,
     timeout_ms: u64,
     /// The time since the client was last heard from. If an operator has expired the session, the time since that
-    /// request.
+    /// request. Time during which the group had no leader does not count.
     silent_ms: u64,
     /// The number of events that still await an acknowledgement. An acknowledgement counts once it is in the Raft log.
     pending_events: u64,

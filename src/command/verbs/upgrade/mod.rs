@@ -66,7 +66,7 @@ struct NodeVersions {
 enum UnavailableReason {
     /// The node is too old to report its versions. Holds the newest rules that the node supports.
     TooOld(Rules),
-    /// The node does not answer.
+    /// The node does not answer, or refuses the request.
     Silent(Failure),
     /// The node was not asked, because the user named it in `--without`.
     Excluded,
@@ -76,7 +76,7 @@ enum UnavailableReason {
 struct VersionSnapshot {
     map: Map,
     nodes: Vec<NodeVersions>,
-    /// The reports on the log entries that machines keep as part of their state.
+    /// Each node's report on the log entries that machines keep as part of their state.
     logs: BTreeMap<NodeId, LogsReport>,
     types: NodeTypes,
 }
@@ -159,8 +159,8 @@ impl VersionSnapshot {
         offers.min().unwrap_or(Rules::FIRST)
     }
 
-    /// Returns the nodes that block the upgrade. A node that is not excluded blocks it if it does not answer, or if
-    /// another such node offers newer rules.
+    /// Returns the nodes that block the upgrade: those that do not answer, and those that offer older rules than
+    /// another node. Excluded nodes are ignored.
     fn blockers(&self) -> Vec<NodeId> {
         let newest = self.included_nodes().filter_map(NodeVersions::offers).max();
         let behind = self.included_nodes();
@@ -349,7 +349,8 @@ impl Finalize {
                 ));
         }
         let machines = snapshot.machines().into_iter();
-        // The request lists new types among the machines, with the fingerprint as the name and 1 as the version.
+        // `Raise::machines` also carries the new types. Each is listed like a machine, with its fingerprint as the name
+        // and 1 as the version.
         let fingerprints = report
             .machines
             .iter()
@@ -458,9 +459,9 @@ impl VersionSnapshot {
 /// The advice for nodes that offer different versions.
 const NEW_BINARY: &str = "start the new binary there; to leave out a dead node: --without NODE";
 
-/// Fails if the nodes offer different versions or types of a machine, which means that some still run the old binary.
-/// Without this check, `finalize` would raise only the versions that all nodes share, and the upgrade would look
-/// finished.
+/// Fails if the nodes offer different versions or types of a machine, for example because some still run the old
+/// binary. Without this check, `finalize` would raise only the versions that all nodes share, and the upgrade would
+/// look finished.
 fn require_same_machines(report: &Report) -> Result<(), Failure> {
     let mismatches = report.machines.iter().filter_map(|machine| {
         let mismatch = machine.mismatch_text()?;

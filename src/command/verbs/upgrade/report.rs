@@ -15,7 +15,8 @@ use std::collections::BTreeSet;
 /// The versions of the cluster's nodes and state machines.
 #[derive(Serialize)]
 pub(super) struct Report {
-    /// Whether all nodes offer the same versions, and those versions are in force.
+    /// Whether all nodes offer the same versions, those versions are in force, and all groups have been upgraded to
+    /// them. Nodes that `--without` excludes are ignored.
     pub(super) is_current: bool,
     pub(super) rules_in_force: u16,
     pub(super) rules_offered: u16,
@@ -48,7 +49,7 @@ pub(super) struct ReportMachine {
     /// not excluded lacks the machine, or has not reported its versions.
     pub(super) offered: Option<u32>,
     pub(super) in_force: Option<u32>,
-    /// The newest version that any node offers.
+    /// The newest version that any of the reporting nodes offers.
     pub(super) newest: Option<u32>,
     /// The addresses of the nodes that have reported their versions, and lack the version `newest`.
     pub(super) lacked_by: Vec<String>,
@@ -60,7 +61,8 @@ pub(super) struct ReportMachine {
     /// The nodes of `lacked_by`, as names for the text output.
     #[serde(skip)]
     pub(super) lacking: Vec<String>,
-    /// Whether all nodes offer the same data types for the machine, and these types are not in force yet.
+    /// Whether all nodes that report their types offer the same data types for the machine, and these types are not in
+    /// force yet.
     pub(super) has_new_types: bool,
     /// A description of the nodes whose data types for the machine differ, if there are any.
     pub(super) types_differ: Option<String>,

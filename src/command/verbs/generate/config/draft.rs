@@ -52,14 +52,14 @@ impl Draft {
         notes.into_iter().map(|(_, text)| text).collect()
     }
 
-    /// Returns the port that all addresses in `nodes` share, or `None` if their ports differ.
+    /// Returns the port that all addresses in `nodes` share. Returns `None` if their ports differ, or `nodes` is empty.
     pub(super) fn common_port(&self) -> Option<u16> {
         let port = |node: &String| node.rsplit_once(':')?.1.parse().ok();
         let ports = BTreeSet::from_iter(self.nodes.iter().filter_map(port));
         ports.first().copied().filter(|_| ports.len() == 1)
     }
 
-    /// Checks that neither the door nor the JSON gateway would listen on the port that the nodes share.
+    /// Checks that neither `etcd.listen` nor `gateway.listen` uses the port that the nodes share.
     ///
     /// # Errors
     /// Fails if the ports collide. That happens, for example, if `--nodes` lists the client addresses of an etcd.

@@ -31,7 +31,7 @@ pub(super) const PREFIX: &str = "ETCD_";
 /// The words with which a shell exports the assignments that follow.
 const EXPORTS: [&str; 3] = ["export", "declare -x", "typeset -x"];
 
-/// Returns whether the text assigns variables, as opposed to being YAML.
+/// Guesses whether the text assigns variables, as opposed to being YAML.
 pub(super) fn has_assignment(text: &str) -> bool {
     text.lines().any(|line| {
         // Ignore an indented `Name=URL`, which may be one line of a multi-line YAML value such as `initial-cluster`.
@@ -56,7 +56,7 @@ pub(super) fn read(text: &str) -> Result<Settings, String> {
             .lines()
             .any(|it| ["[Unit]", "[Service]", "[Install]"].contains(&it.trim())),
         // The output of `systemctl show` has `Environment=` without a `[Service]` header, so start inside that section.
-        // But if a line begins with `ETCD_`, this is an environment file, where `Environment=` has no effect.
+        // But if a line begins with `ETCD_`, assume an environment file, where `Environment=` has no effect.
         is_in_service: !text
             .lines()
             .any(|it| without_export(it.trim()).starts_with(PREFIX)),
@@ -78,7 +78,8 @@ struct Reader<'a> {
     line_number: usize,
     /// Whether the file is a systemd unit.
     is_unit: bool,
-    /// Whether the reader is in `[Service]`, the only section in which systemd reads `Environment=`.
+    /// Whether `Environment=` is accepted here. systemd reads it only in the section `[Service]`. For the lines before
+    /// the first section header, `read` guesses the value.
     is_in_service: bool,
     /// A copy of `settings.flags`, taken at the most recent section header. Stays empty for a systemd unit.
     earlier_sections: BTreeMap<String, String>,

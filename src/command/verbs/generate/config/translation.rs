@@ -155,8 +155,8 @@ impl Translation {
     /// Translates the settings of one etcd member.
     ///
     /// # Errors
-    /// Fails if a value cannot be parsed, if the settings for TLS are incomplete, or if etcd reads its settings from
-    /// another file.
+    /// Fails if the settings cannot be translated reliably. For example, a value cannot be parsed, the settings for TLS
+    /// are incomplete, or etcd reads its settings from another file.
     pub(super) fn of(mut flags: Flags) -> Result<Self, String> {
         flags.retain(|_, value| !FALSE_WORDS.contains(&value.to_lowercase().as_str()));
         // If `config-file` is set, etcd ignores all other variables. Translating them could give a wrong result, such
@@ -209,7 +209,7 @@ impl Translation {
         Vec::from_iter(self.options.iter().map(|it| quoted(it))).join(" ")
     }
 
-    /// Returns the value of the door's option `--name`, if it is set.
+    /// Returns the value of the door's option with the given name (without the leading dashes), if it is set.
     pub(super) fn option(&self, name: &str) -> Option<&str> {
         (self.options.iter())
             .find_map(|it| it.strip_prefix("--")?.strip_prefix(name)?.strip_prefix('='))
@@ -270,7 +270,8 @@ impl Translation {
         Ok(())
     }
 
-    /// Translates the listen and advertise URLs. Returns whether clients use TLS.
+    /// Translates the listen and advertise URLs. Returns whether clients use TLS. At most one advertise URL is kept,
+    /// preferably not a loopback address.
     fn take_addresses(&mut self) -> Result<bool, String> {
         if let Entry::Vacant(entry) = self.rest.entry("listen-client-urls".to_owned()) {
             let text = format!(
@@ -307,8 +308,8 @@ impl Translation {
     /// Returns the socket addresses of those `urls` that the door can listen on, and adds a note for each other URL.
     /// `name` is the etcd setting that lists them.
     ///
-    /// A URL is usable if it has an IP address or `localhost`, and uses TLS exactly if `has_tls` is true. The door
-    /// cannot mix TLS and plain text among its client addresses.
+    /// A URL is usable if `Url::address` accepts it, and its scheme matches `has_tls`. The door cannot mix TLS and
+    /// plain text among its client addresses.
     fn usable_addresses(&mut self, name: &str, urls: Vec<Url>, has_tls: bool) -> Vec<SocketAddr> {
         let mut addresses: Vec<SocketAddr> = Vec::new();
         for url in urls {

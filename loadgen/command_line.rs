@@ -12,8 +12,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
-/// The options that a workload file may set. They describe the load, the faults to inject, and the conditions under
-/// which the run fails. The options that choose the target cluster or the server program are left out.
+/// The options that a workload file may set. They describe the load, the faults to inject, and the limits that the
+/// results must meet. Other options are left out, for example those that choose the cluster or the server program.
 const WORKLOAD_KEYS: [&str; 22] = [
     "machine",
     "batch",

@@ -1,4 +1,4 @@
-//! Prints the three kinds of output of the load generator:
+//! Prints the output of the load generator:
 //!
 //! * The *result* of a subcommand goes to standard output.
 //! * *Status* text reports on a run, for example a completed step, a warning or a table of latencies. With table output
@@ -6,6 +6,7 @@
 //!   JSON.
 //! * The *progress line* goes to the same stream as status text, and is overwritten in place. It is printed only if
 //!   that stream is a terminal.
+//! * A failure goes to standard error.
 
 use crate::failure::Failure;
 use crate::options::Output;
@@ -54,7 +55,7 @@ impl Console {
         }
     }
 
-    /// Replaces the progress line. Does nothing unless the output is a terminal.
+    /// Replaces the progress line. Does nothing unless the stream for that line is a terminal.
     pub(crate) fn progress(self, line: &str) {
         if self.is_terminal {
             self.print(&format!("{CLEAR}{line}"));

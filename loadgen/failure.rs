@@ -20,12 +20,13 @@ use std::path::Path;
 pub(crate) enum Exit {
     /// The command line, or a file that it names, is not valid.
     Usage = 2,
-    /// This host or installation lacks something that the run needs.
+    /// This host or installation lacks something that the run needs, or a local I/O operation has failed.
     Configuration = 3,
     /// The run could not proceed. For example, the cluster was unreachable or too slow to answer, a node exited, or the
     /// run was stopped.
     NotReached = 4,
-    /// The cluster refused a request, or is unfit for the load, for example because it runs the wrong state machine.
+    /// The cluster refused a request, or is unfit for the load. For example, it runs the wrong state machine, or its
+    /// store is close to its quota.
     Refused = 5,
     /// It is unknown whether the cluster executed a request.
     OutcomeUnknown = 6,

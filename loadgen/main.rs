@@ -5,8 +5,8 @@
 //!
 //! The module `run` carries out one run, with the help of these modules:
 //!
-//! * `servers` starts a cluster or connects to one, and waits until every Raft group has a leader.
-//! * `plan` derives from the options and a seed which operations are sent, and when.
+//! * `servers` starts a cluster or connects to one, and waits until each Raft group that gets load has a leader.
+//! * `plan` defines options, and derives payloads, keys and send times from them and a seed.
 //! * `load` drives the client sessions, on threads with one epoll instance each.
 //! * `checks` compares the responses with the expected ones, and at the end compares the replicas with each other.
 //! * `latency` records how long operations took, and how late the generator sent them.
@@ -22,9 +22,9 @@
 //!
 //! The generator keeps these invariants:
 //!
-//! * On the default state machine, `bench`, the generator computes each expected response from the commands that it has
-//!   sent. If a command is lost, applied twice or reordered, the next response therefore reveals it. `checks` has the
-//!   rules for the other state machines.
+//! * The default state machine, `bench`, answers a command with a count and a hash of the session's commands. The
+//!   generator computes both from the commands that it has sent. If a command is lost, applied twice or reordered, the
+//!   next response therefore reveals it. `checks` has the rules for the other state machines.
 //! * In an open loop, latency counts from the scheduled time of an operation, so a stalled cluster cannot hide its
 //!   delay by holding up the sends.
 

@@ -424,7 +424,7 @@ impl Run {
         are_unset.then_some(()).ok_or(text)
     }
 
-    /// Fails if options contradict each other.
+    /// Fails if options contradict each other, or if a value is unusable, such as a `--duration` of 0.
     pub(crate) fn validate(&self) -> Result<(), &'static str> {
         if self.duration.is_zero() {
             return Err("--duration must be longer than 0");

@@ -47,7 +47,7 @@ use margay_wire::client::QueryLevel;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The timeout for a request that is not part of the load. It is long because a disk may still be busy with the load's
+/// The timeout for the requests that read the totals. It is long because a disk may still be busy with the load's
 /// writes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -61,8 +61,8 @@ pub(crate) struct Testbed {
     pub(crate) round: Option<String>,
 }
 
-/// Performs one run and prints its progress and results. Once there are measurements, a report is written even if a
-/// later step fails.
+/// Performs one run and prints its progress and results. Once there are measurements, they are reported even if a later
+/// step fails.
 pub(crate) fn run(options: &Run) -> Result<(), Failure> {
     let console = Console::new(options.output);
     let stop = StopFlag::on_signals()?;
@@ -92,7 +92,7 @@ impl Testbed {
         Ok(())
     }
 
-    /// Runs the load once, and saves the report in `out`.
+    /// Runs the load once, and saves the report in `out`, if that is given.
     ///
     /// Returns an error if the run failed before anything was measured. Otherwise returns the report, together with the
     /// outcome of the run, which may still be a failure.

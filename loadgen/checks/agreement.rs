@@ -1,11 +1,12 @@
-//! Checks, after the load, that all replicas of a Raft group have computed the same results.
+//! Checks, after the load, that the replicas of each Raft group have computed the same results.
 //!
 //! Each replica keeps an *effect chain*: a running hash of everything that its state machine has produced, entry by
 //! entry. Two replicas with the same hash at the same index have computed the same results up to that index.
 //!
 //! Replicas are not always at the same index, so each replica also reports its hashes at some earlier indexes
 //! (`samples`). The check polls the replicas until they all report a hash for the same index. That index must be at
-//! least the highest index that the load has seen in the group.
+//! least the highest index that the load has recorded in the group. Unless loadgen itself started the cluster, a
+//! minority of the replicas may fail to answer.
 
 use crate::failure::{Exit, Failure};
 use crate::servers::cluster::Cluster;
@@ -143,7 +144,7 @@ fn check_group(
         for (node, address) in &asked {
             match operator::chain(address, group, REQUEST_TIMEOUT) {
                 Ok(chain) => chains.push((*node, chain)),
-                // The node is up, but has no complete replica of this group.
+                // The node is up, but refuses the request, for example because it has no replica of this group.
                 Err(OperatorError::Refused { .. }) => {}
                 Err(_) => unanswered.push(*node),
             }

@@ -9,8 +9,8 @@
 //! | `totals` | checks that a Raft group's running count of commands rises with the log index |
 //! | `repeat`, `repeat_link` | send some commands a second time, so that `check` can compare the outputs |
 //! | `items` | checks that each item pushed to a queue is taken once and acknowledged once |
-//! | `versions` | checks that each put to a `map` or `kv` is applied once, and that no read is stale |
-//! | `agreement` | checks, after the load, that all replicas have computed the same results |
+//! | `versions` | checks that each put to a `map` or `kv` is applied once, and no linearizable read is stale |
+//! | `agreement` | checks, after the load, that the replicas have computed the same results |
 
 pub(crate) mod agreement;
 pub(crate) mod chain;

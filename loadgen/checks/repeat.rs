@@ -118,7 +118,7 @@ impl Repeater {
         }
     }
 
-    /// Sends a command a second time.
+    /// Asks the repeater thread to send a command a second time. `take_result` later returns the result.
     pub(crate) fn repeat(&mut self, position: CommandPosition, payload: Vec<u8>) {
         self.pending += 1;
         self.send(Job::Command(position, payload));

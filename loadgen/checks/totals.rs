@@ -5,7 +5,8 @@
 //!
 //! The answers of different sessions arrive in any order, so recent totals are kept in a ring buffer with their log
 //! indexes. A new total `t` is compared with its neighbours `t - 1` and `t + 1`, if they have arrived. If every pair of
-//! neighbours is in order, all totals are.
+//! neighbours is in order, all totals are. However, each load thread has its own buffer, so totals that different
+//! threads receive are not compared.
 //!
 //! For example, suppose that total 8 came with index 30, and total 10 with index 34. Total 9 must then have an index
 //! from 31 to 33.

@@ -1,7 +1,7 @@
 //! Implements the client side of gRPC on one HTTP/2 connection (RFC 9113).
 //!
-//! The load generator avoids a general-purpose gRPC library, which would distort the measurement: such a library spends
-//! as much processor time on a call as the server under test (Margay's etcd proxy).
+//! The load generator avoids a general-purpose gRPC library, which would distort the measurement: such a library can
+//! spend about as much processor time on a call as the server under test (Margay's etcd proxy).
 //!
 //! This implementation does no I/O itself. The caller passes in the received bytes, and sends the bytes in
 //! `Connection::out`.
@@ -46,7 +46,7 @@ type FrameHeader = (u8, u8, u32);
 pub(super) enum CallEvent<'a> {
     /// The response of a unary call, or the next message of a streaming call.
     Message(&'a [u8]),
-    /// The call ended without a response. Holds the reason, if it is known.
+    /// A unary call ended without a response, or a streaming call ended. Holds the reason, if it is known.
     Failure(Option<String>),
 }
 

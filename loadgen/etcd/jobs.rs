@@ -37,7 +37,7 @@ pub(super) struct Call {
     pub(super) began_ns: u64,
     /// Two lower bounds for checking the response. Both are taken from the ledger when the call is sent:
     ///
-    /// * The newest acknowledged revision of the store. A write must get a higher revision.
+    /// * The highest revision of any acknowledged put. A new put must get a higher revision.
     /// * The newest known revision of the key, or 0 if the call does not read the key. A read must not return a lower
     ///   revision.
     pub(super) floors: (u64, u64),

@@ -36,7 +36,8 @@ const NAMESPACES: u64 = 50;
 pub(super) struct Keys {
     /// The generator of key names. `None` with `--kubernetes`, where the names are built from `KINDS`.
     names: Option<KeyFormatter>,
-    /// The bytes that pad a value to its size. They are pseudo-random, so that no disk or network can compress them.
+    /// The bytes that pad a value to its size. They are pseudo-random, so a single value does not compress. All values
+    /// use the same bytes, though.
     filler: Vec<u8>,
 }
 

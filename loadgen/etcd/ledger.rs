@@ -1,14 +1,14 @@
 //! Records the revisions that one etcd store has reported, and checks new responses against them.
 //!
-//! The option `--check` enforces these rules:
+//! A *write* here is a put, alone or in a transaction. The option `--check` enforces these rules:
 //!
-//! * Each write gets a unique revision. That revision is higher than all that were acknowledged before the write was
-//!   sent.
+//! * Each write gets a unique revision. That revision is higher than those of all writes that were acknowledged before
+//!   it was sent.
 //! * A read returns a value that was written to its key. If a write to the key was acknowledged before the read was
 //!   sent, the value is at least as new as that write.
 //! * At most one transaction replaces a given version of a key.
-//! * A watcher receives rising revisions (checked in the module `jobs`), and one event for each put (checked in the
-//!   module `round`).
+//! * A watcher receives rising revisions (checked in the module `jobs`). The total number of events matches the numbers
+//!   of puts and watchers (checked in the module `round`).
 //! * At the end, each key has the value of its last write, or is gone if it was written with a lease. If a write to a
 //!   key has failed, the key may also have a newer value, and a leased key may still exist.
 
@@ -27,8 +27,8 @@ struct Version {
     /// The time at which the put of this version began. The put also stored this time in the value, so it identifies
     /// the value.
     began_ns: u64,
-    /// Whether a write to the key has failed. Such a write may still have been applied, so the final value is
-    /// uncertain.
+    /// Whether a write to the key, or the renewal or revocation of its lease, has failed. Such a call may or may not
+    /// have been applied, so the key's final state is uncertain.
     has_failed_write: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Defines the protobuf messages of etcd's API, with only the fields that the load generator uses.
+//! Defines the protobuf messages of etcd's API that the load generator uses. Most fields that it does not need are left
+//! out.
 //!
 //! The definitions share no code with Margay's etcd proxy, because the generator may be used to check that proxy.
 

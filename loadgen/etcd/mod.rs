@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | `side` | fills the keys, runs the rounds, and reads the keys back for `--check` |
 //! | `round` | measures one round, which yields a report like that of `loadgen run` |
-//! | `calls` | drives all connections on one thread, at a cost of about a microsecond per call |
+//! | `calls` | drives all connections on one thread |
 //! | `route`, `link`, `http2`, `hpack` | connect to a cluster, and speak gRPC |
 //! | `keys`, `messages` | build the requests |
 //! | `jobs`, `ledger` | check the responses for `--check` |

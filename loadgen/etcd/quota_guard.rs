@@ -2,8 +2,8 @@
 //! until an operator repairs it.
 //!
 //! The guard polls the size of the store, but the reported size lags behind the writes. The guard therefore adds an
-//! estimated size for each write that the reported size may not include yet. If the store does not report its size, the
-//! guard relies on these estimates alone.
+//! estimated size for each write that the reported size may not include yet. While the polls fail, the guard keeps
+//! adding these estimates to the last known size.
 
 use super::messages::StatusResponse;
 use crate::failure::{Exit, Failure};
@@ -31,8 +31,8 @@ pub(super) struct QuotaGuard {
     write_bytes: u64,
     /// The number of writes that have begun.
     begun_count: u64,
-    /// The number of answered writes at the start of each of the last three polls, oldest first. To allow for the lag,
-    /// a reported size is assumed to include only the writes that were answered two polls earlier.
+    /// A lower bound of the number of answered writes when each of the last three polls began, oldest first. The
+    /// reported size lags, so the newest poll's size is taken to include only the writes counted in `[0]`.
     answered_counts: [u64; 3],
     /// The number of writes that `size_bytes` is assumed to include.
     included_count: u64,

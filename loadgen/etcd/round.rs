@@ -52,14 +52,14 @@ pub(super) struct Round<'a> {
     event_count: u64,
     /// The number of operations that have failed, including the warm-up.
     failed_count: u64,
-    /// The first reason that the cluster gave for a failure.
+    /// The first known reason why a call has failed.
     failure: Option<String>,
 }
 
 /// The result of a round, in this order:
 ///
 /// * the measurements;
-/// * the first reason that the cluster gave for a failed call;
+/// * the first known reason why a call has failed;
 /// * the failure that ended the round, if any.
 pub(super) type RoundResult = (LoadResult, Option<String>, Result<(), Failure>);
 
@@ -149,8 +149,8 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
-    /// Waits for the outstanding answers and watch events. With `--check`, also verifies the number of events: each
-    /// watcher must get one for each successful put, and may get one for each failed put.
+    /// Waits for the outstanding answers and watch events. With `--check`, also verifies the total number of events
+    /// over all watchers. Each successful put must add one event per watcher, and each failed put may do so.
     fn await_answers(&mut self) -> Result<(), Failure> {
         self.issue()?;
         while !self.calls.is_idle() || (self.missing_events() > 0 && !self.calls.is_silent()) {
@@ -236,8 +236,8 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
-    /// Counts an outcome, and records its latency unless it belongs to the warm-up. An open loop decides that by the
-    /// time at which the operation was scheduled, and a closed loop by the time of the answer.
+    /// Counts an outcome. Records the latency of a success or a watch event, unless it belongs to the warm-up. An open
+    /// loop decides that by the time at which the operation was scheduled, and a closed loop by the time of the answer.
     fn record(&mut self, outcome: Outcome) {
         let (kind, began_ns, count) = match outcome {
             Outcome::Done(began_ns) => (self.kind, began_ns, &mut self.done_count),

@@ -1,6 +1,6 @@
 //! Manages a *side*: one cluster that is tested through etcd's API, alone or in comparison with another. A side writes
-//! the initial keys, runs the *rounds* (measurements under load), reads the keys back, and finally removes them if
-//! asked to.
+//! the initial keys, and runs the *rounds* (measurements under load). It then reads the keys back for `--check`, and
+//! removes them for `--remove-keys`.
 
 use super::calls::CallDriver;
 use super::jobs::Job;

@@ -17,7 +17,8 @@ pub(crate) struct Host {
     /// benchmark `loadgen floor`, it holds the measured directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) disk: Option<Disk>,
-    /// Whether the host is a virtual machine.
+    /// Whether the processor reports a hypervisor, which means that the host is a virtual machine. Only x86 processors
+    /// have that flag.
     #[serde(rename = "virtual")]
     pub(crate) is_virtual: bool,
 }

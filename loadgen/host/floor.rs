@@ -31,13 +31,13 @@ use tempfile::TempPath;
 /// The size of the file that is written, in bytes.
 const FILE_BYTES: usize = 16 << 20;
 
-/// Direct I/O requires memory, offsets and sizes that are multiples of this.
+/// The alignment of memory, offsets and sizes for direct I/O. It suits disks with blocks of up to 4 KiB.
 const ALIGNMENT: usize = 4_096;
 
 const WRITE_SIZES: [usize; 3] = [4 << 10, 16 << 10, 64 << 10];
 const QUEUE_DEPTHS: [usize; 2] = [1, 16];
 
-/// The size of the message in a round trip. It matches a small command with its frame header.
+/// The size of the message in a round trip. It is about that of a small command with its frame header.
 const MESSAGE_BYTES: usize = 64;
 
 /// How long `loadgen floor` measures each combination of write size and queue depth, and the round trips.

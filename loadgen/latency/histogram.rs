@@ -5,9 +5,11 @@
 //! each second, that histogram is summarised, added to the histogram of the whole run, and appended to the
 //! `IntervalLog`. An *interval* is one entry of that log: a full second, or the partial second at the end.
 //!
-//! An operation that was never answered is recorded with the time that it had waited, but does not count towards the
-//! throughput. If its latency were left out, a cluster that has stopped answering would look like a fast cluster under
-//! a light load.
+//! *Answered* here means that an operation has succeeded. The callers count failed operations separately.
+//!
+//! An operation that is still pending at the end, or was never sent, is recorded with the time that it had waited. It
+//! does not count towards the throughput. If its latency were left out, a cluster that has stopped answering would look
+//! like a fast cluster under a light load.
 
 use crate::latency::interval_log::IntervalLog;
 use crate::plan::workload::Kind;
@@ -45,8 +47,8 @@ pub(crate) struct TailLatency {
 /// The latencies of one kind of operation, over the whole run.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Latencies {
-    /// The number of answered operations whose latency was recorded. This includes answers after the measured time, and
-    /// excludes operations that were scheduled during the warm-up.
+    /// The number of answered operations whose latency was recorded. This includes answers after the measured time. If
+    /// the load follows a schedule, it excludes operations that were scheduled during the warm-up.
     pub(crate) count: u64,
     /// The number of answers that arrived during the measured time, for computing the throughput. This includes answers
     /// to operations that were scheduled during the warm-up.

@@ -193,8 +193,8 @@ impl ClientStates {
         states
     }
 
-    /// Declares that reads ask for the total of a group, outside any session, instead of for the session's own count.
-    /// If `is_linearizable` is set, each such read is checked for staleness.
+    /// Declares that reads on `bench` ask for the total of a group, outside any session, instead of for the session's
+    /// own count. If `is_linearizable` is set, each such read is checked for staleness.
     pub(crate) fn use_total_reads(&mut self, is_linearizable: bool) {
         self.reads_session_count = false;
         self.checks_staleness = is_linearizable;

@@ -20,8 +20,8 @@ use std::panic::resume_unwind;
 use std::thread;
 use std::time::Duration;
 
-/// The shortest pause of the coordinator while it waits for the workers. If a fault targets a leader or a follower and
-/// no node has that role yet, the coordinator retries at this interval.
+/// The shortest timeout of the coordinator's wait for the next fault. If a fault targets a leader or a follower and no
+/// node has that role yet, the coordinator retries at this interval.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
 /// The longest pause of the coordinator. The `RunBarrier` wakes it earlier when the state of the run changes.

@@ -107,8 +107,9 @@ impl Worker<'_> {
         (measured, run_result)
     }
 
-    /// Waits until no operation is queued or in flight. Fails if the number of these operations does not fall within
-    /// `DRAIN_TIMEOUT`. There is no overall timeout, because a cluster may need a long time for a large backlog.
+    /// Waits until no operation is queued or in flight. Fails if `DRAIN_TIMEOUT` passes without a decrease in the
+    /// number of these operations. There is no overall timeout, because a cluster may need a long time for a large
+    /// backlog.
     pub(crate) fn await_answers(&mut self) -> Result<(), Failure> {
         loop {
             let (queued, in_flight) = self.unanswered();

@@ -4,10 +4,11 @@
 //! generator numbers the items, and writes the number at the start of each item.
 //!
 //! Each thread has one queue, with a random name, in each Raft group that it uses. The thread's clients in that group
-//! share the queue. A client that can issue a command chooses the first of these that applies:
+//! share the queue. During the load, a client that can issue a command chooses the first of these that applies:
 //!
 //! 1. It acknowledges items that were taken.
-//! 2. It takes items, if the queue's *backlog* (items pushed but not yet acknowledged) is large enough.
+//! 2. It takes items, if some are known to be available and the queue's *backlog* (items pushed but not yet
+//!    acknowledged) is large enough.
 //! 3. It pushes new items.
 //!
 //! A take never asks for more items than the queue is known to hold from answered pushes. A take that returns nothing
@@ -55,7 +56,8 @@ pub(crate) enum Phase {
 #[derive(Debug, Default)]
 struct Queue {
     items: ItemTracker,
-    /// The number of items that further takes may ask for: those of successful pushes, minus those already asked for.
+    /// The number of items that further takes may ask for: those of successful pushes, minus those that were taken or
+    /// that takes in flight have asked for.
     takeable_count: u32,
     /// The items that were taken and still have to be acknowledged, with one entry per take. An item is given by its
     /// number and by the receipt that acknowledges it.
@@ -183,8 +185,8 @@ impl QueueLoad {
 }
 
 impl Queue {
-    /// Checks the output of a command, and updates the state of the items. Returns `false` if the queue refused the
-    /// command. `payloads` is the generator of the items' bytes, with a scratch buffer.
+    /// Checks the output of a command, and updates the state of the items. Returns `false` if the queue refused a push
+    /// or a take. `payloads` is the generator of the items' bytes, with a scratch buffer.
     fn on_output(
         &mut self,
         pending: &PendingCommand,
@@ -205,7 +207,7 @@ impl Queue {
                 let answers = decode::<Result<Vec<bool>, Refused>>(output)?.ok();
                 let answers = answers.filter(|it| it.len() == numbers.len());
                 let answers = numbers.iter().zip(answers.ok_or(BAD_OUTPUT)?);
-                // Process every item, even after a violation, because a run without `--check` may continue.
+                // Process every item, even after a violation, because a run with the check turned off continues.
                 let results = answers.map(|(number, it)| self.items.on_acknowledged(*number, it));
                 results.fold(Ok(()), Result::and).map(|()| true)
             }

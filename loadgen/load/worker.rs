@@ -84,10 +84,10 @@ pub(crate) struct Worker<'a> {
     pub(crate) issued_count: u64,
     /// Whether a closed loop issues new operations when answers arrive.
     pub(crate) is_issuing: bool,
-    /// The time at which the last turn finished waiting for input, for detecting stalls. `u64::MAX` before the first
+    /// The time at which the last turn finished reading its input, for detecting stalls. `u64::MAX` before the first
     /// turn.
     last_wake_ns: u64,
-    /// The total length of the stalls since the start of the measured time.
+    /// The total length of the stalls. `warm_up` resets it at the start of the measured time.
     pub(crate) stalled_ns: u64,
 }
 
@@ -109,7 +109,8 @@ pub(crate) struct Assignment {
 /// of the cluster.
 #[derive(Debug)]
 pub(crate) struct RunTally {
-    /// For each group, the number of commands that the clients have counted as applied.
+    /// For each group, the number of commands that the clients have counted as applied. Commands of a session that was
+    /// lost and replaced are left out.
     pub(crate) applied_counts: BTreeMap<GroupId, u64>,
     /// For each group, the highest log index that the clients have recorded from an answer.
     pub(crate) highest_indexes: BTreeMap<GroupId, Index>,
@@ -257,7 +258,8 @@ impl<'a> Worker<'a> {
         if now_ns < start_ns {
             self.run_until(start_ns)?;
         }
-        // Discard the stalls of the warm-up. If the last stall extends into the measured time, keep that part of it.
+        // Discard the stalls of the warm-up. If a stall extends more than `STALL_NS_MIN` into the measured time, keep
+        // that part of it.
         let late_ns = self.driver.now_ns() - start_ns;
         self.stalled_ns = if late_ns > STALL_NS_MIN { late_ns } else { 0 };
         Ok(start_ns)
@@ -356,7 +358,8 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Runs one turn, which waits for input until `until_ns` at the latest. Returns the time at which the wait ended.
+    /// Runs one turn, which waits for input until `until_ns` at the latest. Returns the time just after the input was
+    /// read.
     fn turn(&mut self, until_ns: u64) -> Result<u64, Failure> {
         let due_ns = self.pacer.as_ref().map_or(u64::MAX, Pacer::due_ns);
         let until_ns = until_ns.min(due_ns).min(self.driver.now_ns() + TURN_NS_MAX);

@@ -26,9 +26,9 @@ enum Relation {
 
 /// A number that a run measures.
 ///
-/// * `Throughput` is the throughput, in completed operations per second.
+/// * `Throughput` is the number of successful operations per second.
 /// * `P50` to `P9999` are percentiles of the latency (`P9999` is 99.99 %), and `Max` is the longest latency.
-/// * `Errors` is the number of errors.
+/// * `Errors` is the number of operations that failed, were never answered or were never sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Metric {
     Throughput,
@@ -42,7 +42,7 @@ pub(crate) enum Metric {
 }
 
 /// A quantity by which runs are compared. It is either a `Metric` or a cost per operation: the servers' processor time
-/// (`CpuTime`), or the bytes that they write (`Written`).
+/// (`CpuTime`), or the bytes that they write to disk (`Written`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Figure {
     Of(Metric),

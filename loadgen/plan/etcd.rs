@@ -212,7 +212,7 @@ impl Etcd {
         self.watchers.unwrap_or(100) * u16::from(self.op == Op::Watch)
     }
 
-    /// Fails if options contradict each other.
+    /// Fails if options contradict each other, or if `--duration` is 0.
     pub(crate) fn validate(&self) -> Result<(), &'static str> {
         if self.duration.is_zero() {
             return Err("--duration must be longer than 0");

@@ -1,5 +1,6 @@
-//! Describes a run before it starts: its options, its operations and, if it sends at a given rate, the send times.
-//! These depend only on the options and a seed, not on what happens during the run.
+//! Describes what a run should do: its options, its payloads and keys, its mix of reads and writes and, if it sends at
+//! a given rate, the send times. The send times depend only on the options, a seed and the start time, not on the
+//! cluster's answers.
 
 pub(crate) mod condition;
 pub(crate) mod etcd;

@@ -41,8 +41,8 @@ impl Nodes {
     }
 }
 
-/// Parses `KEY=VALUE`. Rejects the keys `listen` and `data`, which the generator sets itself. All other validation is
-/// left to the server, which knows the valid keys and values.
+/// Parses `KEY=VALUE`, of which neither part may be empty. Rejects the keys `listen` and `data`, which the generator
+/// sets itself. All other validation is left to the server, which knows the valid keys and values.
 pub(crate) fn setting(text: &str) -> Result<Setting, &'static str> {
     match text
         .split_once('=')

@@ -1,5 +1,5 @@
-//! The options of a sweep, which measures at rising rates. Each rate is one *step*. The options say which rates are
-//! tried, and which latencies are acceptable.
+//! The options of a sweep, which measures at rising rates. Each measurement is one *step*. The options say which rates
+//! are tried, and which latencies are acceptable.
 //!
 //! A rate *holds* if the cluster keeps up with it and meets those latencies. The *knee* is the highest rate that holds.
 
@@ -25,8 +25,8 @@ pub(crate) struct Steps {
 }
 
 impl Steps {
-    /// Returns how long an operation may wait in the generator's queue before it is dropped, unless the user sets that
-    /// timeout with `--patience`. It is one second more than the highest limit of `--slo`.
+    /// Returns the default for `--patience`: how long an operation may wait in the generator's queue before it is
+    /// dropped. It is one second plus the highest limit of `--slo`, if there is one.
     ///
     /// A sweep overloads the cluster on purpose. Without a timeout, the queue could overflow and end the sweep.
     pub(crate) fn queue_timeout(&self) -> Duration {

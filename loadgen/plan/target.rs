@@ -135,8 +135,7 @@ impl Target {
         if self.is_kv() { 1 } else { 4 }
     }
 
-    /// Checks that the keys can be divided among the groups and clients. A `kv` allows only one group. A `map` or `kv`
-    /// needs at least one key per client.
+    /// Fails if more than one group is requested for a `kv`, or if a `map` or `kv` would have fewer keys than clients.
     pub(crate) fn check_divisible(&self, groups: u32, clients: u32) -> Result<(), &'static str> {
         if self.is_kv() && groups > 1 {
             return Err("--machine kv has one group: leave --groups out");

@@ -1,4 +1,5 @@
-//! Generates the payloads of commands, and the mix of reads and writes, from a seed.
+//! Generates the payloads of commands, and the mix of reads and writes, from a seed. Queue items and the values of keys
+//! are generated like payloads.
 //!
 //! A payload is the command's sequence number (8 bytes), followed by *filler*. The filler is a slice of a pool of
 //! random bytes. Its offset in the pool is a hash of the client and the sequence number.
@@ -79,8 +80,8 @@ impl Workload {
     }
 }
 
-/// Parses `--size`, the size of a command's payload (without the header). The payload must be large enough for the
-/// sequence number, and have at most `PAYLOAD_BYTES_MAX` bytes.
+/// Parses `--size`, which is the size of a command's payload (without the header), a queue item or a value. It must be
+/// large enough for the sequence number, and at most `PAYLOAD_BYTES_MAX`.
 pub(crate) fn command_size(text: &str) -> Result<u32, String> {
     let range = SEQUENCE_BYTES as u64..=u64::from(PAYLOAD_BYTES_MAX);
     let bytes = Some(size(text)?).filter(|bytes| range.contains(bytes));

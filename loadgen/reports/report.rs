@@ -56,7 +56,8 @@ pub(crate) struct Report {
     /// several threads, this is the maximum. Absent if there was no stall.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) client_stalled_s: Option<f64>,
-    /// The peak resident memory of any node, in bytes. Present only if the nodes were started for the run.
+    /// The highest peak of resident memory among the nodes, in bytes. A process that `--fault` has killed is left out.
+    /// Present only if the nodes were started for the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) server_rss_bytes_max: Option<u64>,
     /// The bytes that all nodes wrote to their disks, per operation of the measured time. Despite the name, this is
@@ -115,7 +116,7 @@ pub(crate) struct Report {
     /// The `--profile` of the nodes that were started for the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) profile: Option<String>,
-    /// The settings that the nodes report, merged with those given by `--set`.
+    /// The settings that the nodes report, plus any other settings that were given by `--set`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) settings: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -180,7 +181,8 @@ pub(crate) struct WorkloadShape {
     pub(crate) duration_s: f64,
     pub(crate) connections: u16,
     pub(crate) threads: u16,
-    /// The value of `--patience`: how long a scheduled operation may wait in the generator before it is dropped.
+    /// How long a scheduled operation may wait in the generator before it is dropped. This is the value of
+    /// `--patience`, or a sweep's default for it. Otherwise it is null.
     pub(crate) patience_s: Option<f64>,
     /// The values of `--fault`.
     pub(crate) fault: Vec<String>,
@@ -273,7 +275,7 @@ pub(crate) struct CheckReport {
     pub(crate) members: usize,
     /// The replicas' effect chain at `index`. The effect chain is a running hash of the results of applying the log.
     pub(crate) effect_chain: String,
-    /// How many commands were deliberately sent twice, to check that both copies receive the same output.
+    /// How many commands were deliberately sent twice, and had the outputs of both copies compared.
     pub(crate) repeated: u64,
 }
 
@@ -289,8 +291,8 @@ pub(crate) struct GeneratorReport {
     /// The maximum of the generator's own lateness, in microseconds. The generator may have added this much to the
     /// highest latencies.
     pub(crate) late_us_max: f64,
-    /// Whether the latencies can be attributed to the cluster. False if the generator was too slow, or if too many
-    /// operations were never sent.
+    /// Whether the latencies can be attributed to the cluster. False, for example, if the generator was too slow, or if
+    /// too many operations were never sent.
     pub(crate) valid: bool,
     /// How many operations were sent more than a millisecond after their scheduled time, for any reason.
     pub(crate) late_count: u64,
@@ -303,7 +305,8 @@ pub(crate) struct GeneratorReport {
     pub(crate) refused_count: u64,
 }
 
-/// The results of one second of the measured time.
+/// The results of one second, counted from the start of the measured time. The seconds continue after the measured time
+/// while the generator waits for the last answers.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct PerSecond {
     pub(crate) second: u64,

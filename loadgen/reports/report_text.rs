@@ -13,14 +13,14 @@ use crate::reports::report::{
 use crate::reports::write_time::WriteTime;
 use std::path::Path;
 
-/// The column at which the second part of a two-part line begins.
+/// The width to which the first part of a two-part line is padded.
 const REMARK_COLUMN: usize = 92;
 
 /// How many hexadecimal digits of the *effect chain* are shown. The effect chain is the hash by which replicas are
 /// compared.
 const CHAIN_DIGITS: usize = 6;
 
-/// Formats the first line of the output: the server's version, and the host's kernel, cores and disk.
+/// Formats the heading of a run: the server's version, and the host's kernel, cores and disk.
 pub(crate) fn header_line(margay: &ServerVersion, host: &Host) -> String {
     let name = if margay.version.starts_with(ETCD) {
         ""
@@ -301,7 +301,8 @@ pub(crate) fn check_line(check: &CheckReport) -> String {
     )
 }
 
-/// Formats the last line of the output: whether writes are known to be durable, and where the report was saved.
+/// Formats the line that ends the status output of `loadgen run`: whether writes are known to be durable, and where the
+/// report was saved.
 pub(crate) fn durability_line(report: &Report, directory: Option<&Path>) -> String {
     let default_disk = Disk::default();
     let disk = report.host.disk.as_ref().unwrap_or(&default_disk);

@@ -103,8 +103,8 @@ impl SavedRun {
         cluster_and_load
     }
 
-    /// Returns the keys and values that must be equal in runs that are compared. These are `cluster_and_load`, and
-    /// whether the log was durable.
+    /// Returns the keys and values that must be equal in runs that are compared, unless `--vary` names them. These are
+    /// `cluster_and_load`, and whether the log was durable.
     ///
     /// `durable` is reduced to "yes" or "no". The server tests its disk by timing flushes, so the same noisy disk can
     /// be reported as `proven` in one run and as `unproven` in the next.
@@ -126,7 +126,8 @@ impl SavedRun {
             ("commit", self.margay.commit.clone()),
             ("profile", self.profile.clone().or(Some("none".to_owned()))),
             ("driver", self.driver.clone()),
-            // A default. A report has the key `tls` only if it is true, and then overrides this below.
+            // A default for `tls`. A report has that key only if it is true, and `comparison_basis` then replaces the
+            // default below.
             ("tls", Some(false.to_string())),
             ("kernel", Some(host.kernel.clone())),
             ("cores", Some(format!("{} x {}", host.cores, host.cpu))),

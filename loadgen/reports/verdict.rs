@@ -114,9 +114,9 @@ pub(crate) fn require_valid(report: &Report) -> Result<(), Failure> {
             .with("suspended for", format!("{stalled_s:.1} s"))
             .remedy("give it a core of its own, and a --warmup for its first burst"));
     }
-    // A suspended or busy generator is tolerated by these last two rules if the cluster was started for the run. Such a
-    // cluster shares the generator's host, so the run only shows that Margay works, not how fast it is. With `--rate`,
-    // a busy generator has already failed the test of `generator.valid` above.
+    // This test for a busy generator, like the one above for a suspended generator, is skipped if the cluster was
+    // started for the run. Such a cluster shares the generator's host, so the run only shows that Margay works, not how
+    // fast it is. With `--rate`, a busy generator has already failed the test of `generator.valid`.
     if report.is_limited_by_generator() && !report.cluster.spawned {
         let title =
             "the run is invalid: the generator was busy all the time, so it measured its own limit";

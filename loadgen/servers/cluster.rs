@@ -29,7 +29,7 @@ const CLUSTER_NAME: &str = "loadgen";
 /// The maximum number of groups in one page of a node's status response.
 const GROUPS_PER_PAGE: u32 = 1_024;
 
-/// The timeout for one request to the cluster.
+/// The usual timeout for one request to the cluster. Some steps, such as creating the keyspace, get a multiple of it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A shorter timeout, so that a node that is down causes little delay. `command_times` uses it because it is called
@@ -39,7 +39,7 @@ const QUICK_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two polls for readiness.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The most polls while waiting for leaders: about half a minute.
+/// The most polls while waiting for leaders. The pauses between them add up to half a minute.
 const LEADER_POLLS_MAX: usize = 600;
 /// The most polls while waiting for the spare segments to be filled. With some server settings, three nodes fill
 /// gigabytes, which takes minutes on a shared disk.
@@ -106,8 +106,8 @@ impl Cluster {
         self.processes
             .iter_mut()
             .try_for_each(|it| it.restart(&options.nodes))?;
-        // Recovery can take long, and `stop` may ask to end the run meanwhile. So poll with a short timeout, and check
-        // `stop` between the polls.
+        // Recovery can take long, and `stop` may ask to end the run meanwhile. So poll for the cluster map with a short
+        // timeout, and check `stop` between the polls.
         let all_have_leaders =
             |leaders: BTreeMap<_, _>| self.groups.iter().all(|it| leaders.contains_key(it));
         while operator::map(&self.endpoints, QUICK_REQUEST_TIMEOUT).is_err()

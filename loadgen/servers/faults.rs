@@ -1,7 +1,7 @@
 //! Injects the faults of `--fault`, by killing or pausing nodes that were started for the run.
 //!
-//! When a fault ends, its node is restarted or resumed. That happens at the end of the measurement at the latest, so
-//! that all replicas can be compared after the run.
+//! When a fault ends, its node is restarted or resumed. Unless the run fails, that happens at the end of the
+//! measurement at the latest, so that all replicas can be compared after the run.
 
 use crate::failure::{Exit, Failure};
 use crate::plan::fault::{Fault, FaultKind, Victim};

@@ -1,8 +1,9 @@
 //! Runs the nodes of a cluster that the load generator starts for itself. The nodes are child processes, and keep their
 //! data in one temporary directory.
 //!
-//! A run must leave nothing behind. Dropping `Processes` kills and reaps the processes, and removes the directory. If
-//! the generator itself is killed, the kernel terminates the nodes, and a later run removes the abandoned directory.
+//! A run must leave neither nodes nor their data behind. Dropping `Processes` kills and reaps the processes, and
+//! removes the directory. If the generator itself is killed, the kernel terminates the nodes, and a later run removes
+//! the abandoned directory.
 
 use super::left_over::{own, remove_left_over};
 use super::port::Port;
@@ -305,12 +306,12 @@ impl Processes {
         Ok(())
     }
 
-    /// Returns the total processor time that the nodes have used so far.
+    /// Returns the total processor time that the nodes' current processes have used so far.
     pub(crate) fn cpu_time(&self) -> Option<Duration> {
         self.pids().map(|id| usage::cpu_time(&id)).sum()
     }
 
-    /// Returns the highest peak of resident memory among the nodes, in bytes.
+    /// Returns the highest peak of resident memory among the nodes' current processes, in bytes.
     pub(crate) fn resident_bytes_max(&self) -> Option<u64> {
         self.pids()
             .filter_map(|id| usage::peak_resident_bytes(&id))
@@ -361,7 +362,7 @@ fn server_command(program: &Path, tls_env: &[(&str, OsString)]) -> Command {
         .arg("--parent")
         .arg(getpid().as_raw_nonzero().to_string())
         // A separate process group keeps Ctrl-C from reaching the child. The generator handles the signal, and then
-        // ends its children in the right order.
+        // kills the nodes itself.
         .process_group(0);
     command
 }

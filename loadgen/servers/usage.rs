@@ -42,7 +42,7 @@ pub(crate) fn waiting_time(thread: &str) -> Option<Duration> {
         .map(Duration::from_nanos)
 }
 
-/// The cumulative times, in ticks, of the cores that this process may run on.
+/// The cumulative times, in ticks, of the cores that the calling thread may run on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CoreTimes {
     busy: u64,

@@ -33,7 +33,8 @@ pub(crate) struct Comparison {
     paired: bool,
     base_count: usize,
     new_count: usize,
-    /// The number of runs, base and new together, in which the load generator or its host was the bottleneck.
+    /// The number of runs, base and new together, whose verdict says that the load generator or its host may have been
+    /// the bottleneck.
     limited_count: usize,
     /// The distinct values of `durable` in the runs' reports. That field says whether the servers' disks make writes
     /// durable, for example "proven" or "no".

@@ -1,8 +1,8 @@
 //! Lists how the setups of two compared sets of runs (the *sides*) differ.
 //!
-//! The servers and their settings may differ freely. Other properties, the *conditions*, must be equal, or the
-//! comparison would be meaningless. The conditions describe the load, the shape of the cluster, and whether the log is
-//! durable. The user can exempt a condition with `--vary`.
+//! Some properties of a setup, the *conditions*, must be equal, or the comparison would be meaningless. They describe
+//! the load, the shape of the cluster (such as the number of shards), and whether the log is durable. The user can
+//! exempt a condition with `--vary`. Other properties, such as the server's version, may differ freely.
 
 use crate::failure::{Exit, Failure};
 use crate::reports::saved_run::SavedRun;

@@ -34,7 +34,8 @@ struct Section<'a> {
     sweep: Option<Summary>,
 }
 
-/// Writes the page and its charts, and prints their paths. Writes nothing unless all runs can be read.
+/// Writes the page and its charts, and prints their paths. Writes nothing if a report or a needed latency log cannot be
+/// read.
 pub(crate) fn execute(options: &Page) -> Result<(), Failure> {
     let path = options
         .out
@@ -200,8 +201,8 @@ impl<'a> Section<'a> {
     }
 
     /// Returns whether a run is drawn as valid. A run is invalid if, for example, the load generator fell behind its
-    /// schedule. In a sweep, such a run is still drawn as valid if its rate held, because the generator's delay can
-    /// only have made the latencies worse.
+    /// schedule. In a sweep, such a run is still drawn as valid if the rate held in that run, because the generator's
+    /// delay can only have made the latencies worse.
     fn is_drawn_valid(&self, run: &SavedRun) -> bool {
         run.is_valid() || self.sweep.iter().any(|it| it.has_held(&self.name(run)))
     }

@@ -25,11 +25,12 @@ use serde::{Deserialize, Serialize};
 /// The name of the file with the [`Summary`], which is written next to the directories of the steps.
 pub(crate) const SUMMARY_FILE: &str = "sweep.json";
 
-/// A rate holds only if at least this fraction of its operations is answered before the measurement ends.
+/// A rate holds only if the successful answers during the measurement amount to at least this fraction of the
+/// operations that were due.
 const DONE_SHARE_MIN: f64 = 0.99;
 
-/// With `--find-knee`, a final step runs at this percentage of the knee. This *working rate* is a realistic load for a
-/// cluster in production.
+/// After `--find-knee` has found a knee, a final step runs at this percentage of it. This *working rate* is a realistic
+/// load for a cluster in production.
 const WORKING_PERCENT: u64 = 70;
 
 /// The result of a sweep. Scripts rely on its JSON keys.
@@ -130,8 +131,8 @@ pub(crate) fn run_steps(
 /// Tries rates, beginning with `first_rate`, and returns the final state of the search. `try_rate` returns whether a
 /// rate holds.
 ///
-/// The rate doubles until it fails twice, or reaches `--to`. With `--find-knee`, a double failure is followed by
-/// bisection, and then by a step at the working rate.
+/// The rate doubles until it fails twice, or reaches `--to`. With `--find-knee`, and if some rate has held, a double
+/// failure is followed by bisection, and then by a step at the working rate.
 fn search(
     options: &Steps,
     first_rate: Rate,
@@ -165,7 +166,7 @@ impl Summary {
         step.map(Step::result)
     }
 
-    /// Returns whether the rate of the step saved in `directory` held.
+    /// Returns whether the rate held in the step that is saved in `directory`.
     pub(crate) fn has_held(&self, directory: &str) -> bool {
         self.steps
             .iter()
@@ -173,7 +174,7 @@ impl Summary {
     }
 
     /// Stores the knee and the text of the result. Fails if no rate held. Also fails if the generator was the
-    /// bottleneck in every attempt at the lowest failing rate, because the true knee may then be higher.
+    /// bottleneck in every attempt at the lowest rate that failed twice, because the true knee may then be higher.
     fn conclude(&mut self, knee: &KneeSearch) -> Result<(), Failure> {
         self.knee_per_s = knee.held;
         let steps_at = |rate: Option<u64>| {

@@ -330,8 +330,8 @@ fn change_text(rounds: &Rounds, quantity: Figure) -> Option<String> {
     ))
 }
 
-/// Lists the quantities that got worse in `rounds`. Appends `extra_cost`, which describes a cost that the runs cannot
-/// measure.
+/// Lists which of the throughput, p50, p99 and the servers' costs per operation got worse in `rounds`. Appends
+/// `extra_cost`, which describes a cost that the runs cannot measure.
 fn costs(rounds: &Rounds, extra_cost: Option<&str>) -> String {
     let figures = [Metric::Throughput, Metric::P50, Metric::P99]
         .map(Figure::Of)

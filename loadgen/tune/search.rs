@@ -20,11 +20,12 @@ use serde::Serialize;
 /// The smallest gain that justifies changing a setting: 5 %.
 const GAIN_MIN: f64 = 1.05;
 
-/// A trial ends at the latest when this many rounds have shown a gain of at least `GAIN_MIN`. The candidate then wins
-/// unless it is `Harmful`, even if the confidence interval is still too wide to prove the gain.
+/// The number of *good* rounds after which a trial ends at the latest. A round is good if it shows a gain of at least
+/// `GAIN_MIN`. The candidate is then accepted unless it is `Harmful`, even if the confidence interval is still too wide
+/// to prove the gain.
 const WINS_TO_ACCEPT: usize = 4;
-/// A candidate loses when this many rounds have shown a gain below `GAIN_MIN`. The number is above 1, so that a single
-/// stall of the host does not reject the candidate.
+/// The number of *bad* rounds after which a candidate is rejected. A round is bad if it does not show a gain of at
+/// least `GAIN_MIN`. The number is above 1, so that a single stall of the host does not reject the candidate.
 const LOSSES_TO_REJECT: usize = 2;
 
 /// The smallest number of rounds for which a confidence interval can be computed.
@@ -167,7 +168,8 @@ impl<'a> Search<'a> {
         Ok(result)
     }
 
-    /// Returns the outcome of a candidate after `rounds`, or `None` if another round is needed to decide.
+    /// Returns the outcome of a candidate after `rounds`, or `None` if another round is needed to decide. `rounds_left`
+    /// excludes the rounds that are reserved for the confirmation.
     fn outcome(&self, rounds: &Rounds, rounds_left: usize) -> Option<Outcome> {
         let count = rounds.0.len();
         if count < ROUNDS_MIN {
@@ -207,7 +209,7 @@ impl<'a> Search<'a> {
     }
 
     /// Returns whether side 1 does harm: either it has more failed operations than side 0, or one of its latencies is
-    /// worse than on side 0 and misses an objective. (`Condition::is_true_for` is true if the objective is missed.)
+    /// worse than on side 0 and misses an objective.
     fn is_harmful(&self, rounds: &Rounds) -> bool {
         let errors = |side| {
             rounds
@@ -215,6 +217,7 @@ impl<'a> Search<'a> {
                 .filter_map(|it| it.operations.value(Metric::Errors))
                 .sum::<f64>()
         };
+        // A `Condition` describes a failure, so `is_true_for` means that the objective is missed.
         let is_broken = |slo: &Condition| {
             let ratio = rounds.ratio(Figure::Of(slo.metric));
             ratio.is_some_and(|it| it.ratio > 1.0 && slo.is_true_for(it.new))

@@ -31,8 +31,8 @@ const TRIALS_FOLDER: &str = "trials";
 /// The folders of the report directory, one for each stage of the search.
 pub(super) const FOLDERS: [&str; 3] = [START_FOLDER, TRIALS_FOLDER, CONFIRMATION_FOLDER];
 
-/// The shortest duration of a run's load, including the warm-up. If time is short, fewer candidates are tried instead
-/// of shortening the runs further.
+/// The lower limit of `load_duration`. If time is short, fewer candidates are tried instead of shortening the runs
+/// further.
 const LOAD_MIN: Duration = Duration::from_secs(1);
 
 /// Determines the timeout of each run after the first, so that one bad candidate leaves time for the others. The
@@ -46,7 +46,7 @@ pub(super) struct Trials<'a> {
     console: Console,
     /// The time that each run may spend on warm-up and measurement together.
     load_duration: Duration,
-    /// For each run so far, the time that it took in addition to its warm-up and measurement.
+    /// For each successful run so far, the time that it took in addition to its warm-up and measurement.
     overheads: Vec<Duration>,
     reusable_node: Option<ReusableNode>,
 }
@@ -94,9 +94,9 @@ impl<'a> Trials<'a> {
         Ok(SavedRun::of(&first))
     }
 
-    /// Chooses the duration of all further runs, so that a search with this many candidates fits into the remaining
-    /// time. Fails if there is not enough time to try and confirm even one candidate, which takes `2 * ROUNDS_MIN`
-    /// rounds.
+    /// Chooses the duration of all further runs, so that a typical search with this many candidates fits into the
+    /// remaining time, as far as `LOAD_MIN` allows. Fails if there is not enough time to try and confirm even one
+    /// candidate, which takes `2 * ROUNDS_MIN` rounds.
     pub(super) fn divide_time(&mut self, candidates: usize) -> Result<(), Failure> {
         self.stop.require_no_signal()?;
         let time_per_run = self

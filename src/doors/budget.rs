@@ -13,7 +13,7 @@ const SPARE_FDS_DIVISOR: u64 = 8;
 const SPARE_FDS_MIN: u64 = 32;
 const SPARE_FDS_MAX: u64 = 1_024;
 /// The additional file descriptors that are set aside for each thread after the first. The thread needs them for its
-/// async runtime and its two clients of the cluster.
+/// async runtime and its connections to the cluster.
 const SPARE_FDS_PER_THREAD: u64 = 16;
 
 /// The amount of memory that a door (the etcd proxy) or a gateway (the JSON proxy) may use on behalf of its callers.
@@ -62,8 +62,8 @@ impl Budget {
         ceiling.min(self.bytes / CALL_BYTES)
     }
 
-    /// Returns how many connections the budget and the file descriptor limit allow, up to `ceiling`. `threads` is the
-    /// number of threads that have their own cluster clients.
+    /// Returns how many connections the budget and the file descriptor limit allow, but at least 1 and at most
+    /// `ceiling`. `threads` is the number of threads that have their own cluster clients.
     pub(crate) fn connections_max(self, ceiling: usize, threads: usize) -> usize {
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let spare = (descriptors / SPARE_FDS_DIVISOR).clamp(SPARE_FDS_MIN, SPARE_FDS_MAX);

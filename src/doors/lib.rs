@@ -3,8 +3,8 @@
 //! * `etcd` serves etcd's API, so that existing etcd clients work unchanged. Its code calls this proxy a *door*.
 //! * `gateway` serves state machines as JSON over HTTP and WebSockets, for languages that have no Margay client.
 //!
-//! The other modules are shared by the two proxies. They accept connections, handle TLS, check the roles of callers,
-//! and divide the memory budget.
+//! The other modules are shared by the two proxies. For example, they accept connections, handle TLS, check the roles
+//! of callers, and divide the memory budget.
 //!
 //! Invariants:
 //!

@@ -2,7 +2,7 @@
 //!
 //! The number of connections is limited: each connection holds one *slot*. Unused connections could take all slots and
 //! lock out new clients. So when no slot is free, a *silent* connection (one that has not sent a byte yet) is closed.
-//! If no connection is silent, the idle connections are closed.
+//! If no connection is silent, the idle connections are closed. The search for those runs at most once a second.
 
 use crate::disconnects::Disconnects;
 use margay_client::clock::now_ns;

@@ -1,15 +1,15 @@
 //! Limits the total memory that large requests and responses use.
 //!
 //! A pool only counts bytes, and allocates nothing. Each request or response has a `Reservation`, which its owner
-//! resizes to match its buffers. A reservation fails to grow if the pool would exceed its limit.
+//! resizes to match its buffers. Unless it is forced, a reservation fails to grow if the pool would exceed its limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::Notify;
 
-/// The first this many bytes of each reservation do not count against the pool. A small message therefore succeeds even
-/// when large messages have exhausted the pool. A separate limit, on the number of calls, bounds the memory of small
-/// messages.
+/// The size up to which a reservation is free. Only the bytes above it count against the pool. A small message
+/// therefore succeeds even when large messages have exhausted the pool. Separate limits, on the numbers of connections
+/// and calls, bound the memory of small messages.
 pub(crate) const SMALL_BYTES_MAX: usize = 32 << 10;
 /// The maximum size of a request or response, whatever the budget is. gRPC clients only accept messages below 2 GiB.
 pub(crate) const RESERVATION_BYTES_MAX: usize = 2_047 << 20;
@@ -121,8 +121,8 @@ impl Reservation {
         self.resize(self.bytes.saturating_add(bytes))
     }
 
-    /// Sets the size of the reservation, even if the pool then exceeds its limit. Use it for memory that is already
-    /// allocated.
+    /// Sets the size of the reservation, even if the pool then exceeds its limit. Use it if the memory is already
+    /// allocated, or if the work can no longer be refused.
     pub(crate) fn force_resize(&mut self, bytes: usize) {
         let (old_cost, new_cost) = (self.cost(self.bytes), self.cost(bytes));
         if old_cost != new_cost {

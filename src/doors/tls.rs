@@ -19,7 +19,7 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One interval with two uses:
 ///
-/// * After a refused handshake is logged, further refusals are counted but not logged for this long.
+/// * After a refused handshake is logged, further refusals are only counted for this long. Then their number is logged.
 /// * Each connection checks this often that its certificate authority is still trusted.
 const REFUSAL_LOG_AND_TRUST_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 

@@ -2,10 +2,11 @@
 //! `Attend`.
 //!
 //! While no door serves, clients cannot renew their leases. After such an outage, the store gives a lease up to one
-//! more TTL, provided that the lease was granted with `GrantWithGrace`.
+//! more TTL, provided that the lease was granted with `GrantWithGrace` or was imported.
 //!
-//! The store assumes an outage unless a door has recently sent `Attend`. Without that command, leases would therefore
-//! expire late. To prevent this, each door polls the store, and sends `Attend` whenever a lease is about to expire.
+//! When such a lease reaches its deadline, the store assumes an outage unless a door has recently sent `Attend`.
+//! Without that command, leases would therefore expire late. To prevent this, each door polls the store, and sends
+//! `Attend` whenever a lease is about to expire.
 //!
 //! *Log time* is the store's replicated clock. *Local time* is the clock of this process.
 
@@ -17,7 +18,8 @@ use margay_resources::kv::Attend;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The pause between two polls. The store assumes an outage if it gets no `Attend` for three such pauses.
+/// The pause between two polls. The store assumes an outage if it gets no `Attend` in the 750 ms before a lease's
+/// deadline, which is three such pauses.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The pause between two polls if the cluster denies access, for example to a read-only door. The pause is long because
@@ -61,7 +63,8 @@ impl ServingPeriod {
     /// * The store has recorded an outage although this door was serving, as happens when another door starts. The
     ///   start of the period according to the store, `stored_since_ns`, is then later than `since_ns`.
     fn must_attend(&self, stored_since_ns: u64, due_ns: Option<u64>) -> bool {
-        // Log time never runs faster than local time, so the first two terms are an upper bound for the log time now.
+        // Log time does not run faster than local time. So the log time of the last `Attend`, plus the local time that
+        // has passed since, is an upper bound for the log time now.
         let soon_ns = self.attend_log_ns + (self.answered_ns - self.sent_ns) + LEAD_TIME_NS;
         stored_since_ns > self.since_ns || due_ns.is_some_and(|it| it <= soon_ns)
     }

@@ -118,7 +118,7 @@ impl Call {
             store
                 .pool
                 .reserve_with_copies(if is_single_copy { 1 } else { encoding.copies() });
-        // Start a timer only if the client's timeout is shorter than the door's own timeout, which is rare.
+        // Start a timer only if the client's timeout is shorter than the door's own timeout.
         let client_timeout = self
             .client_timeout
             .filter(|it| *it < store.settings.timeout);

@@ -1,12 +1,12 @@
 //! Lengthens the timeouts of a door (the etcd proxy) for a cluster whose nodes are far apart.
 //!
-//! A door normally gives up on a silent leader after `RENEWAL_SILENCE_MIN`, so that lease renewals reach the next
-//! leader before the shortest lease expires. But with a round trip of 300 ms, opening a TLS connection takes longer
-//! than that, and the door would never reach a distant leader.
+//! The door's connection for lease renewals normally gives up on a silent leader after `RENEWAL_SILENCE_MIN`, so that
+//! renewals reach the next leader before the shortest lease expires. But with a round trip of 300 ms, opening a TLS
+//! connection takes longer than that, and the door would never reach a distant leader.
 //!
 //! The manual tells operators to set the cluster's election timeout to at least five round trips, so that timeout is a
-//! measure of the distance. The door reads it once, at startup. The connection that carries lease renewals then waits
-//! at least one election timeout for a silent leader.
+//! measure of the distance. The door reads it once, at startup. The connection for renewals then waits at least one
+//! election timeout for a silent leader.
 
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_wire::admin::TimingRequest;
@@ -14,8 +14,8 @@ use std::time::Duration;
 
 /// How long the connection for renewals waits for a silent leader when the nodes are close.
 const RENEWAL_SILENCE_MIN: Duration = Duration::from_millis(500);
-/// The time allowed for opening a session, in election timeouts. Opening takes up to 25 round trips, which includes
-/// connecting and fetching the cluster map. Five election timeouts are at least that long.
+/// The least time allowed for opening a session, in election timeouts. Opening takes up to 25 round trips, which
+/// includes connecting and fetching the cluster map. An election timeout should cover five round trips.
 const ELECTION_TIMEOUTS_PER_OPENING: u32 = 5;
 
 /// The election timeout of a cluster, as the measure of how far apart its nodes are.

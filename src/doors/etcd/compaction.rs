@@ -11,7 +11,8 @@ use std::future::pending;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The number of times that the current revision is sampled during one retention period.
+/// The number of samples of the current revision that cover one retention period. Samples are at least `PAUSE_MIN`
+/// apart, so a retention of less than a second acts as one second.
 const SAMPLES: u32 = 10;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// The pause between two compactions if the retention is a number of revisions.
@@ -19,9 +20,9 @@ const REVISIONS_PAUSE: Duration = Duration::from_mins(5);
 
 /// Compacts the history according to the configured retention, if there is one. Never returns.
 ///
-/// If the retention is a time, the loop samples the current revision regularly, and compacts up to the sample taken
-/// `SAMPLES` rounds ago. If it is a number of revisions, each round compacts up to the current revision minus that
-/// number.
+/// If the retention is a time, the loop samples the current revision regularly, and compacts up to the revision of
+/// `SAMPLES` samples ago. If it is a number of revisions, each round compacts up to the current revision minus that
+/// number. A round is skipped if the status of the keyspace is unknown.
 pub(super) async fn compact(store: &Store) {
     let (pause, samples_kept, revisions_kept) = match store.settings.retention {
         None => pending().await,

@@ -28,7 +28,7 @@ pub(super) struct DoorState {
     pub(super) worker: BodyWorker,
     /// Limits the number of client connections.
     pub(super) slots: Arc<ConnectionSlots>,
-    /// Counts the response bytes that clients have not read yet, over all connections.
+    /// Counts the bytes of small responses that clients have not read yet, over all connections.
     pub(super) unread: UnreadCounter,
     /// The memory for requests that are queued in watch streams.
     pub(super) watch_backlogs: MemoryPool,
@@ -69,7 +69,8 @@ pub(super) struct Connection {
     /// Makes the logins of this connection run one at a time, so that a flood of them does not delay other connections'
     /// logins.
     pub(super) login: Arc<Mutex<()>>,
-    /// The etcd user that the client's certificate names, if the door accepts certificates as logins.
+    /// The etcd user that the client's certificate names, if the door accepts certificates as logins. A call that
+    /// carries a token puts that token here instead, in its own clone.
     pub(super) credential: Credential,
     /// The identity in the client's certificate, which is checked against Margay's own roles (not etcd's). `None` if
     /// the door does not check these roles.

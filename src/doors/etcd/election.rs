@@ -34,7 +34,8 @@ pub(super) struct Candidate {
     lease: i64,
     /// The revision at which this call put the key.
     put_revision: i64,
-    /// Whether this call created the key. If not, an earlier call with the same lease created it.
+    /// Whether this call created the key. If not, the key already existed, normally from an earlier call with the same
+    /// lease.
     created_key: bool,
 }
 
@@ -247,7 +248,8 @@ pub(super) async fn leader(
     Ok(LeaderResponse { header, kv })
 }
 
-/// Streams the current leader to the client, and then each change of the leader or of its value.
+/// Streams the current leader to the client, and then each change of the leader or of its value. Changes are skipped if
+/// they are compacted before the stream reaches them.
 pub(super) async fn observe(
     access: StoreAccess<'_>,
     hub: &Hub,

@@ -286,8 +286,8 @@ pub(super) async fn run_renewals(store: &Store, mut renewals: mpsc::Receiver<Ren
     }
 }
 
-/// Renews the leases of `batch` in one command. Returns the store's revision, and for each lease its TTL or the reason
-/// why it was not renewed.
+/// Renews the leases of `batch` in one command. Returns the store's revision, and for each lease its TTL or the store's
+/// refusal. The TTL is 0 if the lease has ended.
 async fn renew_chunk(
     store: &Store,
     batch: &[Renewal],

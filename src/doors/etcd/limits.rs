@@ -13,10 +13,11 @@ pub(super) use crate::memory_pool::SMALL_BYTES_MAX;
 /// The limits of one request. They correspond to etcd's flags `--max-request-bytes` and `--max-txn-ops`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RequestLimits {
-    /// The maximum size of a write. A larger write gets `request is too large`.
+    /// The maximum size of a put, a deletion or a transaction, even a read-only one. A larger request gets
+    /// `request is too large`.
     pub(super) write_bytes: usize,
     /// The maximum number of comparisons in a transaction, and also the maximum number of operations in each branch.
-    /// For a nested transaction, the limit is reduced by the amount that its parent has used.
+    /// For a nested transaction, the limit is reduced by the largest of these three counts in its parent.
     pub(super) operations: usize,
 }
 
@@ -65,17 +66,19 @@ pub(super) const BACKLOG_DIVISOR: usize = 64;
 /// The task that reads a connection yields after this many HTTP/2 data frames, so that the calls can consume those
 /// frames. A frame that ends its stream is not counted.
 pub(super) const FRAMES_PER_YIELD: usize = 256;
-/// The maximum size of one read from an HTTP/2 connection. The HTTP/2 library closes a connection that has 2,000
-/// unconsumed frames. So the number of frames that fit into one read, plus `FRAMES_PER_YIELD`, must stay below 2,000.
+/// The maximum size of one read from an HTTP/2 connection. The HTTP/2 library closes a connection that has about 2,000
+/// small unconsumed data frames. So the number of frames that fit into one read, plus `FRAMES_PER_YIELD`, must stay
+/// below 2,000.
 pub(super) const READ_BYTES_MAX: usize = 17 << 10;
 
 /// The approximate memory of one decoded JSON value, comparison or operation.
 pub(super) const ITEM_BYTES: usize = 64;
-/// A JSON request with more values than this counts as large, and is decoded on the worker thread.
+/// The JSON request of a unary call counts as large if it has more than about this many values. It is then decoded on
+/// the worker thread.
 pub(super) const INLINE_ITEMS_MAX: usize = 512;
 
-/// Sets the share of the budget for large requests and responses. When the share is used up, a request gets
-/// `too many requests`.
+/// Sets the share of the budget for large requests and responses. When the share is used up, a call that needs memory
+/// from it gets `too many requests`.
 pub(super) const POOL_DIVISOR: usize = 2;
 /// Sets the share of the budget for events that are being sent to watchers. When the share is used up, a watcher waits.
 pub(super) const WATCH_POOL_DIVISOR: usize = 4;
@@ -98,7 +101,7 @@ pub(super) const EVENT_COPIES: usize = 2;
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a client may stall while it holds memory that another client needs. The timeout applies to each piece of a
-/// large message, even in a streaming call. It also applies to a backlog that is not being consumed.
+/// large response message, even in a streaming call. It also applies to a large backlog that is not being consumed.
 pub(super) const CONTENDED_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A connection that has no call for this long is closed, unless it uses HTTP/2.
@@ -123,8 +126,8 @@ pub(super) const LARGE_WRITE_BUFFERS_MAX: usize = 16;
 
 /// The maximum size of a put that is batched with other puts. A larger put is sent as its own command.
 pub(super) const BATCHED_PUT_BYTES_MAX: usize = 4 << 10;
-/// The minimum time that the door waits for the answer to a batch of puts. After this time, the door tries to cancel
-/// the batch if one of its callers has left. Nearly all batches are answered sooner.
+/// If a batch of puts is still unanswered after this time, the door tries to cancel it as soon as one of its callers
+/// has left. Nearly all batches are answered sooner.
 ///
 /// This is also how long a batch waits for its session with the cluster to open.
 pub(super) const PUT_BATCH_GRACE: Duration = Duration::from_millis(50);
@@ -148,11 +151,12 @@ pub(super) const CALLS_MAX: usize = 16_384;
 /// `canceled` set.
 pub(super) const WATCHERS_MAX: usize = 200_000;
 
-/// The maximum total size of the keys of all watchers. Beyond it, a new watcher is cancelled immediately.
+/// The maximum total size of the keys of all watchers. A small budget reduces it. Beyond it, a new watcher is cancelled
+/// immediately.
 pub(super) const WATCHED_BYTES_MAX: usize = 64 << 20;
 
-/// The maximum size of the recent events that the door keeps for all watchers. A watcher that is further behind reads
-/// its events from the store.
+/// The maximum size of the recent events that the door keeps for all watchers. A small budget reduces it. A watcher
+/// that is further behind reads its events from the store.
 pub(super) const RING_BYTES_MAX: usize = 64 << 20;
 
 /// The maximum number of concurrent queries that fetch a range's pages after the first. Further such queries wait, so

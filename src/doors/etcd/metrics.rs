@@ -66,7 +66,8 @@ impl EncodeLabelSet for OutcomeLabels {
 /// The counters and histograms that are updated while calls run. Gauges are not stored, but computed when `/metrics` is
 /// rendered.
 pub(super) struct Metrics {
-    /// The durations of unary calls, for Margay's metric `request_duration_seconds`.
+    /// The durations of unary calls, for Margay's metric `request_duration_seconds`. `Lock` and `Campaign` are left
+    /// out, as are calls whose handler did not run to its end.
     durations: DurationsByMethod,
     failures: Family<[(&'static str, String); 1], Counter>,
     started: Family<Method, Counter>,

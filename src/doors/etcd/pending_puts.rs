@@ -1,4 +1,4 @@
-//! Holds the etcd `Put` requests that wait to be sent to the cluster. Each thread collects its own. The module
+//! Holds the small etcd `Put` requests that wait to be sent to the cluster. Each thread collects its own. The module
 //! `put_batch` combines them into commands, so that many puts share one log entry.
 
 use super::credential::Credential;

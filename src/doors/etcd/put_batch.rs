@@ -1,9 +1,9 @@
 //! Combines the small puts that a thread receives at the same time into one Raft command, so that they share a log
 //! entry. Each put is still authorised separately, and gets its own revision or failure.
 //!
-//! A put must not take effect long after its client has stopped waiting for it. So the whole command is cancelled if it
-//! is unanswered after `PUT_BATCH_GRACE` and one of its clients has stopped waiting. If the cancellation succeeds, each
-//! of the other puts is sent as its own command.
+//! A put should not take effect long after its client has stopped waiting for it. So this module tries to cancel the
+//! whole command if it is unanswered after `PUT_BATCH_GRACE` and one of its clients has stopped waiting. If the
+//! cancellation succeeds, each of the other puts is sent as its own command.
 
 use super::credential::Credential;
 use super::failure::{Failure, GONE};

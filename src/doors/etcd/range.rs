@@ -32,7 +32,7 @@ const BY_VALUE: i32 = 4;
 /// The value of `sort_order` for a descending order.
 const DESCENDING: i32 = 2;
 
-/// The key that `etcdctl endpoint health` reads. A read of this key also checks the health of the replicas.
+/// The key that `etcdctl endpoint health` reads. A `Range` call for this key also checks the health of the replicas.
 const HEALTH_KEY: &[u8] = b"health";
 
 /// The approximate size of the largest page that the store returns.
@@ -430,7 +430,8 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// Returns `number` if it is positive. In etcd's requests, other values mean that the field is not set.
+/// Returns `number` if it is positive. For a request's limit, or the revision to read at, other values mean that the
+/// field is not set.
 pub(super) fn positive(number: i64) -> Option<u64> {
     u64::try_from(number).ok().filter(|it| *it > 0)
 }

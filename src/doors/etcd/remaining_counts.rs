@@ -13,7 +13,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The maximum number of cached counts. Beyond it, the oldest count is dropped, and its keys must be counted again.
 const COUNTS_MAX: usize = 128;
-/// The maximum combined length of a range's start and end. The count of a range with longer bounds is not cached.
+/// The maximum combined length of the arguments `last_key` and `end` of `insert`. For longer keys, the count is not
+/// cached.
 const BOUND_BYTES_MAX: usize = 2 << 10;
 
 #[derive(Default)]

@@ -13,8 +13,8 @@ use margay_wire::admin::access::Role;
 /// Fails unless the principal (the name in the client's certificate) has the role that `method` needs, or a higher one.
 /// The methods that require `Backup` are thus open to every role.
 ///
-/// A method that is not listed needs `Write`, which a native Margay client would need for the same operation. `Txn`
-/// needs only `Read` here, and `require_role_for_txn` checks its writes.
+/// A method that is not listed needs `Write`, even if it only reads, as `UserList` does. `Txn` needs only `Read` here,
+/// and `require_role_for_txn` checks its writes.
 pub(super) fn require_role(principal: &Principal, method: Method, keyspace: &str) -> Result<()> {
     let role = match method.name {
         // A snapshot contains the password hashes, so `Read` must not be enough. A principal with an explicit grant of

@@ -86,8 +86,8 @@ impl Door {
         Some((stats.bytes, stats.bytes_max))
     }
 
-    /// Returns a function for monitoring the door while `serve` runs. The function returns the reason if the door has
-    /// lost its keyspace and failed to reconnect, and otherwise `None`.
+    /// Returns a function for monitoring the door while `serve` runs. The function returns the reason if the keyspace
+    /// has stopped answering and the door has failed to reconnect, and otherwise `None`.
     pub fn outage(&self) -> impl Fn() -> Option<String> + use<> {
         let outage = self.store.outage();
         move || outage.borrow().clone()
@@ -236,11 +236,11 @@ async fn accept(
 /// The reason why the door closed a connection: a single word for the metric's label, and a text for the log.
 type Disconnect = (&'static str, String);
 
-/// Serves a connection, including its TLS handshake. Returns the reason if the door closed the connection because of a
-/// problem.
+/// Serves a connection, including its TLS handshake. Returns the reason if the connection ended because of a problem
+/// that is worth recording, such as a timeout or a protocol violation.
 ///
-/// Returns `None` for an ordinary end: the client has gone, the door is stopping, or the connection was only a plain
-/// HTTP health probe on a TLS port.
+/// Returns `None` otherwise, for example if the client has gone, the door is stopping, or the connection was only a
+/// plain HTTP health probe on a TLS port.
 async fn serve_connection(
     builder: Builder<TokioExecutor>,
     (socket, port): (TcpStream, Port),
@@ -349,7 +349,8 @@ async fn serve_http(
     }
 }
 
-/// Classifies the error that ended a connection. Returns `None` if the error only means that the client has gone.
+/// Classifies the error that ended a connection as a timeout or a protocol violation. Returns `None` for any other
+/// error, which usually means that the client has gone.
 fn classify_error(error: &(dyn Error + 'static)) -> Option<Disconnect> {
     let error = error.downcast_ref::<hyper::Error>()?;
     let cause = match error.source() {

@@ -37,7 +37,7 @@ pub struct Settings {
     /// The interval between progress notifications. Such a notification reports the current revision to an idle watcher
     /// that has asked for it.
     pub progress_interval: Duration,
-    /// How long a request waits for the cluster.
+    /// How long the door waits for the cluster to answer a command or a query. One etcd call may need several of them.
     pub timeout: Duration,
     /// The TLS certificate that the door presents to etcd clients. If certificate authorities are configured with it,
     /// clients must present certificates too. This setting does not affect the connections to the cluster, which use
@@ -56,7 +56,7 @@ pub struct Settings {
     /// The maximum number of comparisons in a transaction, and of operations in each branch, like etcd's
     /// `--max-txn-ops`.
     pub txn_operations_max: usize,
-    /// The maximum size of one write, like etcd's `--max-request-bytes`.
+    /// The maximum size of a put, a deletion or a transaction, like etcd's `--max-request-bytes`.
     pub request_bytes_max: usize,
     /// Whether clients may use TLS 1.2 in addition to TLS 1.3.
     pub takes_tls12: bool,

@@ -49,7 +49,8 @@ pub(super) struct Store {
     rights_changes: AtomicU64,
     pub(super) threads: Threads,
     sessions: watch::Sender<Arc<DoorSessions>>,
-    /// The store's status from the last poll, or `None` while the store has no leader.
+    /// The store's status from the last poll, or `None` if that poll failed. The door then treats the store as having
+    /// no leader.
     situation: watch::Sender<Option<Situation>>,
     /// The reason why the door could not reconnect to a usable store. It is cleared when the store responds.
     outage: watch::Sender<Option<String>>,
@@ -184,7 +185,8 @@ impl Store {
         Ok(status)
     }
 
-    /// Returns the store's status from the last poll, or `None` if the store has no leader.
+    /// Returns the store's status from the last poll. Returns `None` if that poll failed, which counts as having no
+    /// leader.
     pub(super) fn situation(&self) -> Option<Situation> {
         *self.situation.borrow()
     }

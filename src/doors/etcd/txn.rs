@@ -126,7 +126,8 @@ pub(super) async fn compact(
     Ok(HeaderResponse { header })
 }
 
-/// Validates a request, and checks `bytes`, its encoded size, against the limit for writes.
+/// Validates a request, and checks `bytes`, its encoded size, against `write_bytes`. That limit also applies to a
+/// transaction that only reads.
 fn check_request(store: &Store, operation: Operation<'_>, bytes: usize) -> Result<()> {
     let limits = store.settings.limits();
     operation.check(limits.operations)?;

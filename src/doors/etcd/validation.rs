@@ -1,5 +1,5 @@
-//! Checks etcd requests for the errors that do not depend on the stored data. Both branches of a transaction are
-//! checked.
+//! Validates etcd's range, put, delete and transaction requests, without looking at the stored data. Both branches of a
+//! transaction are checked.
 
 use super::failure::{
     DUPLICATE_KEY, EMPTY_KEY, Failure, INVALID_SORT, LEASE_PROVIDED, NO_KEY, Result,

@@ -36,8 +36,9 @@ pub(super) fn encode_body(
     ))
 }
 
-/// Parses and encodes a WebSocket message. Returns the message's field `id` as JSON text (`null` if there is none), and
-/// the request. The id is returned even for an invalid request, so that the error response can name it.
+/// Parses and encodes a WebSocket message. Returns the message's field `id` as JSON text, and the request. The id is
+/// `null` if the message has none, or cannot be parsed as a JSON object. Otherwise it is returned even for an invalid
+/// request, so that the error response can name it.
 pub(super) fn encode_message(
     description: &Description,
     message: &[u8],

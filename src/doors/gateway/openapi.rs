@@ -12,16 +12,17 @@ use serde_json::{Map, Value, json};
 /// The number of keyspaces that are looked up concurrently.
 const LOOKUPS_AT_ONCE: usize = 64;
 
-/// The end of a sentence about a command that acquires something, such as a lock, until its session ends. The user of
-/// this text puts the command in front, as the subject.
+/// The note about a command that acquires something, such as a lock, until its session ends. It is a sentence without
+/// its subject, which is the command.
 pub(super) const HOLDS_NOTE: &str = "holds something until its session ends, and all POSTs to a gateway share one \
     session: send it through the WebSocket /v1/KEYSPACE/session";
 
 const SESSION_NOTE: &str = "A WebSocket that is one session. Send {id, command or query, input, level, token}. The \
                        messages that come back are in `x-messages`.";
 
-/// Builds the document for the keyspaces that are named in `all`. A keyspace that cannot be found or accessed is
-/// omitted. After any other failure, it is listed in `x-unavailable-keyspaces`.
+/// Builds the document for the keyspaces that are named in `all`. A keyspace is omitted if it does not exist, if its
+/// state machine has no description, or if the gateway may not access it. After any other failure, it is listed in
+/// `x-unavailable-keyspaces`.
 pub(super) async fn document(keyspaces: &Keyspaces, all: &[String]) -> Value {
     let (mut paths, mut schemas) = (Map::new(), Map::new());
     let mut unavailable = Vec::new();
@@ -189,7 +190,8 @@ fn idempotency_header() -> Value {
     json!({"name": idempotency::HEADER, "in": "header", "description": about, "schema": schema})
 }
 
-/// Returns the URL parameters that select a Raft group. Only a keyspace that is spread over several groups has them.
+/// Describes the URL parameters that select a Raft group. Returns none unless the keyspace is spread over several
+/// groups.
 fn routing_parameters(served: &ServedKeyspace) -> Vec<Value> {
     fn parameter(name: &str, about: &str, schema: Value) -> Value {
         json!({"name": name, "in": "query", "description": about, "schema": schema})

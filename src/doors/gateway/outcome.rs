@@ -39,7 +39,7 @@ pub(super) struct Success {
     is_received: Option<bool>,
     /// Whether the output comes from an earlier POST with the same idempotency key.
     is_repeated: bool,
-    /// The consistency token. A later query that presents it sees at least this state.
+    /// The consistency token. A later query that presents it sees at least the state that this request saw.
     token: Option<Token>,
     warning: Option<String>,
     /// The reservation in the memory pool for `json`.
@@ -354,7 +354,7 @@ impl Output {
             .unwrap_or_else(|| Err(Mistake::new("the output cannot be written")));
         let json = json.map_err(|it| adjust_failure(Cause::Refused.of(it)))?;
         match kind == Kind::Command {
-            // A command's output cannot be requested again, so keep it even if the pool is exhausted.
+            // The command is already applied, so keep its output even if the pool is exhausted.
             true => reservation.force_resize(json.len()),
             false => reservation.resize(json.len())?,
         }

@@ -1,6 +1,6 @@
 //! Completes the outputs of two built-in state machines. `queue` omits large items from its output, and `kv` returns
-//! only the beginning of a long value. The Rust client fetches the rest automatically. This file does the same for
-//! callers that use JSON.
+//! only the beginning of a long value. This file fetches the rest with further queries, so that callers that use JSON
+//! need not do so.
 
 use margay_client::Reply;
 use margay_json::{Description, Kind, Operation};
@@ -65,7 +65,8 @@ impl Paging {
     /// Fetches the bytes that `output` lacks, and returns the complete encoded output.
     ///
     /// * `ask` must send a linearizable query to the Raft group that produced the output.
-    /// * `reserve` is called with the size of each item or value that is added. It may fail to enforce a memory limit.
+    /// * `reserve` is called with the size of each item or value that is added. It can enforce a memory limit by
+    ///   returning an error.
     /// * `make_error` turns a message into an error. It is called if the missing bytes cannot be obtained, for example
     ///   because an item's lease has ended.
     ///
@@ -114,8 +115,9 @@ impl Paging {
         })
     }
 
-    /// Decodes the output of a `kv` query. Returns the page, the caller that the query named, and the maximum length of
-    /// a value to complete. A `Changes` query can set that limit in order to get only the beginning of longer values.
+    /// Decodes the output of a `kv` query. Returns the page, the caller that the query named, and a length above which
+    /// values are left truncated. A `Changes` query can set that length in order to get only the beginning of longer
+    /// values.
     fn decode_page<'a>(
         &'a self,
         output: &'a [u8],

@@ -63,8 +63,8 @@ impl PendingRequests {
     }
 
     /// Waits for at least one answer, and returns the available answers, sorted by position. Commands are answered in
-    /// the order in which they were added. For that purpose, a failed command gets the position of the command before
-    /// it.
+    /// the order in which they were added. So that sorting keeps that order, a failed command gets the position of the
+    /// previous command in the result, if there is one.
     ///
     /// The futures are polled directly. A stream such as `FuturesUnordered` may return `Pending` for fairness although
     /// an answer is ready, and a later event could then overtake that answer.

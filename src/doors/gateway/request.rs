@@ -1,5 +1,5 @@
-//! The parameters of a gateway request, such as its consistency level. They come from the URL, or from the fields of a
-//! WebSocket message. The input of the command or query is not a parameter.
+//! The parameters of a gateway request, such as its consistency level. They come from the URL and the headers of an
+//! HTTP request, or from the fields of a WebSocket message. The input of the command or query is not a parameter.
 
 use super::idempotency::KeyHashes;
 use super::outcome::Failure;

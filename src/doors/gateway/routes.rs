@@ -39,7 +39,7 @@ type Request = hyper::Request<Incoming>;
 type Response = hyper::Response<Full<Bytes>>;
 
 /// The place where a request handler leaves an accepted WebSocket. The task that owns the connection takes it from
-/// there when HTTP has ended.
+/// there when the connection has stopped speaking HTTP.
 pub(super) type UpgradeSlot = Mutex<Option<(OnUpgrade, Socket)>>;
 
 /// A state machine's default limit for waiting until clients have received a command's events. It is added to the
@@ -288,9 +288,9 @@ impl Routes {
         let session = served.session(parameters, key.as_deref())?;
         let warning = served.check_group(&session, key.as_deref())?;
         let pending = PendingCall::new(description, operation, &bytes, warning);
-        // `Take`, the command that leases items from a queue, needs a query permit to fetch its large items. Get the
-        // permit first, so that the wait does not use up the lease. Earlier `Take`s may exhaust the memory pool during
-        // the wait, so `admit` comes after it.
+        // `Take`, the command that leases items from a queue, fetches its large items with queries. It therefore needs
+        // one of the permits that limit concurrent queries. Get the permit first, so that the wait does not use up the
+        // lease. Earlier `Take`s may exhaust the memory pool during the wait, so `admit` comes after it.
         let _permit = match pending.is_take() {
             true => Some(
                 self.capacity
@@ -348,7 +348,7 @@ impl Routes {
         let (client, limit) = (&self.keyspaces.client, self.settings.timeout);
         if client.state() == ClientState::Suspended {
             // No node is connected, so wait before handing the command to the session. A timeout here is a clear
-            // refusal. Afterwards, it could only be reported as `unknown`.
+            // refusal. A timeout after the hand-over may leave the outcome `unknown`.
             let reached = timeout(limit, client.changed(ClientState::Suspended));
             Box::pin(reached).await.map_err(|_| no_node_failure())?;
         }

@@ -72,8 +72,8 @@ impl Gateway {
         Ok(Self { routes, runtime })
     }
 
-    /// Serves clients on this thread until `should_stop` returns true. Then answers the requests in progress, and
-    /// closes all sessions.
+    /// Serves clients on this thread until `should_stop` returns true. Then gives the requests in progress a limited
+    /// time to finish, and closes the gateway's sessions.
     ///
     /// # Errors
     /// Fails if the listener cannot be used, or if the thread for TLS handshakes cannot be started.

@@ -16,11 +16,11 @@ pub struct Settings {
     pub cluster: Option<String>,
     /// The state machines that the gateway can call, with the schemas for converting their operations to and from JSON.
     pub catalog: Catalog,
-    /// How long a request waits for the cluster. A command sent through a WebSocket has no timeout, and waits for as
-    /// long as the WebSocket's session is open.
+    /// The timeout for a call to the cluster. A request can take longer, for example if it needs several calls. A
+    /// command sent through a WebSocket has no timeout, and waits for as long as the WebSocket's session is open.
     pub timeout: Duration,
-    /// How long a WebSocket client may go without answering pings, or without reading. After that, the WebSocket and
-    /// its session are closed.
+    /// How long a WebSocket client may go without answering pings, or without reading. After that, the WebSocket is
+    /// closed.
     pub silence_max: Duration,
     /// The origins whose pages may call the gateway from a browser, such as `https://example.com`.
     pub origins: Vec<String>,
@@ -39,8 +39,9 @@ pub struct Settings {
     /// The memory budget that all callers share. The gateway derives its limits from it. In the worst case, the total
     /// memory use can exceed the budget.
     pub budget: Budget,
-    /// Whether to refuse a POST whose command acquires something, such as a lock, until its session ends. POSTs share a
-    /// long-lived session, so the lock would not be released when the caller goes away.
+    /// Whether to refuse a POST whose command holds something, such as a lock, until its session ends. POSTs normally
+    /// share a long-lived session, so the lock would not be released when the caller goes away. If such a POST has an
+    /// `Idempotency-Key`, it is always refused.
     pub refuses_holding_posts: bool,
     /// Whether to refuse a request that selects the wrong Raft group. That is a request whose URL selects one group,
     /// while the key in its input belongs to another. If this is false, the request runs and its response has a

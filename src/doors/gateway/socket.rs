@@ -6,8 +6,8 @@
 //! the Raft log.
 //!
 //! The socket is closed when its session ends. The session is normally closed when the socket ends, which releases its
-//! locks. But a client that has not sent a close frame may still believe that it holds them. Its session then stays
-//! open for one session timeout after its last command.
+//! locks. But a client that has acquired a lock, and has not sent a close frame, may still believe that it holds the
+//! lock. Its session then stays open until one session timeout after its last command.
 
 use super::caller::Caller;
 use super::capacity::Capacity;

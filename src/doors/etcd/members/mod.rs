@@ -48,7 +48,7 @@ struct MembersState {
 
 impl Members {
     /// Reads the member list, and starts the threads that keep the list and the health of the replicas up to date.
-    /// Blocks until the first list is complete.
+    /// Blocks until each node has reported its door, or the request to it has failed.
     pub(super) fn start(
         own: NodeId,
         endpoints: Vec<String>,

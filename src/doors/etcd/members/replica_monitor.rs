@@ -19,7 +19,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_nanos(LAG_NS_MAX);
 /// * 205: its log has diverged from that of another replica.
 /// * 210: it is damaged.
 /// * 217: it is behind, for example while its state machine is being rebuilt.
-/// * 235: it has left its group.
+/// * 235: it was removed from its group.
 const UNHEALTHY_CODES: [u16; 5] = [204, 205, 210, 217, 235];
 /// The code with which a node reports that it is stopping. Its replica then counts as unhealthy too.
 const NODE_STOPPING: u16 = 218;
@@ -84,8 +84,8 @@ impl ReplicaMonitor {
         }
     }
 
-    /// Returns the status of the replica, or `None` if the node is not supposed to have one. Fails with the reason if
-    /// the node or the replica is unhealthy.
+    /// Returns the status of the replica, or `None` if the node has no replica and is not supposed to have one. Fails
+    /// with the reason if the node or the replica is unhealthy. Lag behind the leader is checked in `poll`.
     fn fetch_status(
         &mut self,
         location: Option<ReplicaLocation>,

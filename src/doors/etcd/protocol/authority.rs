@@ -33,13 +33,14 @@ const AUTHORITY_INDEX: usize = 1;
 /// The Huffman code of `X`, which has exactly eight bits.
 const HUFFMAN_X: u8 = 0xfc;
 
-/// A value of up to this many bytes is left unchanged, because it is too short to be an endpoint's URL.
+/// A value of up to this many bytes on the wire is left unchanged, because it is too short to be an endpoint's URL.
 ///
 /// Overwriting it could even make the decoded value longer. For example, `[::1]` has five characters, but its Huffman
 /// encoding has six bytes, which would become six `X` characters.
 const UNCHANGED_BYTES_MAX: usize = 8;
 
-/// The counters of the bytes received and sent on all connections.
+/// The counters of the bytes received and sent on all connections. The first bytes of a connection, which show its
+/// protocol, are not counted.
 #[derive(Clone, Default)]
 pub(in crate::etcd) struct Traffic {
     pub(in crate::etcd) received: Counter,

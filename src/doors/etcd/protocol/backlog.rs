@@ -8,10 +8,11 @@
 //! backlog:
 //!
 //! * A long backlog of watch requests makes the connection pause its reads (see `pacing`).
-//! * A stream of either kind is ended if its backlog exceeds `BACKLOG_BYTES_MAX`.
+//! * A stream of either kind is ended if its backlog exceeds `BACKLOG_BYTES_MAX`. It can also be ended when the memory
+//!   pool for backlogs is exhausted.
 //!
-//! Pausing would make a backlog of lease renewals worse. It delays the client's window updates, and thus the responses.
-//! A client that gets no responses sends all its renewals again.
+//! A backlog of lease renewals causes no pause, because that would make it worse. A pause delays the client's window
+//! updates, and thus the responses. A client that gets no responses sends all its renewals again.
 
 use super::pacing::Throttle;
 use crate::etcd::failure::{Failure, GONE, Result, TOO_FAR_AHEAD};
@@ -34,8 +35,9 @@ use tokio::time::timeout;
 /// may already hold an incomplete message. This size is therefore well below the limit of that buffer.
 const PIECE_BYTES: usize = SMALL_BYTES_MAX / 2;
 
-/// After a backlog has failed, further frames are discarded until the client has been silent for this long. The client
-/// is then assumed to have noticed the end of the stream.
+/// After a backlog has failed or was dropped, further frames are discarded until the client has been silent for this
+/// long. The client is then assumed to have noticed the end of the stream. Discarding ends after `STALL_TIMEOUT` in any
+/// case.
 const LINGER: Duration = Duration::from_secs(2);
 
 /// The consumer's handle to a backlog. Dropping it stops the task from buffering more frames.

@@ -275,8 +275,8 @@ fn take_grpc_message(buffer: &mut BytesMut, limits: RequestLimits) -> Result<Opt
     }))
 }
 
-/// Splits the first `bytes` bytes off the buffer. If fewer bytes remain than were taken, copies them to a new buffer. A
-/// stream would otherwise keep the allocation of its largest message.
+/// Splits the first `bytes` bytes off the buffer. If the remainder is shorter than the part that was taken, copies the
+/// remainder to a new buffer. A stream would otherwise keep the allocation of its largest message.
 fn split_front(buffer: &mut BytesMut, bytes: usize) -> Bytes {
     let taken = buffer.split_to(bytes).freeze();
     if buffer.len() < bytes {

@@ -34,7 +34,8 @@ const GRPC: &str = "application/grpc";
 const JSON: &str = "application/json";
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
-/// A message that is larger than this is encoded on another thread, so that it does not delay other calls.
+/// A message that is larger than this is encoded on another thread, so that it does not delay other calls. A gRPC
+/// `RangeResponse` is an exception (see `send_pair_by_pair`).
 const INLINE_ENCODE_BYTES_MAX: usize = 1 << 20;
 
 /// The maximum size of a frame that combines small messages. The limit is low because no memory reservation covers
@@ -167,8 +168,9 @@ pub(in crate::etcd) fn unary_response<M: Message>(
     }
 }
 
-/// Builds the response of a streaming call, and the writer for its messages. The caller reserves memory for the
-/// messages in `pool`. The writer notifies `hang_up` if the call's connection must be closed.
+/// Builds the response of a streaming call, and the writer for its messages. If `pool` runs out of memory, the writer
+/// gives up a large message on which the client stalls. The writer notifies `hang_up` if the call's connection must be
+/// closed.
 pub(in crate::etcd) fn stream_response(
     encoding: Encoding,
     pool: &MemoryPool,

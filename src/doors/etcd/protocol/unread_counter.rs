@@ -1,5 +1,5 @@
-//! Counts the bytes of small responses that clients have not read yet, so that new calls can be refused if there are
-//! too many.
+//! Counts the bytes of small unary responses that clients have not read yet, so that new calls can be refused if there
+//! are too many. The messages of streaming calls are not counted.
 //!
 //! A large response reserves its memory in a pool, but a small one does not. Without this count, a client that reads
 //! nothing could pile up thousands of small responses on each connection.

@@ -2,11 +2,11 @@
 //! snapshot is a bbolt database file, whose tables are called *buckets*.
 //!
 //! The file's layout depends on the size of every entry. To avoid keeping all values in memory or on disk, the export
-//! reads the store's history twice. The first pass collects the key and the size of each version of each key. The
-//! second pass fetches the values in the order of the file.
+//! reads the store's history twice. The first pass collects the key and the size of each version of each key, and keeps
+//! the short values. The second pass fetches the other values in the order of the file.
 //!
 //! The export *pins* the history, which keeps it readable even if it is compacted. A compaction can still make the
-//! export fail in two cases:
+//! export fail, for example in these cases:
 //!
 //! * The store is nearly full, and therefore ignores pins.
 //! * The store has no leader, so no pin can be set (see the module `stale`).
@@ -270,7 +270,7 @@ impl Export<'_> {
     /// Returns the buckets for users, roles and the authentication settings.
     ///
     /// They take several queries to read. The read is repeated if a user or role disappears meanwhile, or if
-    /// `rights_epoch` changes. That number increases with each change that may take a right away.
+    /// `rights_epoch` changes. That number increases with each change of users or roles.
     async fn read_accounts(&mut self) -> Result<Buckets> {
         for _ in 0..ACCOUNT_ATTEMPTS {
             let before = self.source.ask(&Overview).await?.value()?;

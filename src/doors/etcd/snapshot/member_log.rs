@@ -153,7 +153,8 @@ fn files_in(folder: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Reads the next record. Returns `None` at the zeros after the last record, or at a record that was torn by a crash.
+/// Reads the next record. Returns `None` at the end of the file, at the zeros after the last record, or at a record
+/// that cannot be decoded, for example because a crash has torn it. Checksums are not verified.
 fn next_record(file: &mut impl Read) -> io::Result<Option<Record>> {
     let mut read_bytes = |count: u64| {
         let mut bytes = Vec::new();

@@ -21,7 +21,7 @@ pub enum SnapshotError {
     Unreadable(io::Error),
     /// The file is not an etcd snapshot.
     NoSnapshot,
-    /// The file is truncated. Holds the actual size and the required size, in bytes.
+    /// The file is truncated. Holds its actual size, and the size that it must have at least, in bytes.
     CutShort(u64, u64),
     /// The file is corrupt. Holds a description of the damage.
     Damaged(String),

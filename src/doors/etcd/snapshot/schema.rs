@@ -1,4 +1,4 @@
-//! The buckets (tables) and keys under which etcd stores its data in a snapshot.
+//! The buckets (tables) and keys under which etcd stores its data in a snapshot. These are the main ones:
 //!
 //! | bucket | key | value |
 //! | --- | --- | --- |

@@ -1,9 +1,9 @@
-//! The steps of a snapshot export that are different while the keyspace has no leader. The data then comes from any one
-//! replica, and may be stale.
+//! The steps of a snapshot export that are different while the etcd proxy finds no leader of the keyspace. The data
+//! then comes from any replica, and may be stale.
 //!
 //! A normal export first sends a command that protects the history from compaction. Without a leader, that command
-//! cannot run, but neither can a new compaction. The export is thus at risk only if a leader returns before it ends. A
-//! compaction can then make it fail.
+//! cannot run, but neither can a new compaction. The export can still fail if the replica applies a compaction
+//! meanwhile, for example because a leader has returned.
 
 use crate::etcd::failure::{Code, Failure, Result};
 use crate::etcd::store_access::{ReadSource, StoreAccess};

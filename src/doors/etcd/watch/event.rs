@@ -66,7 +66,7 @@ impl Event {
         }
     }
 
-    /// Returns the memory that the event uses.
+    /// Returns the approximate memory that the event uses.
     pub(super) fn bytes(&self) -> usize {
         size_of::<Self>() + self.key.len() + self.encoded.encoded_len()
     }

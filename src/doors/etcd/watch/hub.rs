@@ -35,9 +35,9 @@ const IDLE_POLL_PAUSE: Duration = Duration::from_millis(5);
 /// The pause before a failed operation is retried.
 pub(in crate::etcd) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The number of bytes of each value that the hub requests while most long values belong to watched keys, as with
-/// Kubernetes. This avoids two more round trips for the rest of such a value. With other workloads, the hub requests
-/// the smaller `VALUE_PREFIX_BYTES`.
+/// The number of bytes of each value that the hub requests while at least half of the long values belong to watched
+/// keys, as with Kubernetes. This avoids further round trips for the rest of such a value. With other workloads, the
+/// hub requests the smaller `VALUE_PREFIX_BYTES`.
 const WATCHED_PREFIX_BYTES: u32 = 32 << 10;
 
 /// The base of the size limit for one read of changes by the hub. Each watcher adds `PULL_BYTES_PER_WATCHER`, up to a

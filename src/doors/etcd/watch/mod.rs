@@ -10,8 +10,8 @@
 //! lagging watcher:  store ----------------> stream -> client
 //! ```
 //!
-//! The hub uses long polling: its query waits at the leader until the next log entry is applied. The leader can
-//! therefore send a change to the hub at the same time as it responds to the writer.
+//! The hub uses long polling: its query waits at the leader until the next log entry is applied, or a short time has
+//! passed. The leader can therefore send a change to the hub at the same time as it responds to the writer.
 //!
 //! No events are queued for a watcher. The ring only records where the watcher's undelivered events are, and the
 //! watcher's stream fetches them when the client can take more.

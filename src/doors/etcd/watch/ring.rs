@@ -193,8 +193,8 @@ impl Ring {
             .is_some_and(|it| it.pending.contains_key(&id))
     }
 
-    /// Adds a watcher. `revision` is the store's current revision. Returns `false` if the limit on watchers or on the
-    /// size of their keys is reached.
+    /// Adds a watcher. If it is the only one, the head moves to `revision`, which must be a revision that the store has
+    /// reached. Returns `false` if the limit on watchers or on the size of their keys is reached.
     pub(super) fn add(&mut self, (stream, id): WatcherId, watcher: Watcher, revision: u64) -> bool {
         if self.watcher_count == WATCHERS_MAX
             || self.watched_bytes + watcher.bytes() > self.limit(WATCHED_BYTES_MAX)

@@ -90,13 +90,13 @@ struct Stream<'a> {
     /// The store's revision when this stream last read its status. Periodic progress notifications are skipped while
     /// the ring's head is older.
     revision: u64,
-    /// The client's unanswered progress requests, each as the store's revision when it arrived. A request is answered
-    /// when the ring reaches that revision.
+    /// The client's unanswered progress requests, each as the store's revision when it arrived. A request is handled
+    /// once the ring has reached that revision, and the stream has no pending events.
     ///
     /// Only the oldest and the newest request are kept. If only the newest were kept, frequent requests could delay the
     /// response forever.
     progress_requests: VecDeque<u64>,
-    /// The watchers that have received events since the last periodic progress notification.
+    /// The watchers with `progress_notify` that have received events in the current period of progress notifications.
     recently_served: BTreeSet<i64>,
 }
 
@@ -447,7 +447,8 @@ impl Stream<'_> {
     }
 
     /// Answers the progress requests whose revisions the ring has reached, with one notification for the whole stream.
-    /// As in etcd, the requests are dropped without a response if a watcher of the stream starts at a future revision.
+    /// The requests are dropped without a response if the stream has no watchers or, as in etcd, if one of its watchers
+    /// starts at a future revision.
     async fn send_progress(&mut self) -> Result<()> {
         let head = {
             let ring = self.hub.ring();

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 /// do everything.
 pub(super) const ROOT: &str = "root";
 
-/// A user's list of roles and a role's list of permissions are each limited to `ACCOUNT_BYTES_MAX`. An item of such a
-/// list counts as its length plus this overhead.
+/// The bytes that each item adds to the size of a list, besides its own length. A user's list of roles and a role's
+/// list of permissions are each limited to about `ACCOUNT_BYTES_MAX`.
 const ITEM_OVERHEAD_BYTES: usize = 16;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -37,7 +37,8 @@ impl User {
 pub(super) struct Accounts {
     /// Whether authentication is enabled, so that the rights of callers are checked.
     pub(super) is_enabled: bool,
-    /// The number of changes to users and roles. As in etcd, enabling authentication does not count as a change.
+    /// The number of changes to users and roles. As in etcd, disabling authentication counts as a change, but enabling
+    /// it does not.
     pub(super) changes: u64,
     pub(super) users: shared::Map<String, User>,
     /// The permissions of each role. They are sorted by the start of their key range.

@@ -3,9 +3,9 @@
 //!
 //! There are two kinds of transactions:
 //!
-//! * A *plain* transaction is a `Txn` that is sent on its own.
+//! * A *plain* transaction is a `Txn` that is not wrapped in a `Transaction`.
 //! * A `Transaction` wraps a `Txn`, and allows longer keys and more keys. If it is *uploaded* (sent in pieces with
-//!   `Upload`), it can also have any number of steps.
+//!   `Upload`), the number of its steps is limited only by the size of the upload.
 
 use serde::{Deserialize, Deserializer, de};
 
@@ -17,8 +17,8 @@ pub const KEY_BYTES_MAX: usize = 8 << 10;
 /// `each_limit_of_a_transaction_refuses_it_whole`.
 pub const STEPS_MAX: usize = 1_024;
 
-/// The maximum number of keys that a plain `Txn` compares or deletes. It is also the number of keys up to which a plain
-/// `Txn` can fill a lease. Test: `each_limit_of_a_transaction_refuses_it_whole`.
+/// The maximum number of keys that a plain `Txn` compares and deletes, in total. A plain `Txn` also cannot attach a key
+/// to a lease that has this many keys. Test: `each_limit_of_a_transaction_refuses_it_whole`.
 pub const KEYS_AT_ONCE_MAX: usize = 16_384;
 
 /// The maximum number of leases in one [`Renew`](super::Renew) or `RenewAs`. Test:
@@ -36,7 +36,8 @@ pub const TTL_SECONDS_MIN: u64 = 2;
 /// `a_renewal_moves_the_end_of_a_lease`.
 pub const TTL_SECONDS_MAX: u64 = 9_000_000_000;
 
-/// The highest revision at which a store can begin. Test: `a_store_can_begin_above_the_revisions_of_another`.
+/// The highest value of the option `first_revision`, which sets the revision at which a store begins. Test:
+/// `a_store_can_begin_above_the_revisions_of_another`.
 pub const FIRST_REVISION_MAX: u64 = 1_000_000_000_000_000;
 
 /// The maximum number of sessions that have sent the first piece of a transaction with [`Stage`](super::Stage), and not
@@ -44,7 +45,8 @@ pub const FIRST_REVISION_MAX: u64 = 1_000_000_000_000_000;
 pub const STAGED_MAX: usize = 64;
 
 /// The maximum length, in bytes, of a key that a [`Transaction`](super::Transaction) can put. It is small enough that
-/// two such keys and their values fit into one page of a query's answer. Test: `the_longest_keys_fit_into_pages`.
+/// two such keys, each with the first 128 KiB of its value, fit into one page of a query's answer. Test:
+/// `the_longest_keys_fit_into_pages`.
 pub const LONG_KEY_BYTES_MAX: usize = 120 << 10;
 
 /// The maximum number of steps of a [`Transaction`](super::Transaction) that is sent as one command. The limit ensures
@@ -52,8 +54,8 @@ pub const LONG_KEY_BYTES_MAX: usize = 120 << 10;
 /// `a_transaction_of_any_length_is_uploaded`.
 pub const DIRECT_STEPS_MAX: usize = 400;
 
-/// The maximum total size, in bytes, of the uploads of all sessions. Test:
-/// `uploads_share_a_limit_and_old_ones_make_way`.
+/// The limit, in bytes, on the total size of the uploads of all sessions. A piece that would exceed it is refused.
+/// Test: `uploads_share_a_limit_and_old_ones_make_way`.
 pub const UPLOAD_BYTES_MAX: usize = 256 << 20;
 
 /// The maximum length, in bytes, of the name of a user or a role. Test: `accounts_have_limits`.

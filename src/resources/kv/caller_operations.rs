@@ -36,9 +36,9 @@ pub struct RenewAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, i64)>);
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct PutAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, Put<'a>)>);
 
-/// Pins the history for this session (`true`), or removes the pin (`false`). Pinned history stays readable even if it
-/// is compacted later. Send it with [`As`]. Pins are ignored when the store is nearly full, and may be dropped when its
-/// nodes are short of disk space or memory.
+/// Pins the history for this session (`true`), or removes the pin (`false`). Send it with [`As`]. Pinned history stays
+/// readable with `At::Before` and `Changes`, even if it is compacted later. Pins are ignored when the store is nearly
+/// full, and may be dropped when its nodes are short of disk space or memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Pin(pub bool);
@@ -50,7 +50,7 @@ pub struct Pin(pub bool);
 pub struct Pinned {
     /// The revision of the store.
     pub revision: u64,
-    /// The position of the oldest change that the pin retains. The state just before that change can be read too.
+    /// The position from which the pin keeps the changes readable. The state just before that position can be read too.
     pub from: Position,
 }
 
@@ -84,9 +84,11 @@ pub struct Situation {
     pub has_users: bool,
     /// The number of changes of users and roles.
     pub account_changes: u64,
-    /// A number that increases with each change that may take a right away from a caller.
+    /// A number that increases with each change of users or roles, and when authentication is enabled. The expiry of a
+    /// token does not change it.
     pub rights_epoch: u64,
-    /// Whether the last write was refused because the store was full, and would still not fit.
+    /// Whether a write was refused because the store was full, and would still not fit. A later put or new lease that
+    /// fits clears this alarm, and so does `Manage::Disarm`.
     pub is_full: bool,
 }
 
@@ -115,8 +117,8 @@ impl Kv {
         self.rights(Caller::Anonymous).map(|_| ())
     }
 
-    /// Checks that the caller has the rights for a transaction. As in etcd, an anonymous caller may run a transaction
-    /// that names no key.
+    /// Checks that the caller has the rights for a transaction. As in etcd, an anonymous caller may run an empty
+    /// transaction: one that has no `reads`, and no steps other than `If`s without comparisons.
     fn check_transaction_rights(
         &self,
         caller: Caller<'_>,

@@ -9,7 +9,7 @@ use core::error::Error;
 use core::fmt;
 use serde::{Deserialize, Serialize};
 
-/// The reason why a command changed nothing, or a query has no answer.
+/// The reason why a command or a query was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -26,12 +26,13 @@ pub enum Refused {
     LeaseExists,
     /// The time to live is above [`TTL_SECONDS_MAX`](super::TTL_SECONDS_MAX).
     TtlTooLong,
-    /// The store is at its size limit. Delete keys, and compact.
+    /// The write would take the store above its size limit. Delete keys, and compact.
     Full,
-    /// A key is too long, or there are too many steps, keys or leases for one command.
+    /// The operation exceeds a limit. For example, a key or a name is too long, or there are too many steps, keys or
+    /// leases for one command.
     TooLarge,
-    /// A transaction that is sent in several pieces is incomplete: an earlier piece is missing, or could not be stored.
-    /// Send all pieces again.
+    /// A transaction that is sent in several pieces is incomplete: a piece is missing or could not be stored, or the
+    /// joined pieces cannot be decoded. Send all pieces again.
     NotStaged,
     /// The checks of users and roles rejected the operation.
     Denied(Denial),
@@ -332,7 +333,8 @@ pub struct Lease {
     pub id: i64,
     /// The time to live that each renewal gives the lease, or 0 if the lease has ended.
     pub ttl_seconds: u64,
-    /// The whole seconds until the lease expires, or `None` if it has ended.
+    /// The whole seconds that the lease has left, or `None` if it has ended. A lease that was granted with
+    /// `GrantWithGrace` may last longer.
     pub remaining_seconds: Option<u64>,
 }
 
@@ -368,14 +370,14 @@ pub struct Remaining(pub i64);
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Compact(pub u64);
 
-/// Frees space. The leader submits this command every two seconds while disks or memory stay full. Returns the revision
-/// of the store.
+/// Frees space. While disks or memory stay full, the leader submits this command about every two seconds, if the store
+/// has a use for it. Returns the revision of the store.
 ///
-/// The command compacts the whole history, unless the history is small. Reads that are in progress then have only 1.5
-/// seconds to finish.
+/// If the history is large, the command compacts all of it. Reads that are in progress then have only 1.5 seconds to
+/// finish.
 ///
 /// If many keys are attached to leases, the command also slows the expiry of leases, because expired keys add to the
-/// history. It postpones the expiry timer by three seconds. It expires a batch of leases itself, unless history is
+/// history. It sets the expiry timer to three seconds from now. It expires a batch of leases itself, unless history is
 /// still being freed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]

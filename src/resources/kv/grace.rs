@@ -1,18 +1,18 @@
-//! Gives leases a grace period, so that they do not expire during an outage of the doors.
+//! Gives leases a grace period, so that they outlast an outage of the doors.
 //!
 //! A *door* is a proxy that serves etcd's API from this store. While no door is running, its clients cannot renew their
 //! leases. A door *attends* by sending the command `Attend`, which proves that the door is serving. An open session
 //! would not prove that, because the session of a killed door remains open for seconds. Doors attend mainly when a
 //! lease is about to expire, so `Attend` is rare while clients renew in time.
 //!
-//! When a lease that is entitled to a grace period reaches its deadline, there are three cases:
+//! A lease is *entitled* to a grace period if it was granted with `GrantWithGrace`, or was imported. When such a lease
+//! reaches its deadline for the first time since its last renewal, there are three cases:
 //!
 //! * The doors have been serving for at least one TTL (the lease's time to live). The lease expires.
 //! * The doors came back less than one TTL ago. The deadline moves to one TTL after their return.
 //! * No door has attended recently. The lease *waits*. When a door attends, the deadline moves to one TTL from then.
 //!
-//! In these rules, the TTL is capped at `GRACE_SECONDS_MAX`. A lease waits for at most `WAIT_SECONDS_MAX`, and gets at
-//! most one grace period between two renewals.
+//! In these rules, the TTL is capped at `GRACE_SECONDS_MAX`. A lease waits for at most `WAIT_SECONDS_MAX`.
 //!
 //! All times are *log times*: readings of the clock that the Raft group replicates through its log.
 
@@ -22,7 +22,7 @@ use margay_machine::shared;
 use serde::{Deserialize, Serialize};
 
 /// If no door has attended within this time before a lease's deadline, the store assumes that no door was serving. A
-/// client that renews on time never gets this close to its deadline, even with the shortest TTL.
+/// client that renews after a third of its TTL does not get this close to the deadline, even with the shortest TTL.
 const OUTAGE_THRESHOLD_NS: u64 = 750_000_000;
 
 /// The maximum time that a client gets to reconnect, even if its TTL is longer. It equals gRPC's default for the
@@ -39,7 +39,8 @@ const RESUMED_AT_ONCE: usize = 2_048;
 /// The state of the grace periods, which version 4 of the machine added. Under older versions it stays empty.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LeaseGrace {
-    /// Whether the group runs at least version 4. This is stored because queries have no access to the version.
+    /// Whether the group ran at least version 4 at the last command, timer or session change. This is stored because
+    /// queries have no access to the version.
     pub(super) is_in_force: bool,
     /// The log time since which doors have served without a break, as they reported it.
     served_since_ns: u64,

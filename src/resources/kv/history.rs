@@ -1,13 +1,16 @@
 //! Tracks the current revision of a `kv` store, and how far back its history can be read. Two more revisions divide the
 //! history:
 //!
-//! * From `compacted` on, any read is allowed.
+//! * From `compacted` on, new reads are allowed.
 //! * From `floor` up to `compacted`, only reads that are already in progress may continue.
 //! * Below `floor`, the history is freed.
 //!
 //! Some reads take several requests: a client fetches the later pages of a range, or the old values that its
 //! transaction has replaced. A compaction must not break such reads. So it only moves `compacted`. The floor catches up
 //! after a *grace period*, which is normally [`GRACE`].
+//!
+//! `advance_floor` can move the floor one past `compacted`. The state after the revision `compacted` can then still be
+//! read, but the changes of that revision cannot.
 
 use super::commands::Refused;
 use super::keys::Position;

@@ -28,14 +28,18 @@ impl Import {
     ///
     /// If `keeps_revision` is set, the store continues from the source's revision. Otherwise it jumps to a far higher
     /// revision when it goes into service, as after a restore from a backup. That jump discards the history, so the
-    /// import does not store the history in the first place.
+    /// import drops old versions as it goes.
     #[must_use]
     pub fn new(compacted: u64, keeps_revision: bool) -> Self {
+        // With an era set, the machine does not take its first log entry for the creation of a store, and so keeps the
+        // imported id.
         let mut state = State {
             era: Some(0),
             has_timers: true,
             ..State::default()
         };
+        // `added` and `grace` are the state that versions 3 and 4 of the machine introduced. An import uses both.
+        // `added.arrival` holds the parts of the import that take effect when the store goes into service.
         state.added.is_in_force = true;
         state.grace.is_in_force = true;
         state.added.arrival.keeps_revision = keeps_revision;
@@ -78,7 +82,9 @@ impl Import {
     /// The changes of one revision are numbered in the order in which they are added.
     ///
     /// # Errors
-    /// Fails if the key is too long, or if the revision is 0 or lower than that of the previous change.
+    /// Returns `TooLarge` if the key is too long, or if the revision has too many changes. Returns `Compacted` if the
+    /// revision is 0 or lower than that of the previous change. That error is reused here, although nothing was
+    /// compacted.
     pub fn add_change(&mut self, pair: &Pair<'_>) -> Result<(), Refused> {
         let revision = pair.position.revision;
         require(pair.key.len() <= LONG_KEY_BYTES_MAX, Refused::TooLarge)?;

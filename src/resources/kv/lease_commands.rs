@@ -22,8 +22,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use margay_machine::{Apply, Commit, Context, Shortage};
 
-/// The size of one batch of expiries. Each lease counts as one, and so does each of its keys. A batch does not stop in
-/// the middle of a lease, so it can exceed this size.
+/// The size of a normal batch of expiries. Each lease counts as one, and so does each of its keys. A batch does not
+/// stop in the middle of a lease, so it can exceed this size.
 const EXPIRED_AT_ONCE: usize = KEYS_AT_ONCE_MAX / 8;
 
 /// The delay by which `pace_expiry` postpones the expiry timer. It is longer than the interval between two `FreeRoom`

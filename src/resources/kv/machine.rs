@@ -236,8 +236,8 @@ impl Kv {
                     free_bytes,
                 )
             {
-                // Halve the history a second time, with a short grace period. That frees enough space for the next
-                // grace period to have its normal length.
+                // Halve the history a second time, with a short grace period. The aim is to free enough space for the
+                // next grace period to have its normal length.
                 let _ = history.compact(history.revision() - kept_revisions / 2);
                 grace = SHORT_GRACE;
             }
@@ -278,8 +278,9 @@ impl Kv {
 }
 
 pub(super) fn set_timer(context: &mut Context<Kv>, key: TimerKey, after: Duration) {
-    // Scheduling fails only if the group does not support timers yet. `run_callback` then expires leases without a
-    // timer. The limits on timers cannot be exceeded: there are only four timers, and none is too far ahead.
+    // Scheduling fails if the group does not support timers yet. `run_callback` then expires leases without a timer.
+    // The limits on timers do no harm: there are only four timers, and the countdown of a lease or a token is capped at
+    // the longest delay.
     let _ = context.schedule(key, after, None);
 }
 

@@ -1,4 +1,5 @@
 //! Stores the *past*: the versions of keys that were overwritten or deleted, in the order in which they were replaced.
+//! A deletion also adds a version that marks its key as deleted.
 //!
 //! The past is a queue that all keys share. It grows at its end, and is reclaimed at its front. Each item has an
 //! `ItemNumber`, which stays the same when earlier items are reclaimed, and an index, which counts from the current
@@ -16,8 +17,8 @@ use core::iter;
 use serde::{Deserialize, Serialize};
 
 /// A link to a previous version is *long* if it spans more than `1 / LONG_STEPS_MAX` of the past. A version with a long
-/// link gets no shortcut, because computing one would read the distant version, which causes a cache miss. It needs
-/// none either: a search can follow at most about `LONG_STEPS_MAX` long links.
+/// link gets no jump link of its own, because computing one would read the distant version and cause a cache miss. It
+/// needs none either: a search can follow only about `LONG_STEPS_MAX` long links before it runs out of past.
 const LONG_STEPS_MAX: u32 = 64;
 /// A link that spans at most this many items never counts as long, however short the past is.
 const NEAR_DISTANCE: u32 = 4_096;
@@ -74,7 +75,7 @@ pub(super) struct PastVersion {
 }
 
 impl PastVersion {
-    /// Wraps a version without giving it a shortcut: the jump link points to `previous`.
+    /// Wraps a version with a jump link that skips nothing: it points to `previous`.
     pub(super) const fn new(version: Version) -> Self {
         Self {
             jump: version.previous,

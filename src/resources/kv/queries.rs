@@ -37,7 +37,7 @@ pub struct Range<'a> {
     #[cfg_attr(not(feature = "json"), serde(serialize_with = "whole"))]
     #[cfg_attr(feature = "json", serde(default))]
     pub from: &'a [u8],
-    /// The maximum number of keys to return. Further keys are only counted.
+    /// The maximum number of keys to return in this page. Further keys are only counted.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::all"))]
     pub pairs_max: u64,
     /// Whether to return the values too.
@@ -96,7 +96,7 @@ pub struct Pair<'a> {
     /// The id of the lease whose end deletes the key, or 0 for no lease.
     pub lease: i64,
     /// The value. A long value is truncated: to at most 640 KiB in the answer to a [`Range`] that is sent with `As`,
-    /// and to 128 KiB otherwise. The query [`Value`] reads the rest.
+    /// and to at most 128 KiB otherwise. The query [`Value`] reads the rest.
     #[serde(serialize_with = "whole")]
     pub value: &'a [u8],
     /// The length of the whole value; 0 if values were not asked for.
@@ -164,7 +164,8 @@ pub struct Changes<'a> {
     /// Whether each change comes with the version that it replaced.
     #[cfg_attr(feature = "json", serde(default))]
     pub has_previous: bool,
-    /// Values are truncated to this many bytes, so that a page can hold more changes.
+    /// Values are truncated to this many bytes, so that a page can hold more changes. A number above 128 KiB counts as
+    /// 128 KiB.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub value_bytes_max: u32,
 }
@@ -193,8 +194,8 @@ pub struct ChangePage<'a> {
     /// The changes. The page may end inside a revision.
     #[serde(borrow)]
     pub changes: Vec<Change<'a>>,
-    /// The position at which the next page begins. The caller has caught up when the revision of this position is above
-    /// the revision of the store.
+    /// The position at which the next page begins. The caller has all changes so far when the revision of this position
+    /// is above the revision of the store, or above the query's `through`.
     pub next: Position,
 }
 
@@ -218,11 +219,13 @@ pub struct Change<'a> {
 pub struct Check<'a>(#[serde(borrow)] pub Txn<'a>);
 
 /// Asks for a page of lease ids, in ascending order from this id on. An empty answer means that there are no more.
+/// While authentication is on, send it with `As`, or the answer is always empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Leases(pub i64);
 
-/// Asks for a page of the keys of a lease, in ascending order. An empty answer means that there are no more.
+/// Asks for a page of the keys of a lease, in ascending order. An empty answer means that there are no more. While
+/// authentication is on, send it with `As`, or the answer is always empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Attached<'a>(
@@ -248,7 +251,7 @@ pub struct Standing {
     pub id: u64,
     /// The revision of the store.
     pub revision: u64,
-    /// The oldest revision that can be read or watched; 0 before the first compaction.
+    /// The oldest revision whose state a new request can read. It is 0 if no revision was ever compacted or skipped.
     pub compacted: u64,
     /// The size of keys, history and leases, as it counts towards the limit.
     pub bytes: u64,

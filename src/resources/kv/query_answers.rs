@@ -117,7 +117,7 @@ pub(super) enum PreviousVersion {
 }
 
 impl Kv {
-    /// Returns one page of a range. Each pair contains at most `value_limit` of its value.
+    /// Returns one page of a range. Each pair contains at most `value_limit` bytes of its value.
     pub(super) fn range(&self, range: &Range<'_>, value_limit: usize) -> Result<Page<'_>, Refused> {
         let (history, versions) = (&self.state.history, &self.state.versions);
         let newest = Position::after(history.revision());

@@ -115,7 +115,7 @@ impl<T: Clone> Sequence<T> {
 
     pub(super) fn push(&mut self, item: T) -> ItemNumber {
         // Using at most half of the numbers keeps a recently removed item's number distinct from those of new items.
-        // Reaching this limit would take over a hundred gigabytes.
+        // Reaching this limit would take tens of gigabytes or more.
         assert!(self.len < u32::MAX / 2, "a sequence has {} items", self.len);
         let number = self.next_number();
         if self.back.len() == BLOCK_ITEMS {

@@ -13,10 +13,13 @@ const NEARLY_FULL_DIVISOR: u64 = 10;
 /// A nearly full store lowers the size limit of its history, but not below the store's own limit divided by this
 /// number.
 const KEPT_HISTORY_DIVISOR: u64 = 100;
-/// A history of at most this size is kept even when the nodes are short of disk space or memory.
+/// A history of at most this size is too small to be a reason for compacting, even when the nodes are short of disk
+/// space or memory.
 const KEPT_HISTORY_BYTES_MAX: u64 = 512 << 10;
 /// While memory is tight, a history with more versions than this makes the store refuse deletions. A history within
 /// `KEPT_HISTORY_BYTES_MAX` is exempt.
+///
+/// It is also the number of keys with leases above which a shortage slows the expiry of leases.
 pub(super) const TIGHT_VERSIONS_MAX: usize = 4_096;
 /// The changes of the floor's own revision are normally kept for watchers. If they are larger than this, they are freed
 /// too.

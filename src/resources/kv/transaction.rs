@@ -32,8 +32,8 @@ const VALUE_BYTES_PER_KEY: usize = 2 << 10;
 pub(super) struct Bounds {
     /// The maximum number of steps, counting all branches.
     steps: usize,
-    /// The maximum number of keys that are compared or deleted. It is also the maximum number of keys that a lease may
-    /// have after the transaction has attached keys to it.
+    /// The maximum total number of keys that are compared or deleted. It is also the maximum number of keys that a
+    /// lease may have after the transaction has attached keys to it.
     keys: usize,
     /// The maximum length of a key that is put.
     key_bytes: usize,
@@ -116,7 +116,7 @@ impl TransactionRun {
         self.needed_bytes
     }
 
-    /// Returns whether the transaction has begun to make changes.
+    /// Returns whether `execute` has finished a step or made a change.
     pub(super) const fn has_begun(&self) -> bool {
         self.executed_steps > 0 || self.position.change > 0
     }
@@ -266,7 +266,8 @@ impl TransactionRun {
     }
 
     /// Validates a put, and adds the space that it needs to `needed_bytes`. A put without a value or without a lease
-    /// keeps the key's current one, so the key must exist.
+    /// keeps the key's current one. Its key must therefore have existed before the transaction, and earlier steps must
+    /// not have left it deleted.
     fn check_put(&mut self, state: &State, txn: &Txn<'_>, put: &Put<'_>) -> Result<(), Refused> {
         require(put.key.len() <= self.bounds.key_bytes, Refused::TooLarge)?;
         let old = || state.versions.get(put.key);

@@ -1,6 +1,7 @@
-//! Implements the commands of the `kv` machine that run a transaction. `Txn` carries a whole transaction. A larger one
-//! is sent in two pieces: `Stage` stores the first, and `Staged` brings the rest and runs it. The file also estimates
-//! the memory that a transaction needs, so that the leader can decide whether to accept it.
+//! Runs the transactions of the `kv` machine, and implements the commands for a transaction that names no caller. `Txn`
+//! carries a whole transaction. A larger one is sent in two pieces: `Stage` stores the first, and `Staged` brings the
+//! rest and runs it. The file also estimates the memory that range deletions need, so that the leader can decide
+//! whether to accept a transaction.
 //!
 //! A long transaction runs in slices. Between two slices, `apply` can *pause*: it saves its progress, returns, and is
 //! called again for the same log entry.

@@ -45,7 +45,8 @@ pub struct Uploaded(
 );
 
 /// Asks for a page of the step results ([`Committed::steps`](super::Committed::steps)) of an uploaded transaction. Send
-/// it in the session of the upload. An empty answer means that there are no more results.
+/// it in the session of the upload. An empty answer means that there are no more results. The query is refused if the
+/// output of `Uploaded` had fewer than `DIRECT_STEPS_MAX` results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct LaterSteps(
@@ -55,7 +56,7 @@ pub struct LaterSteps(
     pub u64,
 );
 
-/// The upload of one session: its pieces before the transaction has run, and its results afterwards.
+/// The upload of one session: its pieces before the transaction has run, and afterwards its results, if there are many.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Slot {
     ticket: u64,

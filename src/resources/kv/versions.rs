@@ -12,9 +12,10 @@
 //! versions that are freed together with it.
 //!
 //! Invariants:
-//! * A change owns the version that it replaced. A deletion also owns the version that marks the key as deleted.
+//! * A change owns the version that was live before it, if there was one. A deletion also owns the version that marks
+//!   the key as deleted.
 //! * `past` contains exactly the versions that the entries of `changes` own, in the order of these entries.
-//! * A key is in `deleted` if it is not live, and has a version in `past`.
+//! * The map `deleted` has each key that is not live, but has a version in `past`.
 
 use super::keys::{Keys, Position};
 use super::past_versions::{PastVersions, Version};
@@ -90,7 +91,7 @@ impl ChangeRecord {
 pub(super) struct Versions {
     /// The current version of each key that exists.
     pub(super) live: BytesMap<SharedBytes, Version>,
-    /// For each deleted key, the item number in `past` of its last deletion.
+    /// For each deleted key that still has history, the item number in `past` of its last deletion.
     pub(super) deleted: BytesMap<SharedBytes, ItemNumber>,
     pub(super) past: PastVersions,
     /// The list of changes, oldest first.
@@ -128,7 +129,8 @@ impl Versions {
         self.past.len() as usize
     }
 
-    /// Recomputes `floor_bytes`. Must be called after the floor has moved, and before anything is reclaimed.
+    /// Recomputes `floor_bytes`. Must be called after the floor has moved, and before any change that `floor_bytes`
+    /// still counts is reclaimed.
     pub(super) fn on_floor_moved(&mut self, floor: u64) {
         let index = |position| self.changes.partition_point(|it| it.position() < position);
         let indexes = index(Position::new(floor, 0))..index(Position::after(floor));

@@ -1,9 +1,9 @@
 //! Encodes and decodes [`Versions`], the keys of a `kv` store with their history, for checkpoints.
 //!
 //! `live` has the current version of each key. The *past* has the replaced versions, and the markers of deletions. Each
-//! change *owns* the past version that it replaced, and a deletion also owns its marker. A change is identified by its
-//! *position*: its revision, and its number within that revision. The links between the versions of a key are not
-//! encoded, but rebuilt after decoding.
+//! change *owns* the version that was live before it, if there was one. A deletion also owns its marker. A change is
+//! identified by its *position*: its revision, and its number within that revision. The links between the versions of a
+//! key are not encoded, but rebuilt after decoding.
 //!
 //! Version 4 of the machine uses the functions `serialize` and `deserialize`, which keep the history in the order that
 //! it has in memory:

@@ -1,9 +1,12 @@
 //! Implements the commands of the `queue` machine, and its queries `Read` and `List`.
 //!
 //! * A queue has two *lanes*: the waiting items, and the *dead* items, which have failed too often.
-//! * A *fresh* item has never been taken. A queue's `cursor` marks where its fresh items begin.
-//! * Each lane has a *pile*, which holds its items that have been taken before.
-//! * A *run* consists of the items that were pushed to a queue between two purges.
+//! * A *fresh* item has never been taken. A queue's `cursor` is the key after which its fresh items begin. `last_due`
+//!   is also a key, not a time: the fresh items up to it are known to be due.
+//! * Each lane has a *pile*, which holds its items that have come back from a lease.
+//! * A *fence* (fencing token) is the number that identifies a lease.
+//! * A *suspect* item may have crashed a worker, so it is handed out alone.
+//! * A *run* consists of the items that were pushed to a queue between two purges of its waiting items.
 //! * The *residual* is the part of the state that goes into checkpoints. It has no record of fresh items. The bytes of
 //!   all items are restored from the log entries of their pushes.
 
@@ -99,8 +102,8 @@ impl Batch {
     /// added without its bytes.
     fn try_add(&mut self, key: Key, tries_before: u32, bytes: &[u8]) -> bool {
         let is_left_out = FRAMING_BYTES + bytes.len() > BATCH_BYTES_MAX;
-        // An item without its bytes still costs a sixteenth of its size, because the worker must fetch the bytes before
-        // its lease ends. This limits the omitted bytes of a batch of several items to about one mebibyte.
+        // The worker must fetch omitted bytes before its lease ends, so they must be limited too. Charging 1/16 of them
+        // against the 64 KiB of the output keeps them to about 1 MiB in a batch of several items.
         let (cost, bytes) = match is_left_out {
             true => ((bytes.len() / 16).min(BATCH_BYTES_MAX), &[][..]),
             false => (FRAMING_BYTES + bytes.len(), bytes),
@@ -145,8 +148,9 @@ impl Queues {
         Ok(())
     }
 
-    /// Records the *era* of the current log entry. Item ids are derived from log indexes, which can repeat after a
-    /// restore. The era then rises, so era and id together stay unique.
+    /// Records the *era* of the current log entry, from version 2 of the machine on. Item ids are derived from log
+    /// indexes, which can repeat after a restore. The era is a number that then rises, so era and id together stay
+    /// unique.
     fn note_era(&mut self, context: &Context<Self>) {
         if context.version() >= 2 {
             self.notes
@@ -154,8 +158,8 @@ impl Queues {
         }
     }
 
-    /// Stores items of a push. `parts` gives their positions within the push, and `keep` keeps the push's log entry for
-    /// as long as they are stored.
+    /// Stores items of a push. `parts` gives their positions within the push. `keep` protects the push's log entry from
+    /// compaction while any of its items is stored.
     ///
     /// Called for all items when the push is applied. After a checkpoint is restored, it is called for the items that
     /// still exist.
@@ -298,7 +302,7 @@ impl Apply<Take<'_>> for Queues {
     const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES_CEILING;
     const GROWS_STATE: bool = false;
 
-    /// Returns whether the take must be refused during this shortage of disk space or memory.
+    /// Returns `true` to refuse the take during this shortage of disk space or memory.
     ///
     /// Taking a fresh item adds a record to the residual, which must still fit on disk. Taking a dead item does not,
     /// because dead items have such a record already.

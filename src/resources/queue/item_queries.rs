@@ -2,7 +2,7 @@
 //!
 //! * `Identify` returns the `ItemKey` of leased items. Unlike an item's id, that key is never reused.
 //! * `IsSuspect` says whether an item may have crashed its previous worker.
-//! * `ListDead` lists the *dead* items, which have failed too often to be delivered again.
+//! * `ListDead` lists the *dead* items, which have failed too often and are kept apart from the waiting items.
 
 use crate::queue::item_key::ItemKey;
 use crate::queue::machine::Queues;
@@ -17,10 +17,10 @@ use serde::{Deserialize, Serialize};
 /// The size limit of a page of dead items. A page has at least one item, even if that item is larger.
 const PAGE_BYTES_MAX: usize = 512 << 10;
 
-/// Asks for the `ItemKey` of each of up to 1,024 leased items. An element of the answer is `None` if the item's lease
-/// has ended.
+/// Asks for the `ItemKey` of each of up to 1,024 leased items. An element of the answer is `None` if the item is no
+/// longer under the receipt's lease.
 ///
-/// Keys exist since version 2 of the machine. The whole answer is `None` until a push or a take has been applied under
+/// Keys exist since version 2 of the machine. The whole answer is `None` until a push or a take has succeeded under
 /// that version or a later one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
@@ -76,7 +76,8 @@ pub struct ListDead<'a> {
     /// The name of the queue.
     #[cfg_attr(feature = "json", schemars(extend("x-routing-key" = true)))]
     pub queue: &'a str,
-    /// The maximum number of items. 0 counts as 1. An answer has no more than 1,024 items, or about 512 KiB.
+    /// The maximum number of items. 0 counts as 1. An answer has no more than 1,024 items. Their total size is at most
+    /// 512 KiB, unless the answer has a single item.
     #[cfg_attr(feature = "json", serde(default = "crate::defaults::most"))]
     pub count: u32,
     /// The field `next` of the previous page, or `None` for the first page.

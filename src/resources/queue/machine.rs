@@ -2,7 +2,7 @@
 //!
 //! * A queue has two *lanes*: the waiting items, and the *dead* items, which have used up their tries.
 //! * A *fresh* item has never been taken.
-//! * Each lane has a *pile*, which holds its items that have been taken before.
+//! * Each lane has a *pile*, which holds its items that have come back from a lease.
 //! * A *taker* is a session that waits for items.
 //! * A *fence* (fencing token) is the number that identifies a lease.
 //!
@@ -149,8 +149,8 @@ impl Queues {
         self.forget_empty_run(name, key.run);
     }
 
-    /// A *run* consists of the items that were pushed to a queue between two purges. Removes a purged run from
-    /// `old_runs` if its last item is gone.
+    /// Removes a purged run from `old_runs` if its last item is gone. A *run* consists of the items that were pushed to
+    /// a queue between two purges of its waiting items.
     fn forget_empty_run(&mut self, name: &Name, run: u64) {
         let old_run = (name.clone(), Reverse(run));
         if self.state.old_runs.contains_key(&old_run)
@@ -340,8 +340,9 @@ impl Machine for Queues {
     type Options = Limits;
     type Event = Ready;
     const NAME: Option<&'static str> = Some("queue");
-    /// Version 2 gives each item an `ItemKey`. It also changes what happens when a lease expires or its session ends:
-    /// that counts as a try only if the lease had a single item left.
+    /// The newest version of the machine. Version 2 gives each item an `ItemKey`. It also changes what happens when a
+    /// lease expires or its session ends. That counts as a try only if the lease had a single item left, and the items
+    /// that go back to waiting are then handed out one at a time.
     const VERSION: u32 = 2;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];
@@ -411,7 +412,8 @@ impl Machine for Queues {
         gauges.age("queue_oldest_seconds", LogTime::new(oldest_ns));
     }
 
-    /// The limits on items and bytes apply to each queue separately, so the fullest queue determines the result.
+    /// Reports how close the group is to a limit. The limits on items and bytes apply to each queue separately, so they
+    /// are compared with the fullest queue. The number of queues has a limit too.
     fn fullness(&self) -> Option<Fullness> {
         let (mut state_bytes, mut items, mut bytes) = (0, 0, 0);
         for usage in self.store.usages() {

@@ -148,7 +148,8 @@ impl<'a> Push<'a> {
 /// Leases the next items of a queue to the session. Returns at most `count` items that are ready. A take is also
 /// limited to 1,024 items, and by the size limit of an output.
 ///
-/// An item whose previous lease expired or lost its session may have crashed its worker, and is returned alone.
+/// Since version 2 of the machine, a waiting item is handed out alone if its previous lease expired or lost its
+/// session. Such an item may have crashed its worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -162,8 +163,8 @@ pub struct Take<'a> {
     /// The duration of the lease, by the group's replicated clock. When it is over, unacknowledged items return to the
     /// queue.
     pub lease: Duration,
-    /// Whether to wait if no item is available. The take still returns at once, with no items. The session later gets
-    /// one [`Ready`] event, and should then take again.
+    /// Whether to wait if no item is available. The take still returns at once, with no items. When an item may be
+    /// available for it, the session gets one [`Ready`] event, and should then take again.
     #[cfg_attr(feature = "json", serde(default))]
     pub waits: bool,
     /// Whether to take dead items instead of waiting items. A dead item that is taken but not acknowledged becomes dead
@@ -204,7 +205,7 @@ impl Taken {
     }
 }
 
-/// An item that was taken.
+/// An item, as `Take` and `ListDead` return it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -266,7 +267,8 @@ impl Acknowledge {
 pub struct GiveBack {
     /// The receipts of the items, which may belong to different leases.
     pub receipts: Vec<Receipt>,
-    /// The items cannot be taken again until this delay has passed, by the group's replicated clock.
+    /// The items cannot be taken again until this delay has passed, by the group's replicated clock. The delay does not
+    /// apply to items that become dead.
     #[cfg_attr(feature = "json", serde(default))]
     pub delay: Duration,
     /// Whether the take of these items counts as one of their limited tries.
@@ -384,7 +386,7 @@ impl<'a> Delete<'a> {
     }
 }
 
-/// Asks for the bytes of a leased item. The answer is `None` if the item's lease has ended.
+/// Asks for the bytes of a leased item. The answer is `None` if the item is no longer under the receipt's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -446,7 +448,7 @@ pub struct Summary {
     pub delayed: u64,
     /// The number of items under a lease.
     pub leased: u64,
-    /// The number of dead items.
+    /// The number of dead items that are not under a lease.
     pub dead: u64,
     /// The total size of the queue's items. Purged items count until their memory is freed.
     pub bytes: u64,

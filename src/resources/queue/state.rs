@@ -2,7 +2,7 @@
 //! since their push, and has no per-item records for items that were never taken. The contents of all items are in
 //! `store`, where a `Key` identifies each item.
 //!
-//! * A *run* consists of the items that were pushed to one queue between two purges.
+//! * A *run* consists of the items that were pushed to one queue between two purges of its waiting items.
 //! * A *fence* (fencing token) is the number that identifies a lease.
 //! * A *taker* is a session that waits for items.
 //! * All times are readings of the group's replicated clock.
@@ -26,8 +26,8 @@ pub(super) struct Lane {
     pub(super) dead: bool,
 }
 
-/// The items of a lane that have been taken before. This struct has only their counts: the items are listed in
-/// `State::piled`, under the pile's id. A purge replaces the pile with a new one.
+/// The items of a lane that were taken and have come back from their lease. This struct has only their counts: the
+/// items are listed in `State::piled`, under the pile's id. A purge replaces the pile with a new one.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Pile {
     pub(super) id: u64,
@@ -169,7 +169,8 @@ impl State {
             .map(|(pile_key, tries)| (*pile_key, *tries))
     }
 
-    /// Removes an item from its pile. Returns whether the item was still counted as delayed.
+    /// Removes an item from `piled`, without changing the counts in its `Pile`. Returns whether the item was still
+    /// counted as delayed.
     pub(super) fn remove_from_pile(
         &mut self,
         name: &Name,
@@ -262,7 +263,8 @@ pub struct Notes {
     /// lease expired or its worker's session ended.
     pub(super) suspects: shared::Map<u64, ()>,
     /// The number of each *era*, by the first log index that was recorded in it. A group begins a new era when its log
-    /// indexes may repeat, as after a restore. Indexes below the first one count as part of the first era here.
+    /// indexes may repeat, as after a restore. An index below all keys of this map counts as part of the oldest
+    /// recorded era.
     eras: shared::Map<u64, u32>,
 }
 

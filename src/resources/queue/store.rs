@@ -15,8 +15,8 @@ pub(super) type Name = SharedBytes;
 /// The sort key of an item. It is determined by the item's push, and never changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Key {
-    /// The number of the item's *run*. A run consists of the items that were pushed to one queue between two purges.
-    /// Its number is the log index at which it began.
+    /// The number of the item's *run*. A run consists of the items that were pushed to one queue between two purges of
+    /// its waiting items. Its number is the log index at which it began.
     pub(super) run: u64,
     /// The time, by the group's replicated clock, from which the item can first be taken.
     pub(super) due_ns: u64,

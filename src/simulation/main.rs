@@ -41,7 +41,7 @@ struct Arguments {
     /// Virtual milliseconds in which anything may fail.
     #[arg(long, default_value_t = 20_000)]
     faulty_ms: u64,
-    /// Nothing fails.
+    /// No random crashes, partitions and the like. The network and the trials still bring their own faults.
     #[arg(long)]
     calm: bool,
     /// A fault or a checker instead of those that each seed draws; `all` for each but `recovery`, or `none`. May be

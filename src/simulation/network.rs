@@ -11,7 +11,7 @@
 //!
 //! Invariants:
 //! * Nothing arrives over a path while it is cut.
-//! * `Packet::End` is the last packet that arrives in its direction.
+//! * No bytes arrive after `Packet::End` in the same direction.
 //! * If a close truncates a packet, only `Packet::End` arrives after that packet.
 
 use margay_types::Random;
@@ -57,7 +57,7 @@ pub enum Packet {
     Connected,
     /// A piece of a stream, or one datagram.
     Bytes(Vec<u8>),
-    /// The connection has ended. No more packets follow.
+    /// The connection has ended. No more bytes follow, but `End` may be repeated.
     End,
 }
 
@@ -332,7 +332,7 @@ impl Network {
         self.wakes.insert((due_ns, number, at));
     }
 
-    /// Closes a connection at the slot `by`, which then receives nothing more. The other side receives all or some of
+    /// Closes a connection at the slot `by`, which then receives no more bytes. The other side receives all or some of
     /// the bytes in flight, depending on `mode`, and then `Packet::End`.
     pub fn close(
         &mut self,

@@ -1,7 +1,7 @@
 //! Draws from the seed which kinds of faults a simulated run has, and when they occur.
 //!
 //! Some bugs show only while a certain fault is absent. Each kind of fault is therefore enabled in some runs and
-//! disabled in others, and its rate varies from run to run.
+//! disabled in others. The rates of most kinds also vary from run to run.
 
 use crate::network::{NetworkOptions, between};
 use margay_types::Random;
@@ -88,8 +88,8 @@ pub struct FaultSchedule {
 }
 
 impl FaultSchedule {
-    /// Draws which kinds of faults the run has, and how often each occurs. One schedule in twelve is *calm*, and has no
-    /// faults. Any other has each of `KINDS` with a chance of two in five, and has `Succession` if there are five
+    /// Draws which kinds of faults the run has, and how often each occurs. One draw in twelve is *calm*, and selects no
+    /// faults. Any other selects each of `KINDS` with a chance of two in five, and adds `Succession` if there are five
     /// nodes.
     #[must_use]
     pub fn draw(random: &mut Random, node_count: usize) -> Self {

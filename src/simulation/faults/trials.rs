@@ -50,7 +50,7 @@ pub enum Trial {
     Flips,
     /// A fault: the disk of one node is replaced by an older copy of itself.
     OlderDisk,
-    /// A checker: an idle cluster writes almost nothing, and its logs do not grow.
+    /// A checker: an idle cluster writes almost nothing, and its logs stay within a size limit.
     Quiescence,
     /// A checker: a session does not expire if the leader has heard from it within its timeout.
     SessionActivity,
@@ -81,8 +81,8 @@ pub enum Trial {
     Holes,
     /// Logs reserve disk space for their next checkpoints.
     Reserve,
-    /// Disk writes are rate-limited (*paced*). A node limits the IOPS or the bandwidth of its disk, or keeps a minimum
-    /// interval between writes.
+    /// Disk writes are rate-limited (*paced*). Each node may limit the IOPS and the bandwidth of its disk, and may keep
+    /// a minimum interval between writes.
     Paced,
 }
 
@@ -162,8 +162,8 @@ impl Trial {
         Self::ALL.into_iter().find(|trial| trial.name() == name)
     }
 
-    /// Returns `n` such that one seed in `n` draws this trial. Expensive trials are rare, so that all trials together
-    /// make the average run only about 50% longer.
+    /// Returns `n` such that one seed in `n` draws this trial, among the seeds from `first_seed` on. Expensive trials
+    /// are rare, to keep the average run short.
     const fn rarity(self) -> u64 {
         match self {
             Self::Mistake(_) | Self::LargeState | Self::SessionActivity => 1,

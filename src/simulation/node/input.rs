@@ -61,8 +61,8 @@ impl OwnedFrame {
     }
 }
 
-/// Passes an input to `shard`. If `principal` is given, three in four new client connections are authenticated with
-/// that identity.
+/// Passes an input to `shard`. If `principal` is given, about three in four new client connections are authenticated
+/// with that identity.
 pub(crate) fn deliver(
     shard: &mut Shard<VirtualEnvironment>,
     input: Input,

@@ -100,8 +100,8 @@ pub struct Node {
     /// Whether the node believes that it runs without a hypervisor. If leader leases are set to `auto`, they are
     /// enabled only on such a node.
     pub is_bare_metal: bool,
-    /// Whether the disk has been full at some time since the process started, but has space again. The process may
-    /// still fail because of that episode.
+    /// Whether the disk was full and has got its space back since the node's last crash. The process may still fail
+    /// because of that episode.
     pub is_disk_faulty: bool,
     /// Whether bits have flipped on the node's disk, so that its replicas may be damaged.
     pub is_flipped: bool,
@@ -114,7 +114,7 @@ pub struct Node {
     pub is_checked: bool,
     /// What each shard has processed so far.
     pub(crate) work: BTreeMap<ShardId, WorkCounters>,
-    /// The identity under which all clients are authenticated, or `None` if they have no certificates.
+    /// The identity that `deliver` gives to most client connections, or `None` if clients have no certificates.
     principal: Option<Principal>,
     /// Whether the current process has not had its first turn yet.
     is_fresh: bool,
@@ -213,8 +213,8 @@ impl Node {
         }
     }
 
-    /// Makes the node authenticate all clients as the same principal, as if they shared a certificate. Also makes its
-    /// clock report wall-clock time. Call this before the first start.
+    /// Makes the node authenticate most client connections as one principal, as if the clients shared a certificate.
+    /// Also makes its clock report wall-clock time. Call this before the first start.
     pub(crate) fn use_principals(&mut self) {
         let mut principal = Principal::new("client".to_owned(), margay_types::PrincipalId::new(1));
         principal.skips_role_checks = true;
@@ -337,8 +337,7 @@ impl Node {
     /// Runs turns of the node's shards at the virtual time `now_ns`, until they have no work left for that time.
     /// Returns what the shards have sent. Does nothing if the process is down or suspended.
     ///
-    /// One kind of work may remain: a state machine that has paused partway through a log entry need not continue in
-    /// this call.
+    /// A shard may be left with work if one of its state machines has paused partway through a log entry.
     ///
     /// # Errors
     /// Fails if the process ends by itself: it cannot boot, a shard stops, or a planned power failure occurs.
@@ -433,8 +432,8 @@ impl Node {
             if self.is_checked && has_worked {
                 shard.check();
             }
-            // A state machine that has paused partway through a log entry does not get another turn at once. That
-            // leaves time for faults to occur during the pause.
+            // A shard asks for no further turn while one of its state machines has paused partway through a log entry.
+            // That leaves time for faults to occur during the pause.
             has_more |= shard.has_pending_work() && !shard.replicas().any(|it| it.host.is_paused());
             failed = failed.or_else(|| shard.take_failure());
             let mut outgoing = self.outboxes[usize::from(number.number())].take();

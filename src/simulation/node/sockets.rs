@@ -64,8 +64,8 @@ enum RemoteEnd {
     Client,
     /// A peer whose hello was accepted.
     Peer(PeerId),
-    /// A node of the same cluster whose hello was refused. The connection remains only for the introduction, to receive
-    /// that node's table.
+    /// A node of the same cluster, after either side has refused the other's hello. The connection remains only for the
+    /// introduction, to receive that node's table.
     Introduced,
 }
 

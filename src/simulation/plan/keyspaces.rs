@@ -3,8 +3,8 @@
 //!
 //! Every run has the keyspaces `first`, `second` and `late`. Only some runs have the following ones:
 //!
-//! * `idle`: no client uses it until the faults have ended. Its group shares log files with busy groups, and its state
-//!   may be larger than several of these files.
+//! * `idle`: no client uses it until the random faults have ended. Its group shares log files with busy groups, and its
+//!   state may be larger than several of these files.
 //! * `mistaken`: clients use it like any other, but its machine has a deliberate bug (a `Mistake`).
 //! * `shelf`, `pallets`, `rental`: their machines (the *keepers*) retain log entries as part of their state.
 //! * `herald`: its machine, `Publisher`, has events and timers. It exists only in runs that start at the newest cluster
@@ -26,7 +26,7 @@ use margay_machine::Encode;
 use margay_types::Random;
 use margay_wire::admin::KeyspaceCreate;
 
-/// The name of the keyspace that no client uses until the faults have ended.
+/// The name of the keyspace that no client uses until the random faults have ended.
 pub(crate) const IDLE: &str = "idle";
 
 /// The keyspace `mistaken` is left out if the run's fault phase is longer than this. If its machine stops, the

@@ -10,13 +10,14 @@ const MS: u64 = 1_000_000;
 pub struct RunOptions {
     /// The seed for everything that the other options leave open.
     pub seed: u64,
-    /// The number of nodes, or `None` to draw it from the seed.
+    /// The number of nodes that found the cluster, or `None` to draw it from the seed.
     pub node_count: Option<usize>,
     /// The number of shards of each node, or `None` to draw it from the seed.
     pub shard_count: Option<u16>,
     /// The length of the phase in which faults are injected, in nanoseconds of virtual time.
     pub faulty_ns: u64,
-    /// Whether faults are injected at all.
+    /// Whether the run has a schedule of random faults, such as crashes and partitions. Even without it, the network
+    /// and the trials can cause faults.
     pub has_faults: bool,
     /// The optional faults, operator activities and checkers that the run has.
     pub trials: Trials,

@@ -2,8 +2,8 @@
 //! has three nodes and no faults.
 //!
 //! Every shard gets the same load: `GROUPS_PER_SHARD` groups, each with one session that submits a command every
-//! `COMMAND_INTERVAL_NS`. A single client owns all sessions. Time advances in steps of `STEP_NS`, and each message and
-//! each disk write takes one step.
+//! `COMMAND_INTERVAL_NS`. A single client owns all sessions. Time advances in steps of `STEP_NS`, and each message on
+//! the network takes one step. The disks have no latency.
 
 use crate::disk::options::DiskOptions;
 use crate::node::node::{Node, small_log_options};
@@ -65,7 +65,7 @@ pub struct WorkCounts {
 /// Measures the work with 1, 2, 4 and so on up to `shards_max` shards per node, and returns it as a Markdown table.
 /// Three more rows show:
 ///
-/// * the work of shard 0 alone;
+/// * what the work would be if every shard did as much as shard 0;
 /// * a cluster in which one node has one shard fewer;
 /// * a client that sends everything to shard 0.
 ///

@@ -5,15 +5,16 @@
 //! Committed entries may be lost. If survivors that cannot reach each other recover the same group, its log *forks*
 //! into two histories. After the usual random faults, the run has these phases:
 //!
-//! 1. The majority is lost, and the survivors may be partitioned.
+//! 1. The majority is lost, and the survivors may be partitioned into two sides.
 //! 2. Both operators try to recover the groups, while faults continue.
 //! 3. The faults end, and both operators finish their recoveries.
-//! 4. The survivors are reconnected. In some runs, the lost nodes restart.
+//! 4. The survivors are reconnected. If each side has recovered group 0 separately, one side is then stopped. In some
+//!    runs, the lost nodes restart.
 //! 5. One operator chooses one history for each group.
 //! 6. The groups must accept commands.
 //!
-//! The usual checkers assume that each group has a single log. After the loss, `checkers::histories` therefore
-//! checks the logs instead. The existing clients then only generate load, and their answers are not checked.
+//! The usual checkers assume that each group has a single log. After the loss, `checkers::histories` therefore checks
+//! the logs instead. The existing clients then only generate load, and their answers are not checked.
 //!
 //! Group 0, the *system* group, records the cluster's nodes and keyspaces.
 

@@ -36,8 +36,9 @@ const TIMEOUT_NS: u64 = 10_000 * MS;
 const POLL_INTERVAL_NS: u64 = 500 * MS;
 
 impl World {
-    /// Runs the scenario that the module header describes. Steps 1 and 4 each last `faulty_ns`. Returns the number of
-    /// replicas that were fenced. The rollback is skipped if the cluster might not be able to recover from it.
+    /// Runs the scenario that the module header describes. Steps 1 and 4 each last `faulty_ns`. Returns how many of the
+    /// node's replicas are fenced at the end of step 3. The rollback is skipped if the cluster might not be able to
+    /// recover from it.
     pub(crate) fn run_disk_rollback(&mut self, faulty_ns: u64) -> Result<u64, String> {
         let slot = self.draw_node();
         if self.nodes.len() < 3 || self.nodes[slot].membership().is_none() {

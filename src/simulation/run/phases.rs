@@ -19,6 +19,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 const MS: u64 = 1_000_000;
 
 /// The statistics of a run that passed.
+///
+/// In a run with `Trial::Recovery`, some are incomplete. The counts of the clients' activity restart after the
+/// recovery, and the counts of entries stop when the majority is lost.
 #[derive(Clone, Copy, Debug)]
 pub struct Report {
     /// How many commands were applied and answered.

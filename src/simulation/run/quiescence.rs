@@ -1,5 +1,5 @@
-//! Checks that an idle cluster writes almost nothing, and that its logs do not grow. The clients keep their sessions
-//! open, but send no commands or queries.
+//! Checks that an idle cluster writes almost nothing, and that its logs stay within a size limit. The clients keep
+//! their sessions open, but send no commands or queries.
 //!
 //! The check measures how many bytes each node writes and stores, and compares them with allowances. The allowances are
 //! based on three sizes:
@@ -63,7 +63,7 @@ struct DiskUsage {
 
 impl World {
     /// Lets the cluster idle, and checks how much each node writes and stores. Call this after all faults were
-    /// repaired.
+    /// repaired. The stored size is not checked in a run in which a deliberate bug may stop a state machine.
     ///
     /// # Errors
     /// Fails if a node writes or stores too much, or if a checker finds another violation.

@@ -3,8 +3,8 @@
 //! The operator sends the same requests as the real command, and chooses the logs to keep with the command's own logic,
 //! `RecoveryPlanner`. Group 0, the *system* group with the cluster's metadata, is recovered before the other groups.
 //!
-//! Each attempt picks a *ballot*, a number above those of earlier attempts. Before the attempt recovers a group, the
-//! reachable nodes must promise to reject lower ballots.
+//! Each attempt picks a *ballot*, a number above any that the reachable nodes have promised to earlier attempts. Before
+//! the attempt recovers a group, these nodes must promise to reject lower ballots.
 
 use crate::network::NetworkSlot;
 use crate::run::terminal::{PAUSE_NS, Terminal};

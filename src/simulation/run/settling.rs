@@ -1,12 +1,12 @@
 //! Ends a run: repairs all faults, waits until all work has completed, and checks the answers that clients received.
 //!
 //! This is the simulator's liveness check. Without faults, pending requests must complete, replicas must catch up, and
-//! every group must accept one more command. There are two exceptions:
+//! each of the clients' groups must accept one more command. There are two exceptions:
 //!
 //! * A node is *degraded* while a lasting fault affects it. Its replicas need not catch up.
 //! * Some runs have a state machine with a deliberate bug, called a *mistake*. Such a machine may stop, and its
-//!   unapplied entries may then fill the node's log. If that can keep a group from serving, the group is *given up*: it
-//!   need not make progress (see `is_given_up`).
+//!   unapplied entries may then fill the node's log. The affected replicas need not catch up. If the bug can keep a
+//!   whole group from serving, the group is *given up*: it need not make progress (see `is_given_up`).
 //!
 //! A group's *rules* are the cluster version under which it runs. `Rules::FIRST` is the oldest version.
 
@@ -30,8 +30,8 @@ const COMPLETION_TIMEOUT_NS: u64 = 60_000 * MS;
 const CONVERGENCE_NS: u64 = 2_000 * MS;
 
 impl World {
-    /// Repairs all faults, and runs the final checks. All pending work must complete, every group must accept one more
-    /// command, and all answers must be correct.
+    /// Repairs all faults, and runs the final checks. All pending work must complete, each of the clients' groups must
+    /// accept one more command, and all answers must be correct.
     ///
     /// # Errors
     /// Returns a description of the first check that fails.
@@ -41,7 +41,7 @@ impl World {
         self.check_answers()
     }
 
-    /// Completes all pending work, and then checks that every group accepts one more command.
+    /// Completes all pending work, and then checks that each of the clients' groups accepts one more command.
     pub(crate) fn require_progress(&mut self) -> Result<(), String> {
         for client in &mut self.clients {
             client.is_finishing = true;
@@ -96,8 +96,8 @@ impl World {
         }
     }
 
-    /// Checks that every group accepts one more command, including the groups that no client has used so far. Groups
-    /// that are given up are skipped.
+    /// Checks that each group that is meant for clients accepts one more command, even if no client has used it so far.
+    /// Groups that are given up are skipped.
     ///
     /// A successful command shows as a rise of the group's `floor`, the highest log index in any answer to a client.
     fn require_command_in_each_group(&mut self) -> Result<(), String> {
@@ -263,9 +263,10 @@ impl World {
     /// Describes the problem if a replica's results differ from those of the other replicas, but its machine was not
     /// stopped.
     ///
-    /// A missed divergence is tolerated in three cases:
+    /// A missed divergence is tolerated in these cases:
     ///
     /// * The replica's node is degraded.
+    /// * No other member is running, so there is nothing to compare with.
     /// * The run stays at `Rules::FIRST`, under which replicas are not compared.
     /// * Nodes exchange datagrams. A divergence is reported only once, and that report may be lost.
     fn unstopped_divergence(&self, group: GroupId) -> Option<String> {
@@ -281,8 +282,8 @@ impl World {
             .then(|| format!("group {group} differs on node {slot}, and serves on there"))
     }
 
-    /// Replays the committed log of each group, and compares the results with the answers that clients received. Groups
-    /// with a machine that is planned to diverge are skipped.
+    /// Replays the committed log of each of the clients' groups, and compares the results with the answers that clients
+    /// received. Groups with a machine that is planned to diverge are skipped.
     ///
     /// # Errors
     /// Returns a description of the first mismatch.

@@ -46,7 +46,7 @@ pub struct Client {
     options: WorkloadOptions,
     random: Random,
     trace: Trace,
-    /// The protocol's id for each connection of the simulated network.
+    /// The id by which the protocol knows each connection, by the connection's number in the simulated network.
     sockets: BTreeMap<ConnectionNumber, ConnectionId>,
     /// The reverse of `sockets`.
     connection_numbers: BTreeMap<ConnectionId, ConnectionNumber>,
@@ -56,8 +56,8 @@ pub struct Client {
     next_action_ns: u64,
     /// A counter that is incremented for each command, and is used to generate the command's content.
     command_counter: u64,
-    /// Whether the client's random actions are switched off. It still completes its pending requests. This is set at
-    /// the end of a run, and for a client that a script controls.
+    /// Whether the client's random actions are switched off. It still completes its pending requests. Despite the name,
+    /// this is set not only at the end of a run, but also from the start for a client that a script controls.
     pub is_finishing: bool,
     /// The virtual time until which the client's process is stopped. `drive` does nothing before then.
     pub paused_until_ns: u64,
@@ -200,6 +200,8 @@ impl Client {
             );
             self.next_action_ns = now_ns + pause_ns;
         }
+        // Record how many events have reached each session's client library. `attach_elsewhere` only serves to read
+        // that count, and attaches nothing.
         for attach in self
             .listeners()
             .filter_map(|it| self.protocol.attach_elsewhere(it.key))
@@ -263,8 +265,8 @@ impl Client {
         if offered.is_empty() {
             return;
         }
-        // A *keeper* is a machine that keeps log entries as part of its state. It is best tested with full log
-        // segments, so each keeper's group gets an additional session to write more.
+        // A *keeper* is a state machine that keeps log entries as part of its state, and is best tested with full log
+        // segments. So always have a session in each keeper's group, on top of `sessions_per_client`.
         let keepers = || offered.iter().filter(|it| it.1.keeper().is_some());
         if let Some(unvisited) =
             keepers().find(|it| self.sessions.iter().all(|own| own.group != it.0))
@@ -299,8 +301,8 @@ impl Client {
         }
     }
 
-    /// Submits a random command in the session with index `at`, unless that session is closing or has too many commands
-    /// in flight.
+    /// Submits a random command in the session with index `at`. Does nothing if that session is not open, is closing,
+    /// or has too much in flight.
     fn submit(&mut self, now_ns: u64, at: usize, history: &History) {
         let session = &mut self.sessions[at];
         let is_full = session.submitted.len() >= self.options.in_flight_max;
@@ -368,7 +370,8 @@ impl Client {
             .push(ClientSession::new(key, offered, strategy));
     }
 
-    /// Submits a command in each of the `count` sessions that were opened last.
+    /// Submits a command in each of the `count` sessions that were opened last. A session that cannot take a command
+    /// now is skipped.
     pub fn submit_in_newest(&mut self, now_ns: u64, count: usize, history: &History) {
         for at in self.sessions.len().saturating_sub(count)..self.sessions.len() {
             self.submit(now_ns, at, history);
@@ -493,7 +496,7 @@ impl Client {
         &self.sessions
     }
 
-    /// Returns the sessions that receive events, which are those with the machine `Publisher`.
+    /// Returns the sessions that listen for events, which are those with the machine `Publisher`.
     pub(crate) fn listeners(&self) -> impl Iterator<Item = &ClientSession> {
         self.sessions
             .iter()
@@ -504,7 +507,8 @@ impl Client {
         self.sessions.iter_mut().find(|session| session.key == key)
     }
 
-    /// Returns a description of each request that is still pending. Groups for which `is_given_up` is true are skipped.
+    /// Describes what is still pending: sessions that open or close, the oldest unanswered command of each session, and
+    /// each unanswered query. Groups for which `is_given_up` is true are skipped.
     #[must_use]
     pub fn unfinished(&self, is_given_up: impl Fn(GroupId) -> bool) -> Vec<String> {
         let mut pending = Vec::new();

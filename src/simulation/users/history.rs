@@ -4,8 +4,9 @@
 //! the index of the command's entry. For a query, it is the index of the state that the query saw. Two conditions
 //! remain:
 //!
-//! * The order of the indexes must agree with real time. Each answer is checked against the group's *floor* at the time
-//!   of the request. The floor is the highest index in any answer so far.
+//! * The order of the indexes must agree with real time. The answer to a command or a linearizable query is checked
+//!   against the group's *floor* at the time of the request. The floor is the highest index in any answer recorded so
+//!   far.
 //! * The outputs must be those of a replay in that order. `checkers::replay` checks this at the end of the run.
 
 use crate::users::deliveries::Deliveries;
@@ -80,8 +81,8 @@ pub struct GroupHistory {
 /// Counters that show how often a run exercised reads at followers, suspended sessions and read tokens.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadCounters {
-    /// The number of queries that were served by a follower. A query counts if its session was reading at a follower
-    /// both when the query was sent and when it was answered.
+    /// The number of queries that were served by a follower. A query counts if it was sent in a session that was
+    /// reading at a follower, both then and at the answer. Queries with the level `BoundedLinearizable` do not count.
     pub follower_reads: u64,
     /// How many of the `follower_reads` had the level `Linearizable`.
     pub linearizable_follower_reads: u64,
@@ -152,7 +153,8 @@ impl History {
     /// Records that a group has confirmed a request of this session. The client then relies on the session being open
     /// during `open`: from the sending of that request until the client's deadline for the next confirmation.
     ///
-    /// The clock jumps up to the start of `open` are added to its end, because the nodes' clocks include them.
+    /// The nodes' clocks are ahead of virtual time after a jump. So the recorded end is `open.end` plus all jumps up to
+    /// `open.start`.
     pub(crate) fn on_confirmed(&mut self, group: GroupId, session: SessionId, open: Range<u64>) {
         let until_ns = open.end + value_at(&self.jumps, open.start);
         let record = self.groups.entry(group).or_default();

@@ -22,12 +22,12 @@ use margay_wire::admin::{
     UpgradeRequest, read_answer, write_request,
 };
 
-/// The refusal to create a keyspace while some of its groups would have no quorum. Only a cluster with older *rules*
-/// (an older cluster version) answers so.
+/// The refusal to create a keyspace because too few nodes are reachable for its groups to have a quorum.
 const TOO_FEW_NODES_UP: KeyspaceCreated =
     KeyspaceCreated::Refused(KeyspaceRefusal::BadReplicaCount { max: 0 });
 
-/// A task that the simulated operator must complete. Each job is safe to repeat.
+/// A task that the simulated operator must complete. Its request may be sent several times, because answers can be
+/// lost.
 #[derive(Clone, Debug)]
 pub enum Job {
     /// Send the genesis (the initial configuration of the cluster) to the node in this network slot.
@@ -109,7 +109,7 @@ impl Job {
     /// Returns how long the operator waits before it sends this job's next request.
     ///
     /// The exact values are arbitrary, but many differ on purpose. The operator asks the nodes round robin. If three
-    /// jobs had equal pauses on three nodes, each job would always reach the same node.
+    /// jobs had equal pauses in a cluster of three nodes, each job could keep reaching the same node.
     pub(crate) fn pause_ns(&self) -> u64 {
         match self {
             Self::Bootstrap(_)

@@ -53,8 +53,7 @@ impl NodeChangeJob {
         self.steps.last().expect("there is at least one")
     }
 
-    /// Returns the network slot of the node that must be asked. Returns `None` if the request is for the leader of
-    /// group 0 (the metadata group).
+    /// Returns the network slot of the node that must be asked, or `None` if the operator may try any node.
     pub(crate) fn target_slot(&self) -> Option<NetworkSlot> {
         match self.step() {
             Step::Welcome(slot, _) | Step::Addresses(slot, _) => Some(*slot),

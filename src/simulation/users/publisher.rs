@@ -51,8 +51,9 @@ impl SideEffect {
 
 /// An event. The letter names its cause, and determines the meaning of the two numbers:
 ///
-/// * `s`: a session has changed. The numbers are the session's id and 0.
-/// * `t`: a timer has fired. The numbers are the timer's number and how many of its periods have passed.
+/// * `s`: a session has opened or ended. The numbers are the session's id and 0.
+/// * `t`: a timer has fired. The numbers are the timer's number and how many of its deadlines have passed since it was
+///   set or last fired.
 /// * `o`: a command publishes to its own session. The numbers are the event's position among those of the command, and
 ///   0.
 /// * `a`: a command publishes to all sessions. The numbers are the id of the command's session and 0.

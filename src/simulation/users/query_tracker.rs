@@ -8,8 +8,9 @@
 //! * Every query must reach the tokens that its client had taken.
 //! * A query in a session must reach the highest index that the session had seen when the query was sent. It must also
 //!   reach the index of the session's previously answered query.
-//! * A linearizable query must reach the highest index that any client had seen when the query was sent.
-//! * A query that allows a staleness of `d` must reach the highest index that any client had seen `d` earlier.
+//! * A query in a session must reach the session's earlier commands, unless its level is `Causal`.
+//! * A linearizable query must reach the highest index in any client's answers when the query was sent.
+//! * A query that allows a staleness of `d` must reach the highest index in any client's answers `d` earlier.
 
 use crate::users::deliveries::Delivery;
 use crate::users::history::{AnsweredQuery, ClientQuery, History};

@@ -1,19 +1,20 @@
 //! Tracks what a simulated client's application knows about its sessions: whether each is open or suspended, and at
-//! which node it reads.
+//! which node it reads. This applies only to the sessions that the client *renews*, by asking the group to confirm
+//! them.
 //!
-//! A client *suspends* a session when the group has not confirmed it for so long that it may expire. While a session is
-//! not suspended, the application may rely on it, for example on the locks that it holds.
+//! A client *suspends* such a session when the group has not confirmed it for so long that it may expire. While the
+//! session is not suspended, the application may rely on it, for example on the locks that it holds.
 //!
-//! This file records until when the application relies on each session. At the end of the run, `checkers::replay`
-//! checks in the log that the session did not expire earlier.
+//! This file records until when the application relies on each renewed session. At the end of the run,
+//! `checkers::replay` checks in the log that the session did not expire earlier.
 
 use crate::users::client_variation::DriftingClock;
 use crate::users::history::History;
 use crate::users::workload::ClientSession;
 use margay_client::Protocol;
 
-/// Updates `sessions` with the changes that the protocol reports, and records in `history` until when each session
-/// counts as open.
+/// Updates `sessions` with the changes that the protocol reports, and records in `history` until when each renewed
+/// session counts as open.
 ///
 /// # Errors
 /// Fails if a session was suspended or resumed, but the protocol did not report the change.

@@ -103,7 +103,8 @@ pub struct ClientSession {
     /// The node at which the session currently reads, or `None` if it reads at the leader.
     pub reads_at: Option<NodeId>,
     /// The time, by the client's clock, at which the client suspends the session unless the group confirms it again.
-    /// *Suspended* means that the session may expire at any moment, so the application must not rely on it.
+    /// *Suspended* means that the session may expire at any moment, so the application must not rely on it. The time
+    /// stays 0 for a session that is not renewed.
     pub suspension_ns: u64,
     /// Whether the application was notified that the session is suspended.
     pub is_suspended: bool,
@@ -113,15 +114,15 @@ pub struct ClientSession {
     pub is_closing: bool,
     /// The unanswered commands, in the order of their sequence numbers.
     pub submitted: VecDeque<PendingCommand>,
-    /// The highest index in any answer or event of this session.
+    /// The highest index in any event or successful answer of this session.
     pub seen: Index,
     /// The log index that the session's last answered query saw.
     pub last_query: Index,
     /// The log index of the session's last command that was applied and answered.
     pub last_command: Index,
-    /// One pair for each answered query that had to see the session's earlier commands: the number of the newest such
-    /// command, and the log index that the query saw. A command may be answered after the query, so `on_done` checks
-    /// its index against these pairs.
+    /// The bounds that answered queries put on earlier commands that may still be unanswered. Each pair has the number
+    /// of the newest command that a query had to see, and the log index that the query saw. `on_done` checks a
+    /// command's index against these pairs, and drops those that are no longer needed.
     pub query_bounds: Vec<(SequenceNumber, Index)>,
     /// The number of this session's commands that the machine `bench` must have counted.
     pub count: u64,
@@ -209,9 +210,8 @@ impl ClientSession {
     /// Checks the log index of an answered command, and its output as far as this session can predict it.
     ///
     /// # Errors
-    /// Fails if the index is not above that of the session's previous command, or if a query that was sent after the
-    /// command did not see it. Also fails if the output of `bench` shows that a command was lost, duplicated or
-    /// reordered.
+    /// Fails if the index is not above that of the session's previous command, or if an answered query had to see the
+    /// command and did not. Also fails if the output of `bench` shows that a command was lost, duplicated or reordered.
     pub fn on_done(
         &mut self,
         submitted: &PendingCommand,

@@ -1,8 +1,8 @@
-//! Flips a bit in the log on one node's disk, so that the node finds the damage when it restarts.
+//! Flips a bit in the log on one node's disk, to test how the node handles damage when it restarts.
 //!
 //! The log is written in batches. A later batch *covers* an earlier one if its header records the earlier one as
 //! durable. Recovery takes damage in an uncovered batch for a torn write. A flip therefore has two steps: its position
-//! is chosen first, and the bit flips 300 ms later unless the batch is still uncovered.
+//! is chosen first, and the flip is scheduled for 300 ms later. It is skipped if the batch is still uncovered then.
 //!
 //! A bit flips only while all nodes are healthy, because a group with two damaged replicas may need an operator's
 //! decision.

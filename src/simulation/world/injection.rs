@@ -14,8 +14,8 @@ const MS: u64 = 1_000_000;
 const FRAGMENTED_NS: u64 = 6_000 * MS;
 /// The memory limit of a node during a memory shortage.
 const MEMORY_LIMIT_BYTES: u64 = 100_000_000;
-/// The amounts of memory that a node may be using during a shortage. They lie just above the engine's five thresholds
-/// of memory pressure, from `MEMORY_LOW_PERCENT` (80% of the limit) to `MEMORY_CRITICAL_PERCENT` (97%), one above each.
+/// The amounts of memory that a node may be using during a shortage. There is one amount above each of the engine's
+/// five thresholds from `MEMORY_LOW_PERCENT` (80% of the limit) to `MEMORY_CRITICAL_PERCENT` (97%).
 const USED_BYTES: [u64; 5] = [85_000_000, 91_000_000, 93_990_000, 95_000_000, 99_000_000];
 
 impl World {

@@ -24,8 +24,8 @@ pub fn registry() -> Registry {
 }
 
 impl World {
-    /// Runs a node if it has input or a timer is due, sends its output, and checks its state. Fails if a checker finds
-    /// a violation.
+    /// Runs a node if it has input or a timer is due, sends its output, and checks its state. A node that is down or
+    /// paused does not run. Fails if a checker finds a violation.
     ///
     /// Also fails if the node's process exits, with two exceptions: an injected disk fault explains the exit, or the
     /// node has left the cluster and is listed in `dismissed`.
@@ -53,12 +53,14 @@ impl World {
                 self.trace
                     .note(now_ns, &format!("node {slot} ends: {}", exit.reason));
                 if exit.has_left_cluster && self.dismissed.contains(&self.nodes[slot].incarnation) {
+                    // Only the process ends, so all unsynced writes stay readable.
                     self.crash(slot, &CrashLoss::All(CrashOutcome::Readable));
                     return Ok(());
                 }
                 if !exit.is_excused || exit.has_left_cluster {
                     return Err(format!("node {slot} ends by itself: {}", exit.reason));
                 }
+                // A forced recovery may fork logs, which the agreement checker cannot handle.
                 for shard in self.nodes[slot].shards().filter(|_| !self.may_logs_fork) {
                     self.agreement.note_logs(slot, shard)?;
                 }
@@ -90,6 +92,7 @@ impl World {
 
     /// Cleans up after a process that exited because of an injected disk fault, and schedules its restart.
     fn restart_after_exit(&mut self, slot: NetworkSlot) {
+        // A power cut may lose unsynced writes. If only the process ended, they all stay readable.
         let loss = if self.nodes[slot].disk.is_crashed() {
             CrashLoss::Drawn(self.random.next_number())
         } else {
@@ -106,10 +109,12 @@ impl World {
         if let Some(checker) = &mut self.recovery_checker {
             checker.check_node(&self.nodes[slot])?;
         }
+        // A forced recovery may fork logs, which the agreement checker cannot handle.
         for shard in self.nodes[slot].shards().filter(|_| !self.may_logs_fork) {
             self.agreement.check_shard(slot, shard)?;
         }
         let node = &self.nodes[slot];
+        // A node may lack an entry only if a bit was flipped on its disk.
         if let Some(what) = describe_missing_entry(node).filter(|_| !node.is_flipped) {
             return Err(what);
         }

@@ -2,7 +2,7 @@
 //!
 //! A test proves nothing if it still passes when the code that it covers is broken. To check a test, `demand_noticed`
 //! runs it in a child process with a mutant active, and asserts that it fails. A mutant is *noticed* if a test fails
-//! because of it.
+//! because of it. Messages and test names also call a mutant a *broken rule*.
 
 use super::Mutant;
 use core::sync::atomic::{AtomicU8, Ordering};
@@ -29,7 +29,8 @@ pub fn choose(mutant: Option<Mutant>) {
 /// the active mutant.
 ///
 /// # Panics
-/// Panics if `MARGAY_MUTANT` is read and is not the name of a mutant. Otherwise a typo would silently inject no bug.
+/// Panics if `MARGAY_MUTANT` is read and holds UTF-8 text that is not the name of a mutant. Otherwise a typo would
+/// silently inject no bug.
 #[must_use]
 #[inline]
 pub fn is(mutant: Mutant) -> bool {
@@ -78,7 +79,8 @@ pub fn noticed(mutant: Mutant, by: &str) {
     }
 }
 
-/// A mutant, paired with a test that must fail when that mutant is active.
+/// A mutant, paired with a test that must fail when that mutant is active. The test guards against that bug. This is
+/// plain data, and does nothing when it is dropped.
 #[derive(Clone, Copy, Debug)]
 pub struct Guard<'a> {
     /// The deliberate bug that the test must detect.
@@ -101,7 +103,8 @@ impl Guard<'_> {
         }
     }
 
-    /// Runs the test in a child process with the given mutant active, and returns whether the test passed.
+    /// Runs the test in a child process, and returns whether it passed. `active` is the mutant to activate there, if
+    /// any.
     fn passes(&self, active: Option<Mutant>) -> bool {
         let program = env::current_exe().expect("a test knows its own file");
         let mut command = Command::new(program);

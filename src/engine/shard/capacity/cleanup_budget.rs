@@ -4,8 +4,8 @@
 //! Both kinds of entries can end a shortage:
 //!
 //! * A *cleanup* is a command that the state machine supplies to free space.
-//! * A *timer entry* is a tick entry that is appended because one of the machine's timers is due. Machines use timers
-//!   to finish large deletions.
+//! * A *timer entry* is an empty entry (a "tick entry" in other modules) that is appended to fire a due timer of the
+//!   machine. Machines use timers to finish large deletions.
 //!
 //! These entries take space in the log themselves, and timers could keep firing forever. So cleanups are spaced out,
 //! and timer entries are taken from a budget.

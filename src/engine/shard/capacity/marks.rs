@@ -8,9 +8,9 @@ use crate::limits::{
     COMMAND_BYTES_MAX, MEMORY_EXHAUSTED_PERCENT, MemoryMark, MemoryUse, PROPOSAL_BYTES_MAX,
 };
 
-/// The commands in flight in one group may take `1 / IN_FLIGHT_DIVISOR` of the memory that is free below the mark
-/// `Exhausted`, within fixed bounds. The share is small because a state can be several times as large as the commands
-/// that build it.
+/// The commands in flight in one group may take `1 / IN_FLIGHT_DIVISOR` of the available memory, within fixed bounds.
+/// Available here means free below the mark `Exhausted`, less `reserve_bytes`. The share is small because a state can
+/// be several times as large as the commands that build it.
 const IN_FLIGHT_DIVISOR: u64 = 8;
 /// The node returns to a lower mark only when its usage is `1 / HYSTERESIS_DIVISOR` of the memory limit below the
 /// current mark. Otherwise, a usage that hovers around a mark would flood the node's text log with messages.

@@ -232,8 +232,8 @@ fn plan_creation<S: Environment>(
         });
     }
     let log = &system.context.log;
-    // Estimate how many more groups the node can hold from how many more fit into this shard's log. The groups of a
-    // keyspace are spread evenly over the shards.
+    // Estimate how many more groups the node can hold: the number that still fit into this shard's log, times the
+    // number of shards. The groups of a keyspace are spread evenly over the shards.
     let free_slots =
         (log.groups_max() - log.group_count()) * usize::from(system.context.facts.shard_count);
     let max = u32::try_from(free_slots).unwrap_or(u32::MAX);
@@ -414,8 +414,8 @@ pub(crate) fn last_backups(groups: &Groups) -> Vec<LastBackup> {
 /// binary. The fingerprint is stored in the table of machine versions, as a name with version 1. Called before a new
 /// keyspace is created.
 ///
-/// Does nothing before `Rules::TRUST`, if the machine has a version in force or has no fingerprint, or if this shape is
-/// already recorded.
+/// Does nothing before `Rules::TRUST`. Also does nothing if the machine has a version in force, if it has no
+/// fingerprint, or if this shape is already recorded.
 fn propose_shape_if_new<S: Environment>(
     system: &mut SystemGroup<'_, S>,
     machine: &str,

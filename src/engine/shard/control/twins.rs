@@ -5,12 +5,13 @@
 //! a connection). The hello also has a *move count*: how many times an operator has moved the directory to a new
 //! address.
 //!
-//! After a process was refused, the network layer *probes* the node's address to see which process answers there. Any
-//! other one is a *known copy* from then on. It is disconnected, and stays refused even while the real node is down for
-//! a restart. Such probes need cluster version 11 (`Rules::TRUST`).
+//! After this shard has refused a process, the network layer *probes* the node's address to see which process answers
+//! there. The node's other processes are *known copies* from then on. A known copy is disconnected, and stays refused
+//! even while the real node is down for a restart. Such probes need cluster version 11 (`Rules::TRUST`).
 //!
-//! A process is *suspect* if its hello claims a move or a recovery that this node does not know, although its node was
-//! heard recently (see `nodes::is_suspect`). The first row that matches a hello decides:
+//! A process is *suspect* if its hello claims a move or a recovery that this node does not know, and the node that it
+//! claims to be was heard recently (see `nodes::is_suspect`). A boot id is *new* if this shard last admitted a
+//! different one for that peer. The first row that matches a hello decides:
 //!
 //! ```text
 //!   the hello has                                     the process is

@@ -166,7 +166,8 @@ impl Access {
     }
 
     /// Checks a request against the roles of its principal. Fails with `DENIED` if a role is missing, and with
-    /// `NOT_READY` if the request must be retried later. Also fails if `required_role` cannot determine the role.
+    /// `NOT_READY` if the request must be retried later. Also fails if an operator's request needs a role in the
+    /// keyspace of a group that is not on this shard (see `required_role`).
     #[inline(never)]
     pub(crate) fn check<S: Environment>(
         &self,

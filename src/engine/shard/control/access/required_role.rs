@@ -92,8 +92,8 @@ fn keyspace_of(groups: &Groups, group: GroupId) -> Option<&str> {
 }
 
 /// Returns the permission that a client's request requires. Commands need the role `write`, and the other requests for
-/// a group need `read`. That role also suffices for a session's command if the state machine allows its operation to
-/// readers. A `LooseCommand` is a command without a session.
+/// a group need `read`. As an exception, a state machine can allow certain operations to readers: in a session, such a
+/// command needs only `read`. A `LooseCommand` has no session, and always needs `write`.
 ///
 /// A keep-alive names no group, so it needs no role. That is safe because a connection only has sessions in keyspaces
 /// that its principal may read.

@@ -8,8 +8,8 @@
 //! * A change is *open* until the group reports that it has the wanted members.
 //! * A *forced recovery* restarts a group that has lost its quorum, and may lose recent changes. A `Ballot` identifies
 //!   such a recovery.
-//! * `Wanted::made_for` holds the last ballots of group 0 and of the group at the time when the wanted members were
-//!   chosen. A placement is *confirmed* if that field is set, and neither group has had a forced recovery since.
+//! * A placement is *confirmed* if its wanted members are known to be newer than the last forced recovery of group 0,
+//!   and than that of the group itself. `Wanted::made_for` records the two ballots for this comparison.
 //! * A *step* is a message that asks a group to change its members.
 //!
 //! The functions here only compute new wanted members. The leader of group 0 writes them, and `step_queue` then sends
@@ -97,9 +97,11 @@ pub(super) fn actual_differs(placement: &Placement) -> bool {
     actual.members() != *wanted || actual.learners.iter().any(|it| !wanted.has(*it))
 }
 
-/// Returns the groups that need a change of members, each with its new record. Either the wanted members must change,
-/// or the actual members differ from them although no change is open. Skips unconfirmed placements. Updates `layout` to
-/// count the new members.
+/// Returns the groups that need a change of members, each with its new record. Updates `layout` to count the new
+/// members. Skips unconfirmed placements.
+///
+/// A group needs a change if its wanted members must change. It also needs one if no change is open, yet its actual
+/// members differ from the wanted ones.
 pub(super) fn plan_all(
     mirror: &PlacementMirror,
     layout: &mut Layout,
@@ -157,9 +159,9 @@ pub(super) fn busy_nodes(mirror: &PlacementMirror, steps: &StepQueue) -> BTreeSe
 
 /// Returns whether the group should move its wanted replica away from `node`.
 ///
-/// That is always so if the node is leaving or dead. If the node is `Away` (down for a while), or has a `Constraint`
-/// against this group, it is so only if the choice of the node was tentative. That means that the node is not an actual
-/// member yet, and that the group's change is not a `Move` that an operator ordered.
+/// The replica must always move if the node is leaving or dead. A *tentative* replica must also move if the node is
+/// `Away` (down for a while), or if a `Constraint` excludes the node from this group. A replica is tentative until its
+/// node is an actual member, unless the group's change is a `Move` that an operator ordered.
 pub(super) fn must_move(placement: &Placement, layout: &Layout, node: NodeId) -> bool {
     let undo = placement.wanted.undo.as_ref();
     let is_ordered_move = undo.is_some_and(|(cause, ..)| matches!(cause, Cause::Move(_)));
@@ -290,10 +292,12 @@ pub(super) fn fill_vacancies(
 
 /// Returns the members that group 0 should have. Each node is meant to be a member, but only some vote.
 ///
-/// A new node begins as a passive member, once it is reachable. A leaving node gives up its vote when it is no longer
-/// in `busy`, the set of nodes that may still have replicas of other groups. If another node can vote, it replaces a
-/// voter that is dead, or that spreads the voters worse over the zones. Finally, voters are dropped if that lets the
-/// group survive the loss of any one zone.
+/// * A new node begins as a passive member, once it is reachable.
+/// * A leaving node gives up its vote when it is no longer in `busy`, the set of nodes that may still have replicas of
+///   other groups.
+/// * A dead voter is replaced if another node can vote. A live voter is replaced if that spreads the voters better over
+///   the zones.
+/// * Finally, voters become passive if that lets the group survive the loss of any one zone.
 pub(super) fn system_members(
     system: &Placement,
     layout: &Layout,
@@ -346,9 +350,9 @@ pub(super) fn system_members(
 /// Returns the largest subset of `voters` that keeps a majority after the loss of any one zone, or `None` if there is
 /// no such subset.
 ///
-/// Removes one voter at a time from the most crowded zone, unreachable voters first. A node that is not a wanted voter
-/// is removed before one that is merely not an actual voter yet. The opposite order would undo a change that is in
-/// progress.
+/// Removes one voter at a time from the most crowded zone, unreachable voters first. Keeping a wanted voter has
+/// priority over keeping an actual voter. The actual voters lag behind the wanted ones, so the opposite priority would
+/// undo a change that is in progress.
 fn zone_tolerant_subset(
     layout: &Layout,
     voters: &[NodeId],

@@ -6,9 +6,9 @@
 //! gets the highest number, which reorders the list. After many moves, some nodes would lead several times as many
 //! groups as others.
 //!
-//! This module therefore names a node as the preferred leader where the default is not good enough, or where a planned
-//! move makes it unpredictable. Group 0 (the metadata group) stores these choices. `replica::leader_balance` then
-//! transfers the leadership, which copies no data.
+//! This module therefore names a node as the preferred leader where the default is not good enough. It also names one
+//! for a group with a planned move, because the default after the move is not known yet. Group 0 (the metadata group)
+//! stores these choices. `replica::leader_balance` then transfers the leadership, which copies no data.
 
 use super::layout::Layout;
 use super::mirror::PlacementMirror;

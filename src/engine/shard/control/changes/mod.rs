@@ -130,8 +130,9 @@ impl Changes {
 
 impl PlacementDriver {
     /// Returns the driver of the current term, with its mirror refreshed from group 0. Fails if this replica is not the
-    /// leader. The driver is created, and stored in `slot`, by the term's first call at which the leader is ready to
-    /// serve.
+    /// leader.
+    ///
+    /// If `slot` holds no driver for this term, creates one there. That fails until the leader is ready to serve.
     fn current<'a, S: Environment>(
         slot: &'a mut Option<Box<Self>>,
         system: &mut SystemGroup<'_, S>,

@@ -32,9 +32,10 @@ const PASSES_MAX: usize = 6;
 /// The groups that an order changes, each with its new wanted members, or the reason why the order is refused.
 pub(super) type Plan = Result<Vec<(GroupId, Wanted)>, ChangeRefusal>;
 
-/// Checks that a group can start a new change. Fails with `Busy` if its placement is not confirmed, in which case the
-/// cause is `Survey`. Also fails with `Busy` if the group is in the middle of a change that has an `undo` record,
-/// unless the cause of that change is `allowed_cause`.
+/// Checks that a group can start a new change. Fails with `Busy` in two cases:
+///
+/// * The group's placement is not confirmed. The refusal then names `Cause::Survey`, the wait for the group's report.
+/// * The group is in the middle of a change that recorded its cause in `undo`, and that cause is not `allowed_cause`.
 fn require_not_busy(
     mirror: &PlacementMirror,
     placement: &Placement,
@@ -240,8 +241,8 @@ fn improve_by_one_move(layout: &Layout, group: GroupId, members: &Members) -> Op
     })
 }
 
-/// Plans to cancel the change `cause`. Each group that has not finished that change returns to its earlier members, if
-/// its placement is confirmed.
+/// Plans to cancel the change `cause`. Each group that has not finished that change returns to its earlier members.
+/// Groups with an unconfirmed placement are skipped.
 pub(super) fn cancel(mirror: &PlacementMirror, cause: &Cause) -> Plan {
     use Cause::{Alter, Leave, Move, Rebalance};
     if !matches!(cause, Move(_) | Alter(_) | Rebalance | Leave(_)) {

@@ -11,8 +11,11 @@
 //!
 //! If two replicas were recovered separately, the group has two *forks*. The fork whose members group 0 has recorded is
 //! the *known* fork. Normally that is the one with the greater ballot. An operator may nevertheless keep the other fork
-//! and stop the known one. When a fork with a lower ballot reports, group 0 therefore *probes* the known fork by asking
-//! its voters for a report. If fewer than half of their nodes are down but no leader answers, group 0 switches forks.
+//! and stop the known one.
+//!
+//! When a fork with a lower ballot reports, group 0 therefore *probes* the known fork by asking its voters for a
+//! report. If no leader answers several probes, group 0 switches to the fork that reported. Probing waits while at
+//! least half of the known fork's voters are down, because their silence would prove nothing.
 
 use super::automatic::adopt_actual;
 use super::mirror::PlacementMirror;
@@ -190,8 +193,9 @@ impl Changes {
 }
 
 impl PlacementDriver {
-    /// Queues a group's edits for the next log entry. They replace the group's queued edits, unless those have
-    /// priority. The edits whose `Edit::Note` has the newer configuration have priority. In a tie, the longer list has.
+    /// Queues a group's edits for the next log entry. If the group already has queued edits, only one of the two lists
+    /// is kept. That is the list whose `Edit::Note` records the newer configuration, where a list without a note counts
+    /// as oldest. In a tie, the longer list is kept, or else the new one.
     fn queue_edits(&mut self, group: GroupId, edits: Vec<Edit>) {
         let priority = |edits: &[Edit]| {
             let rank = match edits.first() {

@@ -155,9 +155,10 @@ impl StepQueue {
         self.active.get(&group)?.filling
     }
 
-    /// Rebuilds the queues from the groups that need a step, with the stuck groups last. Leaves out a change of members
-    /// that cannot be carried out at present, except for group 0. A group that is not queued also loses its active
-    /// step.
+    /// Rebuilds the queues from the groups that need a step, with the stuck groups last. Forgets the active steps of
+    /// the groups that are left out.
+    ///
+    /// A group whose change of members cannot be carried out at present is left out, unless it is group 0.
     pub(super) fn rebuild_queues(&mut self, mirror: &PlacementMirror, layout: &Layout) {
         let is_due = |it: &Placement| match needed_step(mirror, it) {
             Some(Some(_)) if it.group != GroupId::SYSTEM => {

@@ -78,8 +78,7 @@ impl Arguments {
     }
 
     /// Rejects the TLS options if the subcommand connects to no node. They configure a client, and the user might
-    /// otherwise believe that they protect a node. `dev` and `generate` are exempt, because `dev` and some subcommands
-    /// of `generate` read these options.
+    /// otherwise believe that they protect a node. `dev` and `generate` are exempt, because they may use these options.
     fn reject_unused_tls(&self) -> Result<(), clap::Error> {
         let reads_tls_options =
             self.verb.is_client() || matches!(self.verb, Verb::Dev(_) | Verb::Generate(_));

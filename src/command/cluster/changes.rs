@@ -272,7 +272,7 @@ struct Report {
     /// `planned`, `begun` or `done`.
     state: &'static str,
     moves: Vec<ReportMove>,
-    /// The groups that a rebalance leaves on the same nodes, and only gives another preferred leader.
+    /// The groups for which a rebalance changes only the preferred leader, and moves no replica.
     leader_changes: Vec<u32>,
 }
 

@@ -23,8 +23,8 @@ use std::time::Duration;
 /// keyspace or rejects its options.
 const CHOSEN_BY_CLUSTER: u32 = 1;
 
-/// In `MachineOffers::ask`, the nodes get a quarter of the subcommand's timeout to list their machines. They get at
-/// least this long, unless the whole timeout is shorter.
+/// The lower bound on the time that the nodes get to list their machines. `MachineOffers::ask` gives them a quarter of
+/// the subcommand's timeout or this time, whichever is longer, but never more than the whole timeout.
 const ASK_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The nodes' reports about the state machines in their binaries.

@@ -66,7 +66,7 @@ pub(crate) fn change_table(
     loop {
         let answer = ask_for_change(endpoints, request, deadline)?;
         // The leader refuses to remove a node while it is connected to that node. If the node's host has just failed,
-        // this ends within seconds, so retry.
+        // the connection closes within seconds, so retry.
         let is_transient = answer == Err(NodeRefusal::Connected);
         if !is_transient || deadline.left() < Some(2 * POLL_PAUSE) || !deadline.pause(POLL_PAUSE) {
             return answer.map_err(|refusal| refusal_failure(&refusal));

@@ -32,8 +32,8 @@ pub(crate) struct Outage {
     pub(crate) keyspace: String,
     /// The size of a majority in the *failing set*, which is the set of voters that would lose its quorum.
     pub(crate) quorum: usize,
-    /// The ready voter of the failing set that has the most connections to other ready voters, and those voters. Nodes
-    /// that are taken away are not included.
+    /// The most votes that a candidate could still get in the failing set. Among the ready voters that would remain,
+    /// these are the best-connected voter and the voters connected to it.
     pub(crate) connected_ready: Vec<NodeId>,
     /// The voters of the failing set that would remain, but are not ready or are cut off from the best-connected voter.
     pub(crate) unready: Vec<NodeId>,
@@ -87,8 +87,8 @@ pub(crate) fn find_outages(
 /// its keyspace.
 #[derive(Default)]
 pub(crate) struct CopyDataLoss<'a> {
-    /// The groups for which the node reports that the copy may have lost writes. Also the groups that depend on this
-    /// node for some writes, but have no intact replica in the copy.
+    /// The groups for which the copy is known to be deficient. Either the node reports that the group may have lost
+    /// writes, or the group may depend on this node for some writes and the copy has no intact replica of it.
     pub(crate) known: Vec<(GroupId, &'a str)>,
     /// The groups for which no other node can confirm that the copy has all their writes.
     pub(crate) possible: Vec<(GroupId, &'a str)>,

@@ -250,7 +250,7 @@ fn group_reason(snapshot: &ClusterSnapshot, group: &GroupOverview<'_>) -> Option
 /// Returns whether to report that the member's node is up but lacks its replica. Returns `false` in these cases:
 ///
 /// * The node reports the lost or damaged replica itself.
-/// * No leader reports that the member has been silent for `CUT_OFF_MS`. Its replica may be about to be created.
+/// * The member is not known to have been silent for `CUT_OFF_MS`. Its replica may be about to be created.
 /// * The group is group 0 (the metadata group), which `unsynced_node_reasons` checks.
 fn lacks_replica(
     snapshot: &ClusterSnapshot,
@@ -375,8 +375,10 @@ fn link_reasons(snapshot: &ClusterSnapshot, groups: &[GroupOverview<'_>]) -> Vec
         .collect()
 }
 
-/// Returns a problem for each pair of nodes that are up, but whose connection one of them reports as silent. Skips a
-/// pair if the state of one of its nodes explains the silence, or if `is_reported` returns `true` for it.
+/// Returns a problem for each pair of nodes that are up, but whose connection one of them reports as silent.
+///
+/// Skips a pair if `is_reported` returns `true` for it, or if the silence has another explanation. For example, the
+/// silent node has just started, or its disk hangs.
 fn silent_link_reasons(
     snapshot: &ClusterSnapshot,
     groups: &[GroupOverview<'_>],

@@ -116,8 +116,10 @@ impl ReplaceTarget<'_> {
         }
     }
 
-    /// Sends the request to the leader. Retries until the deadline if the refusal may be temporary: another membership
-    /// change is in progress, or too few voters are up to date in a group that could spare one.
+    /// Sends the request to the leader. Retries until the deadline after two kinds of refusal, which may be temporary:
+    ///
+    /// * Another membership change is in progress.
+    /// * Too few voters are up to date. This is not retried if the group needs all its members for a quorum.
     fn ask(
         &self,
         replica: Option<ReplicaNumber>,

@@ -77,7 +77,7 @@ impl SecurityOverview {
     /// * one for each TLS mode in use
     /// * one for the certificate that expires first
     /// * one for each reported use of plain text, by a remote host or by a door
-    /// * one that says that there is no such use, if some node has the mode `mixed` and none has `off`
+    /// * if no plain text was reported, a line that says so (only if some node has the mode `mixed` and none has `off`)
     ///
     /// Returns no lines if no node has a certificate or listens beyond loopback.
     pub(crate) fn lines(all: &[Self]) -> Vec<String> {

@@ -392,7 +392,8 @@ fn wrong_address_failure(known: &MapNode, listen_address: &str) -> Failure {
         .with("reason", reason)
 }
 
-/// Counts the node as up if the request succeeded and `identity_mismatch` finds nothing. Otherwise counts it as down.
+/// Counts the node as up if the request succeeded and the process that answered identifies itself as that node.
+/// Otherwise counts it as down.
 fn classify_answer(map: &Map, node: &MapNode, answer: Result<Status, OperatorError>) -> NodeAnswer {
     match answer {
         Ok(status) => match identity_mismatch(map, node, &status) {

@@ -24,8 +24,11 @@
 //!   <data>/lost+found               belongs to the file system, if the directory is a mount point
 //! ```
 //!
-//! A crash can also leave a temporary `NAME.new` next to one of the small files. Any other file is *foreign*, for
-//! example a core dump, notes or `nohup.out`. Foreign files are reported at each start, and left unchanged.
+//! The files from `contacted-by-member` to `port-taken-<port>` are updated through a temporary `NAME.new`, which a
+//! crash can leave behind.
+//!
+//! Any other file is *foreign*, for example a core dump, notes or `nohup.out`. Foreign files are reported at each
+//! start, and left unchanged.
 
 use margay_engine::codes::{Code, Failure};
 use margay_node::runtime::is_lock_marker;

@@ -87,7 +87,8 @@ pub(crate) fn departed_founders(directory: &Path) -> Vec<String> {
     let rows = node_rows(directory).unwrap_or_default();
     let manifest = read(directory).ok();
     let genesis = manifest.and_then(|it| Genesis::decode(&it.genesis).ok());
-    // An empty table means that the cluster has only its founders or their replacements. Report no founder then.
+    // Report no founder if there are no rows. The table is then either unreadable, or the cluster has only its founders
+    // or their replacements.
     let founders = genesis.iter().flat_map(Genesis::nodes);
     let founders = founders.filter(|_| !rows.is_empty()).map(|it| &it.address);
     // A directory of an old format has no genesis. So also treat each node numbered up to `NODES_MAX` as a possible

@@ -23,8 +23,8 @@ pub(crate) fn warning(data: &Path) -> Option<(Code, String)> {
     (user != 0 && rustix::process::geteuid().is_root()).then_some((Code::OtherOwner, text))
 }
 
-/// Checks that this user may read and write the directory, the entries that `is_expected_entry` accepts (except
-/// `lost+found`), and the manifests and segments of each log.
+/// Checks that this user may read and write the directory and the node's files in it. The `lock.*` markers are not
+/// checked. In the folder of a log, only the manifests and segments are checked.
 ///
 /// # Errors
 /// Fails with the first path to which access is denied.

@@ -42,8 +42,10 @@ use std::time::Duration;
 const HOLD_PAUSE: Duration = Duration::from_millis(1);
 
 /// The time that the groups have to get ready, as a multiple of `--timeout`. It is generous because many groups change
-/// their leader when a node fails, and again when the node returns. While a leader is writing an earlier checkpoint,
-/// each report of progress restarts the wait, with at least `STALL_TIMEOUT`.
+/// their leader when a node fails, and again when the node returns.
+///
+/// A leader may first have to finish an earlier checkpoint. Whenever it reports progress with that, the deadline is
+/// reset, and is then at least `STALL_TIMEOUT` away.
 const PREPARE_TIMEOUT_FACTOR: u32 = 2;
 
 /// The interval at which the pins are renewed.

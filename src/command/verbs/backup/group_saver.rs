@@ -2,8 +2,7 @@
 //!
 //! The group's leader *pins* a checkpoint (a snapshot of the state): it retains the checkpoint until the backup has
 //! fetched it. `GroupSaver` either requests that pin itself, or uses a pin that the module `consistent_cut` has
-//! obtained for many groups at once. That module's request is `HoldStep`. Its action `Look` reports on both kinds of
-//! pin, so this file uses it too.
+//! obtained for many groups at once. In both cases, it polls the pin with the action `Look` of the request `HoldStep`.
 //!
 //! The state is fetched in chunks, followed by the *kept entries*. These are log entries that the state machine keeps
 //! as part of its state.
@@ -73,8 +72,8 @@ impl CheckpointProgress {
     /// Records the byte count from the latest answer. A new checkpoint has begun if the count is lower than before, or
     /// if the previous answer had no count.
     ///
-    /// Returns a new timeout if the count has changed. That is `timeout`, raised to at least `STALL_TIMEOUT` while a
-    /// checkpoint is being written.
+    /// If the count has changed, returns the time that the caller should wait from now on. That time is `timeout`,
+    /// raised to at least `STALL_TIMEOUT` while a checkpoint is being written.
     fn record(&mut self, written: Option<u64>, timeout: Duration) -> Option<Duration> {
         let before = std::mem::replace(&mut self.written, written);
         let is_new = written.is_some_and(|now| before.is_none_or(|before| now < before));
@@ -154,7 +153,7 @@ impl GroupSaver<'_, '_> {
     /// Waits until the pinned checkpoint can be read, and returns the node's description of it, including its size and
     /// hash. Returns `None` if the node's version is too old to provide a description.
     ///
-    /// After `pin`, this only fetches the description. A checkpoint from `consistent_cut` may still be being written.
+    /// Only a checkpoint that `consistent_cut` has pinned can need the wait. After `pin`, the checkpoint is complete.
     fn wait_for_pinned_state(&mut self, node: NodeId) -> Result<Option<PinnedState>, AttemptError> {
         let poll = HoldStep::new(self.pin_id, HoldAction::Look, vec![self.group]);
         let timeout = self.nodes.globals.timeout().max(STALL_TIMEOUT);

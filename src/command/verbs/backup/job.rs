@@ -102,9 +102,8 @@ impl RestoreJob {
         let mut request = self.request.clone();
         request.intent = intent;
         if intent == Intent::Plan {
-            // The check also compares the request with a keyspace that an earlier run has created, so relax the
-            // request. Without `--replicas`, send 0, which accepts any number of replicas. Accept an era as low as that
-            // run's.
+            // The check also compares the request with a keyspace that an earlier run has created. Relax the request so
+            // that such a keyspace matches: accept a lower era, and without `--replicas`, any number of replicas (0).
             request.asked.replicas = self.replicas.unwrap_or(0);
             request.era = self.min_era_of_earlier_run;
         }

@@ -160,8 +160,9 @@ impl NodeEndpoint {
     }
 }
 
-/// Returns how long to wait for a node to identify itself, or to answer a similarly cheap request. It is a fifth of the
-/// command's timeout, so that an unresponsive node does not use up all of that, but at least `IDENTITY_TIMEOUT_MIN`.
+/// Returns how long to wait for a node to identify itself, or to answer a similarly cheap request. The result is a
+/// fifth of the command's timeout, so that an unresponsive node leaves time for the others. It is never less than
+/// `IDENTITY_TIMEOUT_MIN`.
 fn identity_timeout(globals: &Globals) -> Duration {
     IDENTITY_TIMEOUT_MIN.max(globals.timeout() / 5)
 }

@@ -59,7 +59,7 @@ pub(super) struct Pacer<'a> {
     next_transfer_at: Duration,
     /// The time at which the progress bar was last drawn.
     drawn_at: Duration,
-    /// The time at which a part with the index 0 last began.
+    /// The time at which the first part began. It is reset if the work starts over at the first part.
     started_at: Duration,
     /// The index of the current part, and the number of parts.
     part: (usize, usize),

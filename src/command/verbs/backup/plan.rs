@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 /// A keyspace, merged from one or more backups.
 pub(super) struct KeyspaceBackup {
     pub(super) cluster: String,
-    /// The time of the backup, and the current time. If several backups have this keyspace, the one that is named first
-    /// counts. `restore --above now` derives the keyspace's new version numbers from both times.
+    /// The time of the backup and the current time, from which `restore --above now` derives the keyspace's new version
+    /// numbers. If several backups have this keyspace, the time is that of the first on the command line.
     pub(super) hours: Hours,
     /// The description of the keyspace. Its field `groups` is empty, because the saved groups were moved to `states`.
     pub(super) keyspace: SavedKeyspace,

@@ -35,9 +35,11 @@ pub(super) fn remove_leftovers(console: &Console, folder: &Path) {
     }
 }
 
-/// Retains `newest` and the latest `count - 1` older backups that are intact and have no defect (see `defect_of`).
-/// Deletes the backups that are older than those, and returns their paths. A stopped node's backup stays if it has a
-/// group that the newer backups lack.
+/// Deletes old backups so that `count` good ones remain, including `newest`. Returns the paths of the deleted backups.
+///
+/// A backup is *good* if it is finished, matches its hashes, and has no defect (see `defect_of`). Only backups older
+/// than the retained good ones are deleted. Even then, a stopped node's backup stays if it has a group that the newer
+/// backups lack.
 ///
 /// Deletes nothing if `newest` itself has a defect. Backups that `validate_older` rejects are neither counted nor
 /// deleted.

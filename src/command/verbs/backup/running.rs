@@ -47,8 +47,8 @@ struct Backup<'a, 'b> {
     is_full_backup: bool,
     /// The keyspaces to save.
     chosen: Vec<Keyspace>,
-    /// The index in the log of group 0 at which the keyspaces were listed. `chosen` has no keyspace that was created
-    /// later.
+    /// An index in the log of group 0. Keyspaces that were created after it are not in `chosen`. It starts as the index
+    /// at which the keyspaces were listed, and advances when newer keyspaces are added.
     listed_index: Index,
     /// The assignment of keys to groups, if it has been read.
     slots: Option<SlotMap>,

@@ -304,8 +304,8 @@ fn copy_to_file(mut input: impl Read, path: &Path, pacer: &mut Pacer<'_>) -> Res
     Ok(bytes)
 }
 
-/// Extracts a tar archive into `folder`. Fails if the archive is cut short, has a file that no backup has, or seems to
-/// contain several backups. The files are not checked against the manifest here.
+/// Extracts a tar archive into `folder`. Fails if the archive is truncated, has a file that does not belong in a
+/// backup, or seems to contain several backups. The files are not checked against the manifest here.
 fn unpack(input: impl Read, folder: &Path, pacer: &mut Pacer<'_>) -> Result<(), Failure> {
     let mut archive = tar::Archive::new(input);
     let mut first_parent: Option<PathBuf> = None;

@@ -14,8 +14,8 @@ use std::path::{self, Path, PathBuf};
 /// Describes this host. The node's shards (worker threads) are assigned to cores as they would be at startup. `data` is
 /// the data directory, if the user has named one.
 ///
-/// Planning the shards also compares the size of their logs with the space on the disk. `disk_error` is set if the logs
-/// do not fit. The caller runs the I/O tests itself, so `io_uring_test` and `disk_probe` are `None` in the result.
+/// If `data` is given, `log_space` in the result says whether the shards' logs fit on the disk. Neither io_uring nor
+/// the disk's speed is tested here, so `io_uring_test` and `disk_probe` are `None`.
 pub(super) fn this_host(config: &Config, data: Option<&Path>) -> Result<InspectedHost, Failure> {
     let manifest = data
         .filter(|data| has_manifest(data))

@@ -4,8 +4,9 @@
 //! is identified by a pair: the index of its log entry, and its number within that entry. To skip a callback, each
 //! replica rebuilds its machine and leaves out that call.
 //!
-//! Without `--force`, the other replicas must first confirm that they have stopped too, except non-voting ones that do
-//! not answer. A replica that did not panic may have answered later commands, and the skip could undo those answers.
+//! Without `--force`, the other replicas must first confirm that they have stopped too. A replica that did not panic
+//! may have answered later commands, and the skip could undo those answers. A non-voting replica that does not respond
+//! is exempt.
 
 use super::kept::KeptReports;
 use crate::cluster::{ClusterSnapshot, ask_leader, node_name, read_map, require_known_group};

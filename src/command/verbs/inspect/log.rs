@@ -166,7 +166,7 @@ fn batch_row(batch: &BatchOutline, contents: Option<&BatchContents>) -> BatchRow
     }
 }
 
-/// Returns the text for `BatchRow::reason`: why the batch is cut or lost, or that its header or its directory is
+/// Returns the explanation for a batch that is cut or lost, or whose header or directory (its list of records) is
 /// damaged. Damaged records and a damaged witness are reported separately.
 fn reason(batch: &BatchOutline, contents: Option<&BatchContents>) -> Option<&'static str> {
     match (batch.outcome, contents) {

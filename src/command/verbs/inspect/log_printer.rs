@@ -102,8 +102,8 @@ pub(super) struct BatchRow {
     pub(super) epoch: Option<u64>,
     /// The highest sequence number up to which all batches were known to be durable when this batch was written.
     pub(super) durable: Option<u64>,
-    /// Why the batch is cut or lost, or that its header or its list of records is damaged. Otherwise null, even if
-    /// `state` is `damaged` for another reason.
+    /// The explanation for a batch that is cut or lost, or whose header or list of records is damaged. Null for any
+    /// other batch, even if its `state` is `damaged`.
     pub(super) reason: Option<&'static str>,
     pub(super) witness: Option<WitnessView>,
 }

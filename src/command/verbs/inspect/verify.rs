@@ -1,9 +1,9 @@
 //! `margay inspect verify`: reads the logs and manifests (metadata files) of a stopped node. It reports any damage, and
 //! what would happen if the node were started.
 //!
-//! The exit code is 10 if it finds damage, or if this binary cannot run the state machine of some Raft group. Some
-//! findings do not count as damage, because the node recovers from them: unacknowledged writes at the end of a log, one
-//! bad copy of a manifest, and a bad copy of the list of nodes.
+//! The exit code is 10 if something is damaged, or if this binary cannot run the state machine of some Raft group.
+//! These do not count as damage: unacknowledged writes at the end of a log, one bad copy of a manifest, and bad copies
+//! of the node table.
 //!
 //! To match a real start, the subcommand reads the logs with the server's own recovery code, and creates the state
 //! machines. Free disk space is not checked.

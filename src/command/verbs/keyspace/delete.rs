@@ -33,7 +33,8 @@ pub(super) struct Delete {
 /// The JSON output, which describes the keyspace that was deleted, or would be deleted with `--yes`.
 #[derive(Serialize)]
 struct Report {
-    /// Whether the keyspace existed. Also false if it was already gone when the last request to delete it arrived.
+    /// Whether the keyspace existed. It can be false although this command has deleted the keyspace: if the answer is
+    /// lost, the repeated request finds the keyspace gone.
     existed: bool,
     deleted: bool,
     /// Null if the keyspace did not exist.

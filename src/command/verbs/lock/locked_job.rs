@@ -200,7 +200,7 @@ impl<'a> LockedJob<'a> {
         self.grace_deadline.is_some_and(|it| it.left().is_none())
     }
 
-    /// Kills the job for one of the reasons of `JobOutcome::Lost`, and describes how far the command got.
+    /// Kills the job because its lock is lost or in doubt, or its guard has died. Describes how far the command got.
     fn kill_after_loss(&mut self, why: String) -> JobOutcome {
         if !self.job.was_allowed() {
             let command = NOT_STARTED.to_owned();

@@ -25,8 +25,8 @@ use std::time::Duration;
 /// short, because a node may be down.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The extra wait in `await_rollback_check`, which first waits for the moved node to find the leader of group 0 (the
-/// metadata Raft group). The node's other threads may need this much longer to contact their groups.
+/// The extra time that `await_rollback_check` allows after waiting for the moved node to find the leader of group 0
+/// (the metadata Raft group). The node's other threads may need this much longer to contact their groups.
 const ROLLBACK_CHECK_DELAY: Duration = Duration::from_millis(500);
 
 /// Makes the cluster reject the old directories of the moved nodes in `located`, whose pairs hold a row and a new

@@ -94,9 +94,10 @@ impl StopCheck {
             .map(|(node, _)| (node.node, first.contact_address(node)));
         let logs = logs_of(up, globals.deadline());
         let mut groups = quorum_losses([&first, &first], &logs, &nodes, &commits);
-        // Take a second sample if a group would lose its quorum and has a voter that does not count, which may only be
-        // behind. Also take one if a node sent no `LogsReport`, as older nodes do not. A full log can look free for a
-        // moment. The report would reveal that, and without it a second sample is a second chance to see the log full.
+        // Take a second sample in two cases:
+        // * A group would lose its quorum, and has a voter that does not count. That voter may only be slightly behind.
+        // * A node sent no `LogsReport`, for example because it is too old. A full log can look free for a moment.
+        //   Without the report, which would reveal that, a second sample is another chance to notice the full log.
         if logs.len() < first.up().count() || groups.iter().any(|it| !it.lacking.is_empty()) {
             std::thread::sleep(SAMPLE_PAUSE);
             groups = quorum_losses([&first, &sample()?], &logs, &nodes, &commits);

@@ -286,8 +286,7 @@ impl Apply {
     }
 
     /// Selects the groups that the command line asks for, and collects their surviving replicas. Returns the groups to
-    /// recover, and the groups that `--all` leaves out. Of the groups that need a recovery, `--all` leaves out two
-    /// kinds:
+    /// recover, and the groups that `--all` leaves out although they need a recovery. That happens in two cases:
     ///
     /// * No reachable node has a replica of the group, and `--empty` is not given.
     /// * The reachable nodes have only new replicas of the group, which never caught up and take no part in it.

@@ -21,9 +21,8 @@ const POLL_PAUSE: Duration = Duration::from_millis(100);
 const SILENT_POLLS_MAX: u32 = 50;
 /// The child's command line is checked for being outdated once in this many polls, which is once per second.
 const OUTDATED_CHECK_POLLS: u64 = 10;
-/// The shortest delay before a restart. The delay doubles, up to `RESTART_DELAY_MAX`, each time the process exits
-/// early, including the first time. An exit is early if the process has run for less than `RESTART_DELAY_MAX`. Any
-/// other exit resets the delay to this value.
+/// The shortest delay before a restart. It applies after a process has run for at least `RESTART_DELAY_MAX`. Each
+/// shorter run, even the first, doubles the delay, up to `RESTART_DELAY_MAX`.
 const RESTART_DELAY_MIN: Duration = Duration::from_millis(250);
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(8);
 /// How long a child may take to exit after SIGTERM. A door gives its in-flight calls three seconds to finish.

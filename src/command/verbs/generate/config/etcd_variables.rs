@@ -78,8 +78,8 @@ struct Reader<'a> {
     line_number: usize,
     /// Whether the file is a systemd unit.
     is_unit: bool,
-    /// Whether `Environment=` is accepted here. systemd reads it only in the section `[Service]`. For the lines before
-    /// the first section header, `read` guesses the value.
+    /// Whether the reader is in `[Service]`, the only section in which systemd reads `Environment=`. Before the first
+    /// section header, this is a guess that the function `read` makes.
     is_in_service: bool,
     /// A copy of `settings.flags`, taken at the most recent section header. Stays empty for a systemd unit.
     earlier_sections: BTreeMap<String, String>,

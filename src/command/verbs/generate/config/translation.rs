@@ -308,8 +308,8 @@ impl Translation {
     /// Returns the socket addresses of those `urls` that the door can listen on, and adds a note for each other URL.
     /// `name` is the etcd setting that lists them.
     ///
-    /// A URL is usable if `Url::address` accepts it, and its scheme matches `has_tls`. The door cannot mix TLS and
-    /// plain text among its client addresses.
+    /// A URL is usable if `Url::address` can convert it to a socket address, and it uses TLS exactly if `has_tls` is
+    /// true. The door cannot mix TLS and plain text among its client addresses.
     fn usable_addresses(&mut self, name: &str, urls: Vec<Url>, has_tls: bool) -> Vec<SocketAddr> {
         let mut addresses: Vec<SocketAddr> = Vec::new();
         for url in urls {

@@ -105,8 +105,8 @@ pub struct Config {
 /// The settings of each shard's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// `log.in_flight_writes`: the maximum number of durable writes with records that are in flight at once. A write
-    /// that only confirms earlier writes is not counted.
+    /// `log.in_flight_writes`: the maximum number of durable writes in flight. The log may add one more write, which
+    /// has no records and only confirms that earlier writes are durable.
     pub in_flight_writes: u64,
     /// `log.write_interval_us`: the usual minimum time between two durable writes. A full batch or an urgent record,
     /// such as a vote, does not wait for it.

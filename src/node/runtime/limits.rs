@@ -264,8 +264,9 @@ pub(crate) const FILE_THREAD_STACK_BYTES: usize = 256 << 10;
 /// timers.
 pub const EXECUTOR_RING_ENTRIES: usize = 8;
 
-/// How long a node that was started by a script waits for a network interface to get its listening address. After that,
-/// the start fails. A node whose standard error is a terminal does not wait.
+/// How long a node that was started by a script waits for its listening address to be assigned to a network interface.
+/// After that, the start fails. A node does not wait if its standard error is a terminal, or if it was started with
+/// `--parent`.
 pub const ADDRESS_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long a node that runs as a systemd service waits for its listening address or its data directory to become

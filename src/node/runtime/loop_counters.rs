@@ -21,7 +21,7 @@ pub struct LoopCounters {
     handed_sockets: AtomicUsize,
     /// How many of the open connections belong to clients and operators.
     clients: AtomicUsize,
-    /// The number of connections that have failed because of TLS, or for the lack of it.
+    /// The number of connections that have failed because of TLS, or because required TLS was missing.
     tls_refusals: AtomicU64,
     /// The number of connections that were closed because of a damaged or invalid frame, or a damaged handshake.
     broken_frames: AtomicU64,
@@ -63,7 +63,7 @@ impl LoopCounters {
         self.clients.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of connections that have failed so far because of TLS, or for the lack of it.
+    /// Returns the number of connections that have failed because of TLS, or because required TLS was missing.
     pub(crate) fn tls_refusals(&self) -> u64 {
         self.tls_refusals.load(Ordering::Relaxed)
     }

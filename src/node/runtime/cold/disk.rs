@@ -282,8 +282,8 @@ impl Disk for RingDisk {
         self.budget.clone()
     }
 
-    /// Reserves a time slot of length `pause` on a schedule that the node's shards share for this kind of I/O. Returns
-    /// the time until the slot begins.
+    /// Reserves a time slot of length `pause` on a schedule that the node's shards share. `io_kind` selects the
+    /// schedule. Returns the time until the slot begins.
     ///
     /// Background tasks pause between their I/O operations. The slots of one schedule do not overlap, so the schedule
     /// limits the combined rate of the shards.

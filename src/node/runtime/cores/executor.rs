@@ -59,8 +59,8 @@ pub struct ExecutorConfig {
     pub driver: Driver,
     /// Whether files use direct I/O or the page cache.
     pub access: FileAccess,
-    /// The maximum number of durable writes with records that each shard's log has in flight. A write that only
-    /// confirms earlier writes is not counted.
+    /// The maximum number of durable writes that each shard's log has in flight. A log may add one more write, which
+    /// has no records and only confirms that earlier writes are durable.
     pub writes_in_flight: usize,
     /// The IOPS and bandwidth limits of the disk, or `None` if it has no configured limits.
     pub disk_budget: Option<Arc<DiskBudget>>,
@@ -70,9 +70,10 @@ pub struct ExecutorConfig {
     pub receive_buffers: ReceiveBufferSizes,
     /// The maximum number of clients per shard. The limit on open files may reduce it.
     pub clients_max: usize,
-    /// The limit on unsent bytes for one client. If a large response would exceed it, the shard tells the client to
-    /// retry later instead, unless the client has no unsent bytes. A lower limit applies while the total for all
-    /// clients exceeds half of `total_backlog_bytes_max`.
+    /// The limit on unsent bytes for one client. If a large response would exceed the limit, the shard tells the client
+    /// to retry later. A client with no unsent bytes always gets its response.
+    ///
+    /// A lower limit applies while the total for all clients exceeds half of `total_backlog_bytes_max`.
     pub client_backlog_bytes_max: u64,
     /// The limit on unsent bytes for all clients of a shard together. When it is exceeded, the slowest reader is
     /// disconnected.

@@ -33,7 +33,7 @@ const UNTOUCHED_BYTES: u64 = 16 << 20;
 /// `1 / ROUNDING_DIVISOR` of `RLIMIT_DATA` and of `RLIMIT_AS` is treated as unusable.
 const ROUNDING_DIVISOR: u64 = 4;
 /// The fastest growth of memory usage that is assumed. The next sample is due when usage that grows at this rate would
-/// reach 90% of the limit, but within the bounds `PAUSE_MS_MIN` and `PAUSE_MS_MAX`.
+/// reach 90% of the limit. The pause until then is clamped to `PAUSE_MS_MIN..=PAUSE_MS_MAX`.
 const GROWTH_BYTES_PER_MS_MAX: u64 = 2 << 20;
 /// The shortest time between two samples.
 const PAUSE_MS_MIN: u64 = 10;

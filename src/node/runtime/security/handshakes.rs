@@ -35,7 +35,8 @@ pub(crate) struct HandshakeStep {
     /// Whether this step starts a new handshake. That is the case if the connection is incoming, and this node has not
     /// answered its first TLS messages (its first *flight*) yet.
     pub(crate) is_first_flight: bool,
-    /// The time from which the step is skipped, because its connection has timed out by then.
+    /// The deadline for starting this step. After the deadline, the step is skipped, because its connection has timed
+    /// out by then.
     pub(crate) deadline_ns: u64,
     pub(crate) reply: ReplyFn,
 }

@@ -41,8 +41,8 @@ pub(super) struct Probes {
     /// The addresses that need no more probes. An address is added in three cases:
     ///
     /// * This process has answered at its own address.
-    /// * An unexpected node has answered at another node's address. `refresh` keeps such an entry only for a given-up
-    ///   node.
+    /// * An unexpected node has answered at the address of a given-up or contested node. `refresh` removes a contested
+    ///   node's address again, so its probes continue.
     /// * `must_withhold_table` applies.
     finished: Vec<PeerAddress>,
     /// The time before which no real peer is dialed. It is `None` until the first probe of this node's own address is

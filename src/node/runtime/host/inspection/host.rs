@@ -31,8 +31,8 @@ pub struct InspectedHost {
     pub io_uring_test: Option<Result<(), String>>,
     /// The results of the disk probe, or `None` if the probe was not run.
     pub disk_probe: Option<DiskFacts>,
-    /// An explanation if the disk is too small for the logs that the node's first start must create, and otherwise
-    /// `Ok`. `None` if no data directory was given.
+    /// Whether the disk has space for the logs that the node's first start must create. An `Err` explains the shortage.
+    /// `None` if no data directory was given.
     pub log_space: Option<Result<(), String>>,
     /// The number of file descriptors that are reserved for the node's HTTP port.
     pub reserved_descriptors: usize,

@@ -137,8 +137,8 @@ codes! {
         AttemptTooLow = 12, "a later attempt has replaced this one";
         /// A limit on the number of sessions is reached, for example that of the group or of the connection.
         TooManySessions = 13, "too many sessions";
-        /// The node does not belong to a cluster yet. A request of a forced recovery also gets this code if it names
-        /// another cluster than the node's.
+        /// The node does not belong to a cluster yet. This code also refuses a request for a forced recovery that names
+        /// a different cluster.
         NotFormed = 14, "the node belongs to no cluster yet";
         /// The keyspace or other object that the request names does not exist.
         NotFound = 15, "it does not exist, or was deleted";

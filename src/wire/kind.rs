@@ -10,8 +10,10 @@
 //! * "Since protocol N": the receiver must have offered protocol version N or later in its *hello*, the handshake of
 //!   the connection.
 //! * "Since rules version N": the cluster's *rules version* must be at least N. That is the feature level that the
-//!   nodes have agreed on, and an upgrade raises it. An operator may send such a request as soon as the node has
-//!   offered protocol version N, but the node may refuse it until the upgrade.
+//!   nodes have agreed on, and an upgrade raises it.
+//!
+//! An operator need not wait for the rules version. It may send such a request to any node that has offered protocol
+//! version N, but the node may refuse the request until the upgrade.
 //!
 //! The comments use these terms:
 //!

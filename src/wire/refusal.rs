@@ -77,8 +77,8 @@ pub enum Refusal {
     AttemptTooLow,
     /// A limit on the number of sessions is reached.
     TooManySessions,
-    /// The node does not belong to a cluster yet. A request of a forced recovery also gets this refusal if it names
-    /// another cluster than the node's.
+    /// The node does not belong to a cluster yet. This refusal also answers a request for a forced recovery that names
+    /// a different cluster.
     NotFormed,
     /// The object that the request names does not exist.
     NotFound,

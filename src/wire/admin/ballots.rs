@@ -78,14 +78,16 @@ pub enum RecoveryAction {
     /// Performs one of the steps `Look`, `StandAside` and `TakeOver`, which the older protocol without ballots also
     /// has.
     Step(RecoverStep),
-    /// Deletes a replica that is of no use to its group (see `Survivor::is_aside`). This is done even if the node has
-    /// promised a greater ballot than the run's.
+    /// Deletes a replica whose `Survivor::is_aside` is true. This is done even if the node has promised a greater
+    /// ballot than the run's.
     Drop,
     /// Like `Step`, for a recovery that abandons lost *kept entries* (log entries that are part of the state machine's
     /// state). The index is that of the first lost entry. Exists since protocol version 8.
     ///
-    /// Unlike `Step`, it is performed even if the replica is the leader, and `StandAside` even if the replica follows a
-    /// leader. It is refused with `NotLost` in these cases:
+    /// Unlike `Step`, this action can succeed while the group has a leader. The leader itself may perform any step, and
+    /// a follower may perform `StandAside`.
+    ///
+    /// The action is refused with `NotLost` in these cases:
     ///
     /// * The replica still has the entry, or its state includes the entry's effect.
     /// * The replica is the leader, and a member that answers may have the entry or its effect.
@@ -137,11 +139,13 @@ pub struct Survivor {
     pub is_taking_over: bool,
     /// Whether group 0 (the metadata group) does not know this group.
     pub is_unknown: bool,
-    /// Whether the replica is of no use to its group, so that the operator may drop it. That holds in three cases:
+    /// Whether the operator may drop the replica. That holds in these cases:
     ///
     /// * Group 0 does not know the group.
     /// * The replica is new, has not caught up, and has no leader to catch up from.
     /// * The replica has lost data, and nothing is known about its log.
+    /// * The replica conflicts with a forced recovery on another node, and may have entries that the recovered group
+    ///   lacks. Dropping the replica loses those entries.
     pub is_aside: bool,
 }
 

@@ -34,8 +34,8 @@ pub fn last_ballot(history: &History) -> Ballot {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Wanted {
-    /// The version of this record: the log index at which group 0 last changed it, not counting an `Edit::Close`. An
-    /// `Edit::Want` carries the version that it expects to replace.
+    /// The version of this record: the log index at which group 0 last set it. An `Edit::Want` carries the version that
+    /// it expects to replace. An `Edit::Close` leaves the version unchanged.
     pub at: Index,
     /// The last recovery ballots at the time when the members were chosen, as
     /// `(ballot of group 0, ballot of this group)`.

@@ -59,7 +59,8 @@ pub struct LogEnd {
 pub enum ReplicaRecovered {
     /// The description of the node's replica.
     Found(Remains),
-    /// The node has no replica of the group, or only one that group 0 (the metadata group) does not know.
+    /// The node has no replica of the group. A replica does not count if group 0 (the metadata group) does not know its
+    /// group.
     NoReplica,
     /// The replica has performed the step.
     Done,
@@ -71,8 +72,8 @@ pub enum ReplicaRecovered {
     TooDamaged,
     /// The group cannot continue with this replica, for one of two reasons:
     ///
-    /// * The replica is not a voter, and may lack any part of the log. The newer request, `RecoveryStep`, also accepts
-    ///   a member that does not vote.
+    /// * The replica may lack any part of the log. `ReplicaRecover` assumes this unless the replica is a voter in its
+    ///   own configuration. For the newer request, `RecoveryStep`, it is enough to be a member.
     /// * The group is being restored from a backup, and the replica has not received the restored state yet.
     NoVote,
     /// The cluster version is too old for a forced recovery. The value is the version that is required.

@@ -64,8 +64,10 @@ pub struct Attach {
     pub client: ClientId,
     /// The session.
     pub session: SessionId,
-    /// The number of events that the client has received so far, without gaps. The request is refused if the next event
-    /// has been dropped and the session must not lose events. Events are sent only after a `Listen` request.
+    /// The number of events that the client has received so far, without gaps. If the session must not lose events and
+    /// the next event is no longer stored, the request is refused with `SessionExpired`.
+    ///
+    /// Attaching does not start the delivery of events. A `Listen` request does that.
     pub events_received: u64,
     /// The Raft group of the session.
     pub group: GroupId,

@@ -4,9 +4,10 @@
 //! entry. Two replicas with the same hash at the same index have computed the same results up to that index.
 //!
 //! Replicas are not always at the same index, so each replica also reports its hashes at some earlier indexes
-//! (`samples`). The check polls the replicas until they all report a hash for the same index. That index must be at
-//! least the highest index that the load has recorded in the group. Unless loadgen itself started the cluster, a
-//! minority of the replicas may fail to answer.
+//! (`samples`). The check polls the replicas until they report a hash for the same index. That index must be at least
+//! the highest index that the load has recorded in the group.
+//!
+//! If loadgen started the cluster, every replica must answer. In any other cluster, a majority is enough.
 
 use crate::failure::{Exit, Failure};
 use crate::servers::cluster::Cluster;

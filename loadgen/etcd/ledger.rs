@@ -7,8 +7,8 @@
 //! * A read returns a value that was written to its key. If a write to the key was acknowledged before the read was
 //!   sent, the value is at least as new as that write.
 //! * At most one transaction replaces a given version of a key.
-//! * A watcher receives rising revisions (checked in the module `jobs`). The total number of events matches the numbers
-//!   of puts and watchers (checked in the module `round`).
+//! * A watcher receives rising revisions (checked in the module `jobs`).
+//! * The watchers together receive one event per put and watcher. The module `round` checks only the total.
 //! * At the end, each key has the value of its last write, or is gone if it was written with a lease. If a write to a
 //!   key has failed, the key may also have a newer value, and a leased key may still exist.
 

@@ -31,8 +31,10 @@ pub(super) struct QuotaGuard {
     write_bytes: u64,
     /// The number of writes that have begun.
     begun_count: u64,
-    /// A lower bound of the number of answered writes when each of the last three polls began, oldest first. The
-    /// reported size lags, so the newest poll's size is taken to include only the writes counted in `[0]`.
+    /// The number of answered writes when each of the last three polls began, oldest first. A count may be too low.
+    ///
+    /// The reported size lags behind the writes. So a size is assumed to include only the writes that had been answered
+    /// two polls earlier.
     answered_counts: [u64; 3],
     /// The number of writes that `size_bytes` is assumed to include.
     included_count: u64,

@@ -1,6 +1,7 @@
-//! Describes what a run should do: its options, its payloads and keys, its mix of reads and writes and, if it sends at
-//! a given rate, the send times. The send times depend only on the options, a seed and the start time, not on the
-//! cluster's answers.
+//! Describes what a run should do: its options, its payloads and keys, and its mix of reads and writes.
+//!
+//! For a run at a given rate, this module also computes the send times. They depend only on the options, a seed and the
+//! start time, not on the cluster's answers.
 
 pub(crate) mod condition;
 pub(crate) mod etcd;

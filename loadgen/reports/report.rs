@@ -181,8 +181,8 @@ pub(crate) struct WorkloadShape {
     pub(crate) duration_s: f64,
     pub(crate) connections: u16,
     pub(crate) threads: u16,
-    /// How long a scheduled operation may wait in the generator before it is dropped. This is the value of
-    /// `--patience`, or a sweep's default for it. Otherwise it is null.
+    /// How long a scheduled operation may wait in the generator before it is dropped (`--patience`). Null if there is
+    /// no limit. A sweep has a limit by default.
     pub(crate) patience_s: Option<f64>,
     /// The values of `--fault`.
     pub(crate) fault: Vec<String>,

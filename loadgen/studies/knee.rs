@@ -1,9 +1,9 @@
 //! Searches for the *knee*: the highest request rate that holds. A rate *holds* if the cluster keeps up with it and
 //! meets the latency objectives.
 //!
-//! The search doubles the rate until a rate fails twice, or the maximum rate is reached. If the first rate fails twice,
-//! the search ends. After a later double failure, it bisects the *gap* between the failed rate and the highest rate
-//! that held.
+//! The search doubles the rate until a rate fails twice, or the maximum rate is reached. After such a double failure,
+//! the search bisects the *gap* between the failed rate and the highest rate that held. If no rate has held, the search
+//! ends instead.
 
 /// The search ends when the gap is at most 1/20 (5 %) of the highest rate that held. More precision is pointless,
 /// because runs vary by more than that.

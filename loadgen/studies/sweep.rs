@@ -131,8 +131,8 @@ pub(crate) fn run_steps(
 /// Tries rates, beginning with `first_rate`, and returns the final state of the search. `try_rate` returns whether a
 /// rate holds.
 ///
-/// The rate doubles until it fails twice, or reaches `--to`. With `--find-knee`, and if some rate has held, a double
-/// failure is followed by bisection, and then by a step at the working rate.
+/// The rate doubles until it fails twice, or reaches `--to`. With `--find-knee`, a double failure is followed by
+/// bisection, and then by a step at the working rate. Both are skipped if no rate has held.
 fn search(
     options: &Steps,
     first_rate: Rate,

@@ -22,8 +22,8 @@ pub(super) struct Site {
     run: Run,
     /// The cores that this process may run on.
     allowed_cores: Vec<usize>,
-    /// The cores to which the node's shards are pinned. Empty unless `shards.cores` is a list of cores, so also empty
-    /// for `auto`.
+    /// The cores to which the node's shards are pinned. Empty if `shards.cores` is not a list of cores, for example if
+    /// it is `auto`.
     shard_cores: Vec<usize>,
 }
 

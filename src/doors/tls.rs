@@ -19,7 +19,8 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One interval with two uses:
 ///
-/// * After a refused handshake is logged, further refusals are only counted for this long. Then their number is logged.
+/// * After a refused handshake is logged, further refusals within this interval are counted instead of logged. Their
+///   number is logged at the end of the interval.
 /// * Each connection checks this often that its certificate authority is still trusted.
 const REFUSAL_LOG_AND_TRUST_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 

@@ -14,8 +14,9 @@ use std::time::Duration;
 
 /// How long the connection for renewals waits for a silent leader when the nodes are close.
 const RENEWAL_SILENCE_MIN: Duration = Duration::from_millis(500);
-/// The least time allowed for opening a session, in election timeouts. Opening takes up to 25 round trips, which
-/// includes connecting and fetching the cluster map. An election timeout should cover five round trips.
+/// The minimum timeout for opening a session, in election timeouts. Opening takes up to 25 round trips, which includes
+/// connecting and fetching the cluster map. Five election timeouts are enough, because each should cover five round
+/// trips.
 const ELECTION_TIMEOUTS_PER_OPENING: u32 = 5;
 
 /// The election timeout of a cluster, as the measure of how far apart its nodes are.

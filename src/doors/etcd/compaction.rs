@@ -20,9 +20,9 @@ const REVISIONS_PAUSE: Duration = Duration::from_mins(5);
 
 /// Compacts the history according to the configured retention, if there is one. Never returns.
 ///
-/// If the retention is a time, the loop samples the current revision regularly, and compacts up to the revision of
-/// `SAMPLES` samples ago. If it is a number of revisions, each round compacts up to the current revision minus that
-/// number. A round is skipped if the status of the keyspace is unknown.
+/// If the retention is a time, each round samples the current revision, and compacts up to the revision that was
+/// sampled `SAMPLES` rounds earlier. If it is a number of revisions, each round compacts up to the current revision
+/// minus that number. No round runs while the status of the keyspace is unknown.
 pub(super) async fn compact(store: &Store) {
     let (pause, samples_kept, revisions_kept) = match store.settings.retention {
         None => pending().await,

@@ -69,8 +69,8 @@ pub(super) struct Connection {
     /// Makes the logins of this connection run one at a time, so that a flood of them does not delay other connections'
     /// logins.
     pub(super) login: Arc<Mutex<()>>,
-    /// The etcd user that the client's certificate names, if the door accepts certificates as logins. A call that
-    /// carries a token puts that token here instead, in its own clone.
+    /// The etcd user that the client's certificate names, if the door accepts certificates as logins. Each call has a
+    /// clone of this struct. If the call carries a token, the token replaces this value in that clone.
     pub(super) credential: Credential,
     /// The identity in the client's certificate, which is checked against Margay's own roles (not etcd's). `None` if
     /// the door does not check these roles.

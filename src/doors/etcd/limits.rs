@@ -17,7 +17,8 @@ pub(super) struct RequestLimits {
     /// `request is too large`.
     pub(super) write_bytes: usize,
     /// The maximum number of comparisons in a transaction, and also the maximum number of operations in each branch.
-    /// For a nested transaction, the limit is reduced by the largest of these three counts in its parent.
+    /// A nested transaction gets its parent's limit, minus the parent's largest count: that of its comparisons, or of
+    /// the operations in either branch.
     pub(super) operations: usize,
 }
 
@@ -151,12 +152,12 @@ pub(super) const CALLS_MAX: usize = 16_384;
 /// `canceled` set.
 pub(super) const WATCHERS_MAX: usize = 200_000;
 
-/// The maximum total size of the keys of all watchers. A small budget reduces it. Beyond it, a new watcher is cancelled
-/// immediately.
+/// The maximum total size of the keys of all watchers. A small budget reduces this limit. A new watcher that would
+/// exceed the limit is cancelled immediately.
 pub(super) const WATCHED_BYTES_MAX: usize = 64 << 20;
 
-/// The maximum size of the recent events that the door keeps for all watchers. A small budget reduces it. A watcher
-/// that is further behind reads its events from the store.
+/// The maximum size of the recent events that the door keeps for all watchers. A small budget reduces this limit. A
+/// watcher that needs older events reads them from the store.
 pub(super) const RING_BYTES_MAX: usize = 64 << 20;
 
 /// The maximum number of concurrent queries that fetch a range's pages after the first. Further such queries wait, so

@@ -63,8 +63,8 @@ impl PendingRequests {
     }
 
     /// Waits for at least one answer, and returns the available answers, sorted by position. Commands are answered in
-    /// the order in which they were added. So that sorting keeps that order, a failed command gets the position of the
-    /// previous command in the result, if there is one.
+    /// the order in which they were added. To keep that order during the sort, a command gets at least the position of
+    /// the command before it in the result. This matters for a failed command, which has no position of its own.
     ///
     /// The futures are polled directly. A stream such as `FuturesUnordered` may return `Pending` for fairness although
     /// an answer is ready, and a later event could then overtake that answer.

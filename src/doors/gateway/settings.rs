@@ -40,8 +40,9 @@ pub struct Settings {
     /// memory use can exceed the budget.
     pub budget: Budget,
     /// Whether to refuse a POST whose command holds something, such as a lock, until its session ends. POSTs normally
-    /// share a long-lived session, so the lock would not be released when the caller goes away. If such a POST has an
-    /// `Idempotency-Key`, it is always refused.
+    /// share a long-lived session, so the lock would not be released when the caller goes away.
+    ///
+    /// Such a POST with an `Idempotency-Key` is refused regardless of this setting.
     pub refuses_holding_posts: bool,
     /// Whether to refuse a request that selects the wrong Raft group. That is a request whose URL selects one group,
     /// while the key in its input belongs to another. If this is false, the request runs and its response has a

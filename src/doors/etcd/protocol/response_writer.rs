@@ -168,9 +168,10 @@ pub(in crate::etcd) fn unary_response<M: Message>(
     }
 }
 
-/// Builds the response of a streaming call, and the writer for its messages. If `pool` runs out of memory, the writer
-/// gives up a large message on which the client stalls. The writer notifies `hang_up` if the call's connection must be
-/// closed.
+/// Builds the response of a streaming call, and the writer for its messages.
+///
+/// The writer abandons a large message if the client stalls while another call lacks memory in `pool`. The writer
+/// notifies `hang_up` if the call's connection must be closed.
 pub(in crate::etcd) fn stream_response(
     encoding: Encoding,
     pool: &MemoryPool,

@@ -111,8 +111,8 @@ codes! {
     ForeignFile = 112, DirectoryLocked, "a foreign file lies in the data directory";
     /// A later version of Margay wrote the data directory, in a format that this binary does not know.
     NewerFormat = 113, Configuration, "the data directory has a newer format";
-    /// The data directory belongs to another cluster. This version does not raise the code, and reports `HelloRefused`
-    /// instead.
+    /// The data directory belongs to another cluster. This version does not raise the code. It reports `HelloRefused`
+    /// when nodes of different clusters connect.
     OtherCluster = 114, DirectoryLocked, "the data directory belongs to another cluster";
     /// `margay format`, or the command that generates a project, was given a directory that is not empty.
     DirectoryNotEmpty = 115, Configuration, "the directory is not empty";
@@ -190,8 +190,8 @@ codes! {
 
     /// A node that was listed for a new cluster already belongs to a cluster.
     NodeNotBlank = 150, Refused, "the node is not blank";
-    /// The node list of a bootstrap names a node twice. In a health report, an unexpected node or data directory
-    /// answers at a node's address.
+    /// The node list of a bootstrap names a node twice. A health report also uses this code if an unexpected node or
+    /// data directory answers at a node's address.
     DuplicateNode = 151, Usage, "a node is named twice";
     /// The cluster refused the request and gave a reason.
     Refused = 152, Refused, "the cluster refused";
@@ -266,8 +266,9 @@ codes! {
     /// A replica has forgotten votes or entries that it acknowledged: an older copy of its disk was restored, or the
     /// tail of its log was lost.
     ReplicaForgot = 204, Done, "a replica forgot what it acknowledged";
-    /// Two replicas of a group have different entries at one index, and both are or may be committed. The group stops,
-    /// or only one of the replicas does.
+    /// Two replicas of a group have different entries at one index, and both are or may be committed. The reporting
+    /// replica no longer counts towards a quorum, and the whole group may stop. Also reported when an operator lets the
+    /// group continue without this replica.
     GroupSplit = 205, Done, "a group has two histories";
     /// An operator forced a group to continue from a single replica.
     GroupRecovered = 206, Done, "a group continues with one replica";

@@ -374,12 +374,14 @@ pub const RECENTLY_FULL_NS: u64 = 10_000_000_000;
 /// Number of groups with entries to send, or to apply, at which a shard does that work early. With fewer groups, the
 /// work waits for the end of the turn. The shard also prefetches data for this many groups at a time before applying.
 pub const GROUPS_AT_ONCE: usize = 32;
-/// Maximum bytes of entries that one group applies in one turn, so that other groups get their share. A single larger
-/// entry is still applied. The rest is applied in later turns.
+/// Maximum bytes of entries that one group applies at a time, so that other groups get their share. The remaining
+/// entries are applied later. An entry that is larger than this limit is still applied.
 /// Test: `groups_with_much_to_apply_starve_no_other`.
 pub const APPLY_BYTES_PER_TURN: usize = MIB / 2;
-/// Once all groups of a shard together have applied this many bytes of entries in one turn, the shard returns to
-/// handling input and sending heartbeats. Groups that were not served come first in the next turn.
+/// Budget for the bytes of entries that all groups of a shard together apply. When it is used up, the remaining groups
+/// wait, so that the shard can handle input and send heartbeats. Those groups are served first next time.
+///
+/// A turn gets this budget twice: once for the results of background tasks, and once for the rest of its work.
 /// Test: `groups_with_much_to_apply_starve_no_other`.
 pub const SHARD_APPLY_BYTES_PER_TURN: usize = MIB;
 const _: () = assert!(
@@ -395,15 +397,15 @@ const _: () = assert!(
     APPEND_BYTES_MAX + 4 * KIB <= FRAME_BYTES_MAX,
     "an append fits in a frame"
 );
-/// Size of the send queue to one peer (a shard of another node) from which further entries wait. All groups that use
-/// the connection share the queue.
+/// No more entries are sent to a peer (a shard of another node) while its send queue holds this many bytes or more. All
+/// groups that use the connection share the queue.
 /// Test: `the_backlog_of_a_stuck_peer_is_bounded`.
 pub const PEER_APPEND_BACKLOG_BYTES_MAX: usize = 8 * MIB;
 /// Maximum number of unanswered appends to one follower of one group. Further appends wait for responses.
 /// Test: `a_full_window_closes_and_a_proof_opens_it`.
 pub const FOLLOWER_WINDOW_MESSAGES: usize = 256;
-/// Bytes of unacknowledged entries in flight to one follower of one group from which further entries wait for
-/// responses. The last append may exceed the limit.
+/// Limit on the bytes of unacknowledged entries in flight to one follower of one group. Once it is reached, further
+/// entries wait for responses. The append that reaches the limit may exceed it.
 /// Test: `a_window_closes_on_bytes_too`.
 pub const FOLLOWER_WINDOW_BYTES: usize = MIB;
 const _: () = assert!(FOLLOWER_WINDOW_BYTES <= PEER_APPEND_BACKLOG_BYTES_MAX);
@@ -414,9 +416,9 @@ pub const PEER_BACKLOG_BYTES_MAX: u64 = 2 * PEER_APPEND_BACKLOG_BYTES_MAX as u64
 
 // Loads: reads of entries from disk.
 
-/// Maximum number of concurrent disk reads of entries that a shard applies or replicates, over all its groups. Further
-/// reads wait for a free slot. Each read takes about [`APPEND_BYTES_MAX`] of memory at most for its result, and a read
-/// buffer (see [`LOAD_SPAN_BYTES_MAX`]) while it runs.
+/// Maximum number of concurrent disk reads with which a shard loads entries to apply or replicate them. All its groups
+/// share the limit, and further reads wait for a free slot. Each read needs up to about [`APPEND_BYTES_MAX`] of memory
+/// for its result, plus a read buffer (see [`LOAD_SPAN_BYTES_MAX`]) while it runs.
 /// Tests: `a_read_without_a_slot_waits_for_another_to_finish`,
 /// `groups_that_wait_to_read_what_they_must_apply_all_have_their_turn`.
 pub const LOADS_MAX: usize = 32;

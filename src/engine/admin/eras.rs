@@ -39,8 +39,8 @@ fn name_key(name: &str) -> u16 {
     u16::from_le_bytes([low, high])
 }
 
-/// Returns the era that is `ERA_GAP` above the last one that a keyspace is assumed to have used. The keyspace began in
-/// era `first`, and its groups have reported at most `recoveries` forced recoveries each.
+/// Returns the first era that may follow those of a keyspace: its estimated last era plus `ERA_GAP`. The keyspace began
+/// in era `first`, and its groups have reported at most `recoveries` forced recoveries each.
 pub(super) fn first_era_after(first: u32, recoveries: usize) -> u32 {
     // A forced recovery usually advances the era by one. But if no replica survived, the group restarts empty, two eras
     // later for each recovery so far. Group 0 does not know which case applied, so assume two eras per recovery.

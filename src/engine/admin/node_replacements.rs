@@ -53,10 +53,10 @@ impl System {
     ///
     /// Returns `None` in these cases:
     ///
-    /// * `lost` does not have the number that `new` asks for, or has already left or been removed or replaced.
+    /// * `lost` does not have the number that `new` asks for.
+    /// * `lost` has already left, or was removed or replaced. A node that a forced recovery gave up can be replaced.
     /// * `new` is already in the table.
-    /// * A live node other than `lost` has that number, or the cluster is full. Both are possible because `lost` need
-    ///   not be live: a forced recovery may have given it up.
+    /// * `lost` was given up, and meanwhile another live node has its number, or the cluster is full.
     fn table_with_replacement(
         &self,
         lost: Incarnation,

@@ -66,8 +66,8 @@ impl System {
     /// the backup, or an earlier restore of it.
     ///
     /// There is one exception. The keyspaces that one run of the restore command creates hold different data, so they
-    /// may share an era. `restore.beside` names such a keyspace. The era in which it began is reused if it is above the
-    /// eras of all keyspaces except the existing ones that also began in it.
+    /// may share an era. `restore.beside` names such a keyspace. The new keyspace opens in the era in which that
+    /// keyspace began, if that era is high enough. This check ignores all existing keyspaces that began in that era.
     ///
     /// Until it opens, the keyspace runs `CLOSED_ERAS` eras below the opening era. The gap is needed because a forced
     /// recovery after the loss of a quorum advances the era, and must not open the keyspace. The eras in the gap may

@@ -25,9 +25,8 @@ pub enum Exit {
     OutcomeUnknown = 6,
     /// The condition that the command checked is false.
     ConditionFalse = 10,
-    /// This process may not use the data directory. A lock held by another process is only one cause: for example, the
-    /// directory may also belong to another cluster, or to a node that was removed from its cluster. Retrying does not
-    /// help then.
+    /// This process may not use the data directory, for example because another process has locked it. Despite the
+    /// name, there are also permanent causes, such as the removal of the node from its cluster.
     DirectoryLocked = 20,
     /// Neither copy of the node's manifest (the file that stores its identity) is usable.
     IdentityDamaged = 21,

@@ -42,7 +42,7 @@ pub const STREAM_RESUME_NS: u64 = 30_000_000_000;
 /// size of the group's kept entries, divided by this number.
 pub const LAG_KEPT_DIVISOR: u64 = 4;
 /// The number of segments that kept entries may waste. Relocation normally starts only when the segments that are in
-/// use because of kept entries exceed this allowance by more than twice the size of those entries.
+/// use because of kept entries are larger than this allowance plus twice the size of those entries.
 /// Test: `one_old_entry_holds_no_other_segment`.
 pub const KEPT_ALLOWANCE_SEGMENTS: usize = 2;
 /// Usual pause between two pieces of a relocation, which gives about 25 MB/s. An urgent relocation does not pause.

@@ -14,8 +14,8 @@
 pub const MEMORY_REPACK_PERCENT: u64 = 75;
 /// Repacking is worthwhile when fragmentation wastes this percentage of the memory limit.
 pub const FRAGMENTATION_PERCENT: u64 = 10;
-/// Repacking skips a state when the attempt to repack it has made no progress for this long. Time does not count while
-/// the attempt waits for the disk, or while the leader tells it to wait.
+/// Repacking skips a state when the attempt to repack it has made no progress for this long. The timeout restarts while
+/// the attempt waits for the disk, and whenever it is told to try again later.
 /// Test: `the_only_holder_of_a_state_gets_advice`.
 pub const REPACK_TIMEOUT_NS: u64 = 5_000_000_000;
 /// Minimum pause between two repacking passes over the states. The pause grows with each pass, up to

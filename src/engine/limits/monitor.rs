@@ -52,6 +52,6 @@ const _: () = assert!(
     PAGE_SNAPSHOT_TIMEOUT.as_secs() + PAGE_CHANGES_TIMEOUT.as_secs() < HTTP_IDLE.as_secs(),
     "a page gets its answer before its connection is closed"
 );
-/// Maximum number of health problems that the status page lists. It is divided evenly among the message codes that
-/// occur. The other problems are only counted.
+/// Maximum number of health problems that the status page lists. Further problems are only counted. Each message code
+/// that occurs gets an equal share of the limit.
 pub const PAGE_REASONS_MAX: usize = 200;

@@ -154,7 +154,7 @@ pub struct LogContents<D: Disk> {
     /// The *lost* segments: their files are missing or unreadable, or all their batches are lost. They are not reused.
     /// The manifest keeps listing them until `Log::release_held_segments` is called.
     pub lost_segments: Vec<SegmentEntry>,
-    /// Whether a lost segment may have held batches, although recovery could attribute none to it. The log then frees
+    /// Whether a segment is lost, and recovery could not tell which batches it held, if any. The log then frees
     /// segments oldest first. Freeing one out of order would leave a gap in the sequences, which the next recovery
     /// could mistake for the lost batches.
     pub has_unidentified_loss: bool,

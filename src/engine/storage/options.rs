@@ -38,7 +38,7 @@ pub struct LogOptions {
     /// The minimum time between the starts of two durable writes. The shard's `WritePacer` enforces it. Some writes are
     /// exempt, such as full batches and votes.
     pub write_interval_ns: u64,
-    /// The number of *spares* (preallocated, unused segments) that the log tries to keep ready at least. It also keeps
+    /// The minimum number of *spares* (preallocated, unused segments) that the log tries to keep ready. It also keeps
     /// one more unused segment, the *reserve*, so that it can still write votes and checkpoints (snapshots) on a full
     /// disk.
     pub spares: usize,
@@ -217,8 +217,8 @@ pub struct Sequence(pub u64);
 /// Says whether the log sends a notification when a record becomes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Waiter {
-    /// The log reports this id for the Raft protocol logic (the *core*) of the record's group. A later id of the same
-    /// group may be reported in its place.
+    /// The log reports this id to the Raft protocol logic (the *core*) of the record's group. If several writes of the
+    /// group become durable at once, only the latest id is reported.
     Core(WriteId),
     /// The log reports nothing. The caller can still poll the sequence up to which the log is durable.
     Nobody,

@@ -1,8 +1,8 @@
 //! Chooses the replica from which a group continues in a forced recovery, or explains why the recovery is refused.
 //!
-//! A forced recovery lets a group go on without its quorum, so it can lose acknowledged writes. Some losses must be
-//! accepted with a flag of `margay recover apply`, for example that of entries which are known to be committed. If such
-//! a flag is missing, the refusal names it.
+//! A forced recovery lets a group go on without its quorum, so it can lose acknowledged writes. For some losses, such
+//! as the loss of entries that are known to be committed, the operator must pass a flag to `margay recover apply`. If
+//! that flag is missing, the refusal names it.
 //!
 //! A *survivor* is a replica on a reachable node, and its `remains` describe its log and its state. A *silent* node is
 //! unreachable, and may have a voter of the group. Group 0 (`GroupId::SYSTEM`) stores the cluster's metadata.

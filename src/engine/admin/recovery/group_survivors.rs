@@ -325,8 +325,9 @@ impl GroupSurvivors {
     }
 
     /// Returns the steps that let the group continue from the log on `node`, which ends at `last`. First the other
-    /// current replicas get `StandAside`, which excludes them from quorums. A replica with a different stamp gets no
-    /// step. Then the replica on `node` gets `TakeOver`.
+    /// current replicas get `StandAside`, which excludes them from quorums. Then the replica on `node` gets `TakeOver`.
+    ///
+    /// A replica with a different stamp belongs to another group with the same id, and gets no step.
     pub fn steps_to_keep(&self, node: NodeId, last: LogEnd) -> Vec<(NodeId, Stamp, RecoverStep)> {
         let (stamp, kept) = self
             .replica_on(node)
@@ -348,8 +349,8 @@ impl GroupSurvivors {
         steps.collect()
     }
 
-    /// Returns the nodes whose current replicas have committed entries that the replica `kept` lacks. A replica that
-    /// has a stamp is ignored unless `kept` has the same one.
+    /// Returns the nodes whose current replicas have committed entries that the replica `kept` lacks. Only replicas
+    /// with the same stamp as `kept`, or with no stamp, are compared.
     pub fn ahead_of(&self, kept: &Survivor) -> Vec<NodeId> {
         let others = self
             .current()

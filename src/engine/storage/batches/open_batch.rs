@@ -89,8 +89,8 @@ pub struct SealedBatch {
     pub item: WitnessItem,
     /// The runs of the batch, in order of their offsets.
     pub runs: Vec<Run>,
-    /// For each run, the index in `runs` of the run that `link_runs` has made its successor, or [`NO_RUN`]. A successor
-    /// continues the entries of the same group and term.
+    /// For each run, the index in `runs` of its successor, or [`NO_RUN`]. A successor continues the entries of the same
+    /// group and term, and is set by `link_runs`.
     pub(crate) next_runs: Vec<u32>,
 }
 
@@ -234,9 +234,9 @@ impl OpenBatch {
             && self.sealed_bytes_with(record_bytes + reserved_bytes, runs) <= self.bytes_max
     }
 
-    /// Returns whether a record of `record_bytes` fits, and leaves `reserved_bytes` for up to two more records. For two
-    /// records, `reserved_bytes` must include one `RUN_BYTES` of the directory. If `reserved_bytes` is 0, only the
-    /// first record must fit.
+    /// Returns whether a record of `record_bytes` fits, and leaves `reserved_bytes` for up to two more records. If
+    /// `reserved_bytes` is 0, only the first record must fit. To reserve space for two records, add `RUN_BYTES` for the
+    /// second record's entry in the directory.
     ///
     /// Used for *head* records, each of which summarises the state of one replica.
     pub(crate) fn has_space_for_head(&self, record_bytes: usize, reserved_bytes: usize) -> bool {

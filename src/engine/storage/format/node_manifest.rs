@@ -187,8 +187,8 @@ struct RecoveryLayout {
 }
 
 impl NodeManifest {
-    /// Returns whether the cluster was formed with a single node, and this node has that node's id, which is 1. Other
-    /// nodes may have joined since.
+    /// Returns whether this is node 1 of a cluster that was formed with a single node. Other nodes may have joined
+    /// since.
     #[must_use]
     pub fn is_sole_founder(&self) -> bool {
         (self.founders, self.node) == (1, NodeId::new(1))

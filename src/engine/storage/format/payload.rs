@@ -401,8 +401,8 @@ pub struct CheckpointPointer {
     /// replica takes itself leaves the number unchanged. To find the newest checkpoint, recovery compares this number
     /// first, and then the index.
     pub stream_epoch: u64,
-    /// For a checkpoint that was installed from another member or a backup, the sequence of the first batch that had
-    /// not been started at the installation. In earlier batches, the entries up to `at` are obsolete.
+    /// For a checkpoint that was installed from another member or a backup, the sequence that the log's next new batch
+    /// had at the time of the installation. In earlier batches, the entries up to `at` are obsolete.
     ///
     /// 0 for a checkpoint that the replica took itself.
     pub install_sequence: u64,

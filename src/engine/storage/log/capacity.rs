@@ -67,8 +67,8 @@ enum SpacePurpose {
     /// They may use the reserve only if no further segment can be created. Even then they leave the end of the last
     /// segment free for votes and terms. Otherwise a checkpoint that is larger than the reserve would stop the node.
     Reclamation,
-    /// Heads and also witnesses: two kinds of small records without which no segment can be freed. They may use the
-    /// reserve even while further segments can be created.
+    /// Head records and witnesses, two kinds of small records without which no segment can be freed. Unlike
+    /// `Reclamation`, they may use the reserve even while further segments can be created.
     ///
     /// * A *head* repeats a group's term, vote and log position in each new segment.
     /// * A *witness* confirms that earlier batches are durable.
@@ -135,8 +135,9 @@ impl<D: Disk> Log<D> {
 
     /// Returns whether `bytes` bytes of repair data for a damaged replica fit.
     ///
-    /// A damaged replica prevents segments from being freed, so its repair may use part of the reserve. It must leave
-    /// half a segment of `bytes_left_with_reserve` for replacing the replica, in case the repair runs out of space.
+    /// A damaged replica prevents segments from being freed, so its repair may use part of the reserve. The repair must
+    /// then leave half a segment free, as counted by `bytes_left_with_reserve`. That space is for replacing the
+    /// replica, in case the repair runs out of space.
     #[must_use]
     pub fn make_space_for_repair(&mut self, bytes: usize) -> bool {
         let leaves_half = self.bytes_left_with_reserve() >= bytes as u64 + self.segment_bytes / 2;

@@ -102,9 +102,11 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Returns whether a segment that is marked as damaged is still in use, or the log has given up a damaged or
-    /// deleted segment that the manifest may still list. The manifest is the on-disk list of the segments that the next
-    /// start expects to find.
+    /// Returns whether the log still depends on a damaged or deleted segment, in one of two ways:
+    ///
+    /// * A segment that is marked as damaged is still in use.
+    /// * The log has stopped using the segment, but the manifest may still list it. The manifest is the on-disk list of
+    ///   the segments that the next start expects to find.
     #[must_use]
     pub fn has_damaged_segments(&self) -> bool {
         !self.damaged_segments.is_empty() || !self.spares.state().borrow().pending_unlist.is_empty()

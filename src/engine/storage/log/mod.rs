@@ -95,7 +95,7 @@ pub(super) struct Segment<F> {
     /// Each read in progress holds a clone of this `Rc`. The file is reused only after all clones have been dropped.
     pub(super) pin: Rc<()>,
     /// The sequence of the batch that completes this segment's head records. `None` until every group has a head record
-    /// in the segment, and for segments that an earlier run of the process filled.
+    /// in the segment. Also `None` if an earlier run of the process filled the segment.
     pub(super) heads_complete_at: Option<u64>,
     /// Whether the segment's final range of batches has been queued for the next write of the manifest.
     pub(super) is_end_recorded: bool,
@@ -158,7 +158,7 @@ pub struct Log<D: Disk> {
     /// The numbers of the segments that recovery found to be missing or unreadable, or to have lost all their batches.
     /// The manifest still lists them.
     pub(super) lost_segments: Vec<u32>,
-    /// The total size of each group's newest checkpoint, and of the checkpoints that are still being written.
+    /// The combined size of all groups' newest checkpoints, plus the checkpoints that are still being written.
     pub(super) checkpoint_bytes: u64,
     /// The size of the largest *recollections* payload that any group has had since the process started. Recollections
     /// are what a replica remembers of the other members, and are repeated with its head record.

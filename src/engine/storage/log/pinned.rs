@@ -83,8 +83,8 @@ impl<D: Disk> Log<D> {
 
     /// Estimates how many segments the group keeps in use for members that lag behind.
     ///
-    /// Returns 0 if the group has no entries. Also returns 0 if it still needs any of its oldest entries (those of its
-    /// oldest term in its oldest segment), because no checkpoint safely replaces them yet. Otherwise returns the
+    /// Returns 0 if the group has no entries, or if it still needs its oldest entries itself. That is the case until a
+    /// checkpoint safely replaces all entries of the oldest term in the group's oldest segment. Otherwise returns the
     /// greater of two counts:
     ///
     /// * The segments that contain entries of the group.

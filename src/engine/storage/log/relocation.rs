@@ -88,8 +88,9 @@ impl<D: Disk> Log<D> {
         KEPT_PIECE_BYTES.min(share.unwrap_or(usize::MAX))
     }
 
-    /// Selects the next source among the segments that `is_ready` accepts. Returns `None` if no copying is needed, or
-    /// if no accepted segment is worth copying and leaves enough space.
+    /// Selects the next source among the segments that `is_ready` accepts. Returns `None` if no copying is needed. Also
+    /// returns `None` if each accepted segment is either not worth copying, or has more kept entries than the log has
+    /// space for.
     ///
     /// A damaged segment comes first, then the result of `best_source`, then the result of `blocking_source`. The
     /// copying is urgent, among other cases, if the garbage exceeds its limit by one segment plus 1/16 of the kept

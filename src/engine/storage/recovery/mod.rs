@@ -3,7 +3,8 @@
 //!
 //! A crash can tear the last writes, and a disk can damage older data. Recovery must discard torn writes, which were
 //! never acknowledged. But it must notice the loss of acknowledged data, because Raft is unsafe if a replica forgets a
-//! vote or an entry. A damaged write counts as torn unless a later write proves that it was durable.
+//! vote or an entry. A damaged write counts as torn unless a later write to the log or its manifest proves that it was
+//! durable.
 //!
 //! The log consists of *batches*, each of which is one write to disk. They are stored in files called *segments*, which
 //! the log's *manifest* lists. Recovery has three steps, each with its own module:

@@ -9,8 +9,8 @@
 //!   filled from generation 1 on.
 //! * One spare is the *reserve*. The log does not use it for ordinary entries.
 //! * A segment is *listed* if it is in the *manifest*, the file that names all segments of the log.
-//! * A *review* happens each time the log has taken `SPARES_REVIEW_SEGMENTS` spares. If the number of ready spares has
-//!   stayed above the wanted number since the previous review, the smallest excess becomes surplus.
+//! * A *review* happens each time the log has taken `SPARES_REVIEW_SEGMENTS` spares. It takes the lowest number of
+//!   ready spares since the previous review. If that exceeds the wanted number, the difference is surplus.
 
 use crate::limits;
 use crate::storage::contents::SpareSegment;
@@ -46,7 +46,8 @@ pub(crate) struct SpareState<F> {
     /// recycled. These segments are not recycled.
     deleted: BTreeSet<u32>,
     /// The damaged or deleted segments that the log has stopped using. A name stays here until a manifest without that
-    /// name has been written. A name includes the generation, so recycling a damaged segment also removes its name.
+    /// name has been written. Recycling a damaged segment is enough for that, because it changes the generation, which
+    /// is part of the name.
     pub(crate) pending_unlist: Vec<SegmentName>,
     /// Whether any segment file was ever found to be deleted. If so, the task checks that a file still exists before
     /// making it a spare.

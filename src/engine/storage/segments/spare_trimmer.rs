@@ -9,8 +9,7 @@
 //! * A quiet log removes spares until it has only the wanted spares plus a few segments. It keeps those few because it
 //!   uses them between two checkpoints (snapshots), and would soon have to create them again.
 //! * For a while after groups were deleted, a quiet log removes all spares beyond the wanted number.
-//! * For a while after groups were deleted, a busy log removes up to as many spares as the state of those groups would
-//!   fill.
+//! * For a while after groups were deleted, a busy log removes spares up to the size of those groups' state.
 //!
 //! The last two rules apply only if the state of the deleted groups adds up to at least one segment.
 

@@ -116,7 +116,8 @@ pub(crate) const IN_FLIGHT_WINDOW: u64 = WITNESSED_BATCHES_MAX as u64;
 /// One element of the chain: a batch that was found, or a range of lost batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Link {
-    /// The batch was found. Some of its records may be damaged, and so may its directory if no witness has a copy.
+    /// The batch was found. Some of its records may be damaged. Its directory may be damaged too, unless a witness has
+    /// a copy: then the batch becomes `Lost`, so that the copy is used.
     Kept(FoundBatch),
     /// One or more consecutive batches that were durable, but whose header or directory cannot be read.
     Lost {

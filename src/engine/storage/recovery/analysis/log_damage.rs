@@ -142,8 +142,8 @@ impl LogDamage {
 
     /// Returns whether the log is known to contain `entry`, readable or not.
     ///
-    /// Returns `false` unless the only damage is missing or unreadable entries, with no `Loss` and no unidentified
-    /// loss. A lost record could otherwise be a truncation that removed `entry`.
+    /// Returns `false` if the replica has any damage other than missing or unreadable entries, because a lost record
+    /// could be a truncation that removed `entry`. Every `Loss` and every unidentified loss counts as such damage.
     #[must_use]
     pub fn is_known_to_contain(&self, entry: Position) -> bool {
         if !self.lacks_only_entries

@@ -48,8 +48,8 @@ pub enum Damage {
     Truncation,
     /// A part of a checkpoint, or a related record, is lost. Fetching entries cannot repair the replica.
     Checkpoint,
-    /// Two records disagree about the replica's identity. Or the `created` record is absent, and there is no head
-    /// record or no checkpoint to replace it.
+    /// The replica's identity is uncertain. Either two records disagree about it, or the `created` record is needed and
+    /// absent. That record is needed unless the replica has both a head record and a checkpoint.
     Identity,
 }
 

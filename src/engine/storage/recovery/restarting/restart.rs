@@ -7,7 +7,7 @@
 //! The restart has three steps:
 //!
 //! 1. Sync the segments that contain the last batches, because data that is readable may not be durable yet. With
-//!    buffered I/O, those that may not be durable are first written again (see `buffered`).
+//!    buffered I/O, the batches that may not be durable are first written again (see `buffered`).
 //! 2. Clean the *spares* (unused segments). A torn segment header is overwritten with zeros. A spare with leftovers
 //!    gets a new *generation* number, which invalidates its old contents.
 //! 3. Write and sync the restart batch, either after the last batch of the log or in a spare. If a spare is needed and
@@ -117,7 +117,7 @@ impl<D: Disk> LogFiles<D> {
             let Some(spare) = roles.spares.iter_mut().find(|spare| **spare == name) else {
                 continue;
             };
-            // As a condition, `Spare` means that the scan found no leftovers of the current generation.
+            // `SegmentCondition::Spare` means that the scan found no leftovers of the current generation.
             if segment.condition == SegmentCondition::Spare {
                 continue;
             }
@@ -247,8 +247,9 @@ impl<D: Disk> LogFiles<D> {
     /// Clears the manifest's mark that `segment` is full, if there is one. A marked segment can become the end of the
     /// log again if recovery has discarded all later batches.
     ///
-    /// The mark says that the segment ends at batch N. Recovery takes a gap after N for a segment that the log has
-    /// freed, not for a loss. So the mark must be cleared before batch N + 1 is appended to this segment.
+    /// The mark says that the segment ends at batch N. If the batches after N are missing, recovery then assumes that
+    /// the log has freed their segment, and reports no loss. So the mark must be cleared before batch N + 1 is appended
+    /// to this segment.
     async fn clear_full_mark(&mut self, segment: SegmentName) -> Result<(), StorageError> {
         let mut entries = self.manifest.segments.iter_mut();
         let full = entries.find(|entry| entry.name == segment && entry.full.is_some());

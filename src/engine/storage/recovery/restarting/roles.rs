@@ -27,7 +27,7 @@ pub(crate) struct SegmentRoles {
     pub(crate) spares: Vec<SegmentName>,
     /// The unused segments that are unreadable, or may have contained data that is now lost.
     pub(crate) held: Vec<SegmentEntry>,
-    /// Whether a held segment may have contained batches, although no batch of the log is known to belong to it.
+    /// Whether there is a held segment for which recovery could not tell which batches it contained, if any.
     pub(crate) has_unidentified_loss: bool,
     /// If the log ends with lost batches whose segment is unknown, the first of their sequences. `record_batch` starts
     /// the range of the next used segment there.
@@ -112,8 +112,8 @@ struct BatchSpan {
 
 /// Returns two values:
 ///
-/// * The span of each segment with known batches. A lost batch whose segment is unknown is counted as part of the
-///   segment of the next batch whose segment is known.
+/// * The span of each segment with known batches. If the segment of a lost batch is unknown, the batch is assigned to
+///   the next known segment in the log.
 /// * If the log ends with such lost batches, the sequence of the first of them.
 fn spans(chain: &Chain) -> (BTreeMap<SegmentName, BatchSpan>, Option<u64>) {
     let mut spans: BTreeMap<SegmentName, BatchSpan> = BTreeMap::new();

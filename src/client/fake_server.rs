@@ -363,7 +363,7 @@ pub(crate) fn keyspace() -> Keyspace {
     }
 }
 
-/// Returns the result of the function `map`, plus the keyspace `spread`, whose keys are spread over two groups.
+/// Returns the cluster map that `map` builds, plus the keyspace `spread`, whose keys are spread over two groups.
 fn slot_map(state: &ServerState) -> SlotMap {
     let mut map = map(state);
     let keyspace = Keyspace {

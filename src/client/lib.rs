@@ -23,7 +23,7 @@
 //! "kv", which runs the state machine `map`. Each key belongs to one group, and `of(key)` selects that group.
 //!
 //! A *command*, sent with `call`, changes the state through the group's log. A *query*, sent with `ask`, only reads the
-//! state. For both, the client opens a *session* in the group, which lets the group detect resent commands.
+//! state. Both use a *session* that the client opens in the group. The session lets the group detect resent commands.
 //!
 //! # What you can rely on
 //!

@@ -20,8 +20,8 @@ pub struct OptionError {
     pub allowed: String,
 }
 
-/// Builds [`Options`]. Options that are not set keep their defaults, except that `silence` is lowered to half of a
-/// short session timeout.
+/// Builds [`Options`]. Options that are not set keep their defaults. The default of `silence` is capped at half of the
+/// session timeout.
 ///
 /// ```
 /// use margay_client::Options;
@@ -86,7 +86,8 @@ impl OptionsBuilder {
         self
     }
 
-    /// Sets the total size of commands in flight at which a session accepts no further command.
+    /// Limits the total size of the commands that one session has in flight. The session sends no new command while the
+    /// total is at or above `bytes`.
     pub const fn session_bytes_max(mut self, bytes: usize) -> Self {
         self.session_bytes_max = Some(bytes);
         self

@@ -52,10 +52,11 @@ pub struct Options {
     /// The backoff before the first retry. The actual delay is chosen at random, normally between half of the backoff
     /// and all of it.
     pub retry_ns_min: u64,
-    /// The value up to which the backoff doubles. Some delays are longer, for example if a server asks for that.
+    /// The largest backoff. The backoff doubles with each retry until it reaches this value. An actual delay can be
+    /// longer, for example if a server asks for a longer one.
     pub retry_ns_max: u64,
-    /// The total size of commands in flight at which a session accepts no further command. The last accepted command
-    /// may take the total above this size.
+    /// Limits the total size of the commands that one session has in flight. The session sends no new command while the
+    /// total is at or above this size, so the total can exceed it by up to one command.
     pub session_bytes_max: usize,
     /// The maximum payload size of a command or a query. Servers refuse commands above 1 MiB.
     pub command_bytes_max: usize,

@@ -15,8 +15,8 @@ pub enum QueueError {
     /// queue or were removed. A call that changes items, such as an acknowledgement, has taken effect for all other
     /// items.
     ///
-    /// A take returns this error if the lease of a large item ends before its bytes are fetched. The error then lists
-    /// all items of that take.
+    /// `Taker::take` also returns this error, if the lease of a large item ends before its bytes are fetched. The error
+    /// then lists all items that the call had leased.
     #[error("the lease of {} of the items has ended", .0.len())]
     LeaseEnded(Vec<Receipt>),
     /// The request has failed, for example because the cluster has refused it or has not answered in time.

@@ -5,7 +5,8 @@ use margay_machine::{Open, SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN};
 use margay_types::{ClientId, Index, NodeId, Overflow};
 use std::time::Duration;
 
-/// The replica that answers queries and sends events. Commands and `BoundedLinearizable` queries need the leader.
+/// The replica that answers queries and sends events. Commands always go to the leader, and so do the
+/// `BoundedLinearizable` queries of a session.
 ///
 /// The choice never weakens the guarantees of a query level. While the chosen replica cannot serve, another replica
 /// serves instead.

@@ -22,8 +22,8 @@ impl Client {
     /// its handles.
     ///
     /// # Errors
-    /// Returns `TimedOut` if a group did not confirm in time that a session was closed. That session then expires after
-    /// its timeout.
+    /// Returns `TimedOut` if a session was still not closed at the deadline, or a caller was still waiting for a query.
+    /// A session that was not closed expires after its session timeout.
     pub async fn close(self) -> Result<(), ClientError> {
         self.driver.close().await
     }

@@ -58,8 +58,8 @@ pub(super) struct CallTable {
     /// The sessions that were lost (ended without being closed by this client), each with the reason, oldest first. A
     /// session is removed when its last handle is dropped, or when the list is full.
     ended: VecDeque<(SessionKey, Refusal)>,
-    /// A lower bound on the deadlines that `on_time` enforces. Those exclude the deadlines of queries and of commands
-    /// in flight, which the protocol tracks.
+    /// A lower bound on the deadlines that `on_time` enforces. The deadlines of queries and of commands in flight are
+    /// not included, because the protocol enforces them.
     deadline_ns: u64,
 }
 
@@ -471,8 +471,8 @@ impl CallTable {
     }
 }
 
-/// Returns the most specific error for a request to `group` that has timed out. If all the client's addresses have
-/// refused it, `Protocol::stranger` returns that refusal, which takes precedence.
+/// Returns the most specific error for a request to `group` that has timed out. If the nodes at all known addresses
+/// refuse this client (see `Protocol::stranger`), the error is that refusal.
 fn timeout_error(protocol: &Protocol, group: GroupId) -> ClientError {
     if let Some(refusal) = protocol.stranger() {
         return ClientError::Refused(refusal);

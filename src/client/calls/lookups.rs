@@ -131,12 +131,17 @@ fn identity_of(reply: &Reply) -> Result<Identity<'_>> {
     Identity::decode(&reply.bytes).map_err(|error| ClientError::BadAnswer(error.to_string()))
 }
 
-/// Returns the slots of a keyspace, which map its keys to groups. Fails if the names show that the keyspace runs a
-/// state machine other than `M`.
+/// Returns the slots of a keyspace, which map its keys to groups. Fails if the keyspace runs a state machine other than
+/// `M`, judging by the machines' names.
 ///
-/// The cluster map has the name under which the server has registered the machine. That name is trusted if it equals
-/// `M::NAME`, or if `M` declares no name and it is not the name of a built-in machine. Otherwise, and always for
-/// `REPLACEABLE_MACHINES`, the group is asked for the name that its machine declares.
+/// The cluster map has the name under which the server has registered the machine. That name is enough to accept the
+/// keyspace in two cases:
+///
+/// * It equals `M::NAME`.
+/// * `M` declares no name, and the registered name is not that of a built-in machine.
+///
+/// Otherwise the group is asked for the name that its machine declares. The group is also asked if the registered name
+/// is in `REPLACEABLE_MACHINES`.
 pub(crate) async fn fetch_slots<M: Machine>(
     queue: &impl RequestQueue,
     slot_map: &SlotMap,
@@ -227,7 +232,9 @@ impl StampCache {
 
     /// Accepts a token: checks it against its groups, and makes the client's later queries wait for the token's
     /// indexes. If one position is invalid, the whole token is rejected, because an index that is never reached would
-    /// block all queries of its group. Deleted and unknown groups are an exception: see below.
+    /// block all queries of its group.
+    ///
+    /// Deleted or unknown groups are tolerated, as long as the token also names a group that exists.
     pub(crate) async fn accept_token(
         &self,
         queue: &impl RequestQueue,

@@ -58,8 +58,8 @@ impl MapCall {
         self.has_map(protocol) || is_wrong_cluster(protocol)
     }
 
-    /// Returns whether an acceptable map has arrived. `Protocol::has_accepted_map` is false for an unconfirmed map
-    /// until the search for a confirmed one has ended, whereas `has_any_map` is true at once.
+    /// Returns whether an acceptable map has arrived. Until `accept_unconfirmed_ns`, an unconfirmed map is acceptable
+    /// only if the protocol has stopped searching for a confirmed one. After that time, any map is acceptable.
     fn has_map(&self, protocol: &Protocol) -> bool {
         match self.accept_unconfirmed_ns {
             Some(_) => protocol.has_accepted_map(self.request_number),

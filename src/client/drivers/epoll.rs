@@ -62,7 +62,7 @@ struct PollWaker(mio::Waker);
 
 impl Wake for PollWaker {
     fn wake(self: Arc<Self>) {
-        // `wake` has no way to report an error.
+        // `Wake::wake` cannot return an error, so a failure is ignored.
         let _ = self.0.wake();
     }
 }

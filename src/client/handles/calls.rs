@@ -137,8 +137,9 @@ public_calls!(
             Ok((output, event))
         }
 
-        /// Returns a reader of the events that the session receives from now on. The first reader of a new session may
-        /// also get earlier events. Get the reader before you run the command that causes the events.
+        /// Returns a reader of the events that the session receives from now on. Get the reader before you run the
+        /// command that causes the events. If the session has not run a command yet, its first reader may also get
+        /// earlier events.
         ///
         /// The reader ends when the session ends. If the shared session has ended, call `events` again to read the
         /// events of its replacement.

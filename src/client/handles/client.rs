@@ -70,14 +70,14 @@ public_calls!(
         /// Connects to a cluster. `addresses` is a comma-separated list of its nodes, such as `n1:7400,n2:7400`. Only
         /// one of them has to answer, because the client discovers the other nodes.
         ///
-        /// The client's timeout is five seconds. [`Self::within`] describes it, and returns a handle with another one.
+        /// The client's timeout is five seconds. To change it, or to learn what it limits, see [`Self::within`].
         ///
         /// # Errors
         /// Returns `NotReached` if no node answered in time, or if an address is invalid.
         ///
         /// # Panics
-        /// The Tokio client panics outside of a Tokio runtime, or if the runtime has timers disabled. If it has I/O
-        /// disabled, the client's background task panics, and this call fails.
+        /// The Tokio client panics outside of a Tokio runtime, or if the runtime has timers disabled. If the runtime
+        /// has I/O disabled, the client's background task panics, and this call fails.
         pub async fn connect(addresses: &str) -> Result<Self, ClientError> {
             Self::start_client(None, None, addresses, Options::default(), TIMEOUT).await
         }
@@ -212,8 +212,9 @@ impl Client {
     /// through keyspaces that are found with it. A call that needs several requests to the cluster, such as `keyspace`,
     /// may take up to `timeout` for each of them.
     ///
-    /// If there are too many concurrent calls, some must wait for free capacity. A call that has got none after nine
-    /// tenths of `timeout` is not sent, and returns `TimedOut`. The last tenth is reserved for the answer.
+    /// If there are too many concurrent calls, some must wait for free capacity. A call that is still waiting for
+    /// capacity after nine tenths of `timeout` is not sent, and returns `TimedOut`. The last tenth is reserved for the
+    /// answer.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         Self {

@@ -125,7 +125,7 @@ impl<M: Machine> OwnSession<M> {
         Duration::from_millis(self.own.status.value().timeout_ms.into())
     }
 
-    /// Returns a handle to the same session whose calls wait for at most `timeout`.
+    /// Returns a handle to the same session with another timeout for its calls.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         Self {

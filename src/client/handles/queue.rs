@@ -260,8 +260,8 @@ public_calls!(
         }
 
         /// Returns whether this item may have crashed an earlier taker. An item becomes suspect when it returns to the
-        /// queue because its lease ran out or its taker's session ended. It stays suspect until it is passed to
-        /// `give_back` or is dead. Version 1 of the state machine does not track this.
+        /// queue because its lease ran out or its taker's session ended. It stays suspect until it is dead, or a worker
+        /// returns it with `give_back`. Version 1 of the state machine does not track this.
         ///
         /// A program with several takers should process no other items at the same time as such an item. Another crash
         /// then does not affect other items.
@@ -274,7 +274,7 @@ public_calls!(
         }
 
         /// Returns up to `count` dead items without changing them, starting with the item that has been dead longest.
-        /// Returns `None` if the queue does not exist, which is not checked if `count` is 0.
+        /// Returns `None` if the queue does not exist. If `count` is 0, returns an empty list without asking the group.
         ///
         /// # Errors
         /// Fails if the queue's group does not answer.

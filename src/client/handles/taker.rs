@@ -123,9 +123,10 @@ public_calls!(
             Ok(await_ready(result.answer?.1, until).await)
         }
 
-        /// Ends the leases of this taker's items, and waits until the group has confirmed that. Items that were
-        /// requested by a dropped future of `take` are put back without counting a try, unless their lease may have run
-        /// out.
+        /// Ends the leases of this taker's items, and waits until the group has confirmed that.
+        ///
+        /// A dropped future of `take` may have leased items that the program never saw. If their lease is certainly
+        /// still valid, they are put back without counting a try.
         ///
         /// # Errors
         /// Returns `TimedOut` if the group does not confirm in time. The leases then end at the latest when the taker's
@@ -228,8 +229,8 @@ impl Taker {
         }
     }
 
-    /// Returns a future that sends one `Take`. If it gets no items and `waits` is set, the group sends an event when an
-    /// item may be ready.
+    /// Returns a future that sends one `Take`. If the request gets no items and `waits` is set, the group sends an
+    /// event when an item may be ready.
     fn request(
         &self,
         count: u32,

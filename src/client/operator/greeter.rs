@@ -16,8 +16,10 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-/// How long to wait for a node before greeting the next node in parallel. Also limits the wait for the remaining
-/// greetings when the caller asks for another result, although a greeting of this round has succeeded.
+/// How long to wait for a node before greeting the next node in parallel.
+///
+/// Once a greeting of the round has succeeded, this also limits the wait for each further result. The caller needs
+/// further results if its request to the first node fails.
 const NEXT_NODE_DELAY: Duration = Duration::from_millis(200);
 
 /// A list of nodes, with the greetings that are still pending.

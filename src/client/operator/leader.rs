@@ -10,14 +10,14 @@ use margay_types::GroupId;
 use margay_wire::admin::{Map, MapRequest};
 use std::time::Duration;
 
-/// The age after which the cluster map is fetched again between two rounds of attempts, in case the group has moved to
-/// other nodes or was deleted. Also the timeout of each such fetch.
+/// After a failed round of attempts, the cluster map is fetched again if it is older than this, in case the group has
+/// moved to other nodes or was deleted. This is also the timeout of the fetch.
 const MAP_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Sends a request to the leader of `group`, and returns its answer. Returns `None` if the cluster has no such group.
 ///
 /// Tries the group's members according to `map` first, and then the other `endpoints`. Follows a redirect to the
-/// leader. Retries after transient refusals until the deadline.
+/// leader. Retries after a transient refusal or an unknown outcome, until the deadline.
 ///
 /// # Errors
 /// Fails like [`ask_cluster`].

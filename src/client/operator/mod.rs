@@ -2,8 +2,8 @@
 //! most requests use a connection of their own.
 //!
 //! * `ask` sends a request to one node, once.
-//! * `ask_cluster` tries a list of nodes, follows redirects to the leader, and retries after transient refusals until
-//!   its deadline.
+//! * `ask_cluster` tries a list of nodes, and follows redirects to the leader. After a transient refusal or an unknown
+//!   outcome, it retries until its deadline.
 //!
 //! Requests that only read are safe to retry. Requests that change something are designed to be safe to retry too. If a
 //! change was sent but not answered, the error says that its outcome is unknown.

@@ -2,7 +2,7 @@
 //!
 //! * Whether it changes anything. The client needs this to report a lost response correctly: a read has changed
 //!   nothing, but the outcome of a change is unknown.
-//! * The first cluster version to whose servers it may be sent. The type of a cluster version is `Rules`.
+//! * The cluster version that a server must support to be sent the request. The type of a cluster version is `Rules`.
 //! * Whether it may take effect although the leader answers `NotReady`.
 
 use margay_types::{Ballot, Rules};
@@ -43,8 +43,9 @@ pub enum Effect {
 pub trait Question: Request {
     /// Whether a request of this type may change the cluster.
     const EFFECT: Effect;
-    /// The first cluster version to whose servers this type of request may be sent. The client does not send the
-    /// request to an older server, which could close the connection, and reports the refusal `BadRequest` instead.
+    /// The cluster version that a server must support to be sent this type of request. An older server could close the
+    /// connection. So the client does not send the request to such a server, and reports the refusal `BadRequest`
+    /// instead.
     const SINCE: Rules = Rules::FIRST;
 
     /// Returns whether this particular request may change the cluster. For some types that depends on the value: a dry

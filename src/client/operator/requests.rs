@@ -232,8 +232,8 @@ fn ask_with_redirect<Q: Question>(
 /// How long to wait for the connection and the handshake with a node that was named as the leader.
 const LEADER_CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Returns whether the error is a refusal after which no other node is tried, because it is not transient. `NotFormed`
-/// does not count, because it only says that this one node belongs to no cluster yet.
+/// Returns whether the error is a permanent refusal, after which no other node is tried. `NotFormed` does not count,
+/// because it only says that this one node belongs to no cluster yet.
 fn is_final_refusal(error: &OperatorError) -> bool {
     let refusal = error.refusal();
     refusal.is_some_and(|refusal| !refusal.is_transient() && *refusal != Refusal::NotFormed)

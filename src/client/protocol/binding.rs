@@ -269,9 +269,9 @@ impl Protocol {
         }
     }
 
-    /// Sends the unsent commands of a bound session in order, as far as its congestion window (the limit on commands on
-    /// the wire) allows. Also sends the close request if the session is closing and has no commands left. Returns the
-    /// number of requests sent. A paused session sends nothing.
+    /// Sends the unsent commands of a bound session in order, as far as its congestion window (the limit on commands
+    /// that are sent but not completed) allows. Also sends the close request if the session is closing and has no
+    /// commands left. Returns the number of requests sent. A paused session sends nothing.
     ///
     /// Unlike `transmit`, this does not wait for the session's turn at an overloaded leader.
     pub(super) fn transmit_now(&mut self, key: SessionKey) -> u32 {
@@ -374,9 +374,10 @@ impl Protocol {
         self.send_queries_of(key);
     }
 
-    /// Removes a session that was closed, lost or never opened, and completes its commands and queries. First delivers
-    /// the held answers that no unanswered command precedes. Each remaining command completes as `Unknown` if it may
-    /// have been applied, and otherwise as refused with `refusal`.
+    /// Removes a session that was closed, lost or never opened, and completes its commands and queries.
+    ///
+    /// Answers that have already arrived are delivered in order, up to the first unanswered command. Each remaining
+    /// command completes as `Unknown` if it may have been applied, and otherwise as refused with `refusal`.
     pub(super) fn end_session(&mut self, key: SessionKey, refusal: Refusal) {
         self.deliver(key, StreamState::Ended);
         let Some(mut session) = self.sessions.remove(key) else {

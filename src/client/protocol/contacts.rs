@@ -169,9 +169,9 @@ impl Protocol {
         }
     }
 
-    /// Resets a link whose node was replaced or removed, or has another entry in the map, such as a new address. Closes
-    /// the link's connection, and forgets its failures. The sessions that waited for the link look for their leader
-    /// again.
+    /// Resets a link after a new map has shown that its node was replaced, removed or changed (for example, it has a
+    /// new address). Closes the link's connection, and forgets its failures. The sessions that waited for the link look
+    /// for their leader again.
     fn reset_link(&mut self, number: u32) {
         let generation = self.links[number as usize].generation;
         let connection = ConnectionId {

@@ -27,8 +27,8 @@ use margay_wire::{Refusal, WireError};
 /// hang.
 const NEXT_DIAL_DELAY_NS: u64 = 200_000_000;
 
-/// How long the client looks for a confirmed map, counted from the first of a series of unconfirmed maps. After that,
-/// it accepts unconfirmed maps at once, so that it can use the other groups, which keep serving while group 0 has no
+/// How long the client keeps looking for a confirmed map while it receives only unconfirmed ones. After this time, it
+/// accepts an unconfirmed map at once. That lets it use the other groups, which keep serving while group 0 has no
 /// quorum.
 const CONFIRMED_MAP_TIMEOUT_NS: u64 = 800_000_000;
 

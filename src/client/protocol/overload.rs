@@ -171,8 +171,8 @@ impl Protocol {
         }
     }
 
-    /// Sends a session's pending requests, and subtracts their number from the credit of the group's queue, if there is
-    /// one.
+    /// Sends a session's pending requests, and, if the group has an overload queue, subtracts their number from that
+    /// queue's credit.
     fn take_turn(&mut self, key: SessionKey) {
         let sent = self.transmit_now(key);
         let group = self.sessions.get(key).map(|session| session.group);

@@ -31,8 +31,9 @@ const EVENT_TIMEOUT_NS: u64 = 500_000_000;
 /// This is also the longest backoff between two searches for a replica, unless `retry_ns_max` is greater.
 const AVOID_NS: u64 = 1_000_000_000;
 
-/// A session gives up on a replica that answers `NotReady` if its search has already backed off this many times, for
-/// whatever reason. A replica gives that answer until it has applied the entry that opened the session.
+/// Limits how often a session retries a replica that answers `NotReady`. A replica gives that answer until it has
+/// applied the entry that opened the session. The limit applies to all backoffs of the session's search for a replica,
+/// including those with other causes.
 const NOT_READY_COUNT_MAX: u32 = 5;
 
 /// The result of looking for a replica.

@@ -61,8 +61,8 @@ impl<M: Machine> OwnSession<M> {
     /// submitted earlier are processed first.
     ///
     /// # Errors
-    /// Returns `TimedOut` if the group did not confirm the close in time. The session then expires after its timeout.
-    /// Also fails if the client has ended, or if the queue of requests to its background thread is full.
+    /// Returns `TimedOut` if the group did not confirm the close in time. The client then keeps trying to close the
+    /// session. Returns `NotReached` if the client has ended, and `QueueFull` if its request queue is full.
     pub fn close(self) -> Result<(), ClientError> {
         self.typed().close(&mut self.client.driver().clone())
     }

@@ -55,8 +55,8 @@ impl<M: Machine> Session<M> {
         self.own_session_error().map_or(Ok(()), Err)
     }
 
-    /// Sends a command in `session`, and waits for its outcome. `extra` can also ask whether all recipients have
-    /// received the command's events, or for a reader of the events that follow the command.
+    /// Sends a command in `session`, and waits for its outcome. `extra` can request a second result: whether all
+    /// recipients have received the command's events, or a reader of the events that follow the command.
     pub(super) async fn send_command(
         &self,
         session: &OpenSession,

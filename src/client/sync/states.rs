@@ -22,11 +22,12 @@ impl Client {
     /// Closes the client's sessions once their earlier calls are done. Then shuts the client down, including all its
     /// clones and handles.
     ///
-    /// If the queue of requests to the client's background thread is full, this only drops the handle and returns `Ok`.
+    /// If the queue of requests to the client's background thread is full, or the process has forked since it created
+    /// the client, this only drops the handle and returns `Ok`.
     ///
     /// # Errors
-    /// Returns `TimedOut` if a group did not confirm in time that a session was closed. That session then expires after
-    /// its timeout.
+    /// Returns `TimedOut` if a session was still not closed at the deadline, or a caller was still waiting for a query.
+    /// A session that was not closed expires after its session timeout.
     pub fn close(self) -> Result<(), ClientError> {
         self.driver.end()
     }

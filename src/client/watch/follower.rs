@@ -97,8 +97,10 @@ impl<A: GroupAccess> GroupWatchTask<A> {
         }
     }
 
-    /// Follows the group, and opens a new session whenever `follow` has abandoned the old one. Ends when the watch has
-    /// ended, after an error that a retry cannot fix, or after any error before the first registration.
+    /// Follows the group until the watch ends. Whenever `follow` abandons its session, this starts over with a new one.
+    ///
+    /// An error ends the task if a retry cannot fix it, if the client is closed, or if the watch has never been
+    /// registered.
     pub(crate) async fn run(mut self) {
         loop {
             let Err(stop) = self.follow().await;

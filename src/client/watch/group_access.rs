@@ -82,7 +82,7 @@ pub(crate) trait GroupAccess {
     /// Returns the history that the group had when the session was opened.
     async fn history(&self, session: &Self::Session) -> Result<History, ClientError>;
 
-    /// Returns another handle to the same session. Its timeout is the time that remains now until the session would be
+    /// Returns another handle to the same session. Its timeout is the time from now until the session would be
     /// suspended.
     fn until_suspended(session: &Self::Session) -> Self::Session;
 

@@ -2,8 +2,9 @@
 //! machine `kv`, see [`crate::kv`].
 //!
 //! In the blocking and the Tokio client, `Keyspace::watch` starts a watch, which yields [`Update`]s. A program applies
-//! them in order to its copy of the watched keys. If the watch starts with the present values, or resumes from the
-//! position of that copy, the copy is accurate at each [`Update::CaughtUp`]. Later updates keep it current.
+//! them in order to its copy of the watched keys. That copy is accurate at each [`Update::CaughtUp`], and later updates
+//! keep it current. This assumes that the watch starts with the present values, or resumes from the position at which
+//! the copy was saved.
 //!
 //! For each group that holds watched keys, a watch runs one background task (or thread) with its own session. The tasks
 //! send their updates into one channel, which also tracks the `Position` up to which the program has read:

@@ -113,7 +113,7 @@ impl Client {
         })
     }
 
-    /// Returns a handle to the same client whose calls wait for at most `timeout`.
+    /// Returns a handle to the same client with another timeout. `timeout` limits each request to the cluster.
     #[must_use]
     pub fn within(&self, timeout: Duration) -> Self {
         let mut client = self.clone();
@@ -411,7 +411,7 @@ impl Client {
     /// handle and returns `Ok`.
     ///
     /// # Errors
-    /// Returns `TimedOut` if the close of a session was not confirmed in time, or if a caller still waited for a query.
+    /// Returns `TimedOut` if a session was still not closed at the deadline, or a caller was still waiting for a query.
     /// A session that was not closed expires after its session timeout.
     pub fn end(self) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();

@@ -332,7 +332,7 @@ impl Client {
     /// this client cannot be used afterwards: their calls fail with `NotReached`.
     ///
     /// # Errors
-    /// Returns `TimedOut` if the close of a session was not confirmed in time, or if a caller still waited for a query.
+    /// Returns `TimedOut` if a session was still not closed at the deadline, or a caller was still waiting for a query.
     /// A session that was not closed expires after its session timeout.
     pub async fn close(self) -> Result<(), ClientError> {
         let deadline_ns = self.deadline_ns();

@@ -21,8 +21,8 @@ impl Backoff {
 
     /// Counts a failure and returns the delay before the next attempt.
     ///
-    /// The delay is drawn from `[d/2, d)`. `d` starts at `bounds.start`, and doubles with each of the first 20
-    /// failures, but does not exceed `bounds.end`.
+    /// The delay is drawn from `[d/2, d)`. `d` starts at `bounds.start`, and doubles with each failure up to
+    /// `bounds.end`. It doubles at most 20 times.
     ///
     /// `delay_ns_min` is a minimum delay, such as one that the server has asked for, or 0. If it is nonzero, the delay
     /// is `delay_ns_min` plus a random time.

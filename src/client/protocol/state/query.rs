@@ -141,7 +141,7 @@ impl Queries {
             slot: 0,
             generation: 0,
         };
-        // The entries from this session's first query on. Despite the name, no command is involved.
+        // This range starts at the session's first query. Despite its name, it has nothing to do with commands.
         let after_command = self.by_session.range((session, first)..);
         let owned = after_command.take_while(|(owner, _)| *owner == session);
         owned.map(|(_, key)| *key).collect()
@@ -202,7 +202,8 @@ impl Queries {
         Some(key)
     }
 
-    /// Returns whether any uncompleted query was last sent on this connection, and is not waiting to be resent.
+    /// Returns whether any query is in flight on this connection. A query whose answer has arrived but is still held
+    /// counts too.
     pub(crate) fn has_any_sent_on(&self, connection: ConnectionId) -> bool {
         let mut queries = self.slots.iter().filter_map(|(_, query)| query.as_ref());
         queries.any(|query| query.sent_on == Some(connection))

@@ -48,8 +48,8 @@ pub(crate) struct ReadBinding {
     /// Until this time, the session's first queries wait for a read replica instead of going to the leader. The value
     /// is `u64::MAX` until the session is bound to the leader, and 0 once the wait is over.
     pub(crate) holds_until_ns: u64,
-    /// The highest event number that answers to commands, queries or renewals have shown to exist. An answer that did
-    /// not have to wait may not be recorded here.
+    /// The number of an event that is known to exist, used to detect a read replica that lags behind. It is the highest
+    /// event number reported by a confirmed renewal, or by an output that could not be delivered immediately.
     pub(crate) announced_event: u64,
     /// The number of events that the session had received when the replica was found to lag behind `announced_event`.
     /// The session leaves the replica if no more have arrived by the next check.

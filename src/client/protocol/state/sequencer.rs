@@ -11,10 +11,10 @@
 //! Commands complete in program order, so an answer that arrives early is held. The group may discard the outputs of
 //! the commands below `acknowledged_below`, because the application already has them.
 //!
-//! The leader accepts commands only in the order of their numbers, and a command that it does not accept does not use
-//! up its number. So a command that the group will never accept would block all later commands. Such a command is
-//! replaced by a *skip*, a no-op with the same number. If the answer is `Skipped`, the skip was applied. If the answer
-//! is an output, an earlier transmission of the original command had been applied after all.
+//! The leader accepts commands only in the order of their numbers, and a number is used up only when its command is
+//! accepted. So a command that the group will never accept would block all later commands. Such a command is replaced
+//! by a *skip*, a no-op with the same number. If the answer is `Skipped`, the skip was applied. If the answer is an
+//! output, an earlier transmission of the original command had been applied after all.
 //!
 //! The session begins a new *epoch* whenever it rebinds to a leader or resends. *Events* are numbered messages from the
 //! state machine to the session, and are delivered in order with the answers.

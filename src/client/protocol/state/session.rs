@@ -82,8 +82,8 @@ pub(crate) struct Session {
     /// The session sends no commands before this time. A session timer that was set for another time is outdated.
     pub(crate) paused_until_ns: Option<u64>,
     pub(crate) backoff: Backoff,
-    /// The last refusal of a command since the session last made progress. A "not the leader" does not overwrite
-    /// `StoppedMachine`, which explains more.
+    /// The last refusal of a command since the session last made progress. `StoppedMachine` is not overwritten by a
+    /// later redirect to another leader, because it is more informative.
     pub(crate) last_refusal: Option<Refusal>,
     /// How long commands have been refused for lack of disk space.
     pub(crate) shortage: SpaceShortage,

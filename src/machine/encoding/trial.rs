@@ -2,9 +2,9 @@
 //! can be decoded.
 //!
 //! A checkpoint is a snapshot of the state, and replaces the log entries before it. If it could not be decoded at the
-//! next start, the data would be lost. So a replica decodes a checkpoint that it has encoded in a trial, before it
-//! deletes those entries. While the flag is set, the maps in `shared` drop each element right after decoding it, so
-//! that a large state is not in memory twice.
+//! next start, the data would be lost. So after a replica has encoded a checkpoint, it runs a trial before it deletes
+//! those entries. While the flag is set, the maps in `shared` drop each element right after decoding it, so that a
+//! large state is not in memory twice.
 //!
 //! The flag is also set while only the summary of a checkpoint is read, and while `Encode::encode_to` checks a value.
 

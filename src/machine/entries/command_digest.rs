@@ -2,8 +2,8 @@
 //!
 //! A client that is restored from a snapshot of its memory reuses sequence numbers. Its new commands would look like
 //! retries, and it would receive the cached outputs of the old commands. To detect this, a digest of each command is
-//! stored with its cached output, from cluster version `Rules::GRACE` on. The retry cannot be compared with the
-//! original log entry instead, because log compaction may have deleted that entry.
+//! stored with its cached output (since cluster version `Rules::GRACE`). The retry cannot be compared with the original
+//! log entry instead, because log compaction may have deleted that entry.
 
 use crate::entries::command_header::{CommandView, SKIP};
 use xxhash_rust::xxh3::xxh3_64;

@@ -46,8 +46,9 @@ pub enum Input<'a> {
     Close(SessionId),
     /// Expires each listed session whose timeout has elapsed by the time of this entry.
     ///
-    /// Two special lists, which both begin with the id 0, have other meanings if the cluster version supports them. One
-    /// assigns a session's owner (`Ownership`), and the other revokes a session (`SessionNumber::revocation`).
+    /// This kind of entry also encodes two other operations, as special lists that begin with the id 0. One assigns a
+    /// session's owner (`Ownership`), and the other revokes a session (`SessionNumber::revocation`). Older cluster
+    /// versions treat such a list as an ordinary one.
     Expire(&'a [SessionNumber]),
     /// Records the keep-alives of idle sessions, which restarts their timeouts.
     Refresh(&'a [Refresh]),

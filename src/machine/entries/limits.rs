@@ -4,8 +4,8 @@
 //! are therefore replicated: they are chosen when the group is created, changed by a settings entry, and stored in
 //! every checkpoint (snapshot). The limits on events and timers are constants.
 //!
-//! A *cached output* is the result of a command. It is stored so that a retry gets the same result, until the client
-//! acknowledges it or the session ends.
+//! A *cached output* is the result of a command. It is stored until the client acknowledges it or the session ends, so
+//! that a retry gets the same result.
 //!
 //! A *pending event* is a notification from the state machine to a session. It is stored until a log entry records that
 //! the client has received it. It can be dropped earlier, for example if the pending events are too many or too large,

@@ -171,8 +171,8 @@ impl Host {
         self.rules < Rules::READERS
     }
 
-    /// Trims a session's unacknowledged events to their limits. If the overflow may end the session, notes the session
-    /// in `effects`. `end_overflowed` then decides that at the end of the entry.
+    /// Trims a session's unacknowledged events to their limits. If the session may have to end because of the overflow,
+    /// records it in `effects`. `end_overflowed` checks the session again after the rest of the entry is applied.
     pub(crate) fn trim_events(&mut self, entry: Entry, slot: Slot, effects: &mut SideEffects) {
         if !self.sessions.try_trim_events(slot, entry.time) && self.ends_overflowed_sessions() {
             let session = self.sessions.id_at(slot);

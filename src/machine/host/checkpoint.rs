@@ -10,7 +10,7 @@
 //! A newer binary does not by itself write a newer format. The group's *rules* (its cluster version) must allow that
 //! format first. So a node can go back to an older binary until the rules are raised.
 //!
-//! A checkpoint has these parts, in this order. Each part that is called a list begins with its length, a `u32`.
+//! A checkpoint has these parts, in this order. Each part marked "list of" begins with its length, a `u32`.
 //!
 //! ```text
 //!  formats  part

@@ -8,8 +8,8 @@
 //! passed to the machine again, which creates new handles.
 //!
 //! Invariant: between entries, the live set of a running host contains exactly the parts for which the machine has a
-//! handle, unless the machine has wrongly dropped one in a read-only call. After a restore, this holds only for the
-//! entries that have been reinstated so far.
+//! handle. After a restore, this holds only for the entries that have been reinstated so far. A faulty machine can
+//! break the invariant by dropping a handle in a read-only call, which `check_no_handle_dropped` detects.
 
 use crate::guard::Guard;
 use crate::host::any_machine::AnyMachine;

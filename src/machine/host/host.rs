@@ -300,8 +300,8 @@ impl Host {
     /// its sequence number, and its result is the error `Skipped`. For an entry that cannot be decoded, pass
     /// `Input::Tick`.
     ///
-    /// Due timers still fire. After `Rules::FIRST`, a skipped entry that closes or expires sessions still ends them,
-    /// but the state machine is not notified.
+    /// Due timers still fire. In cluster versions after `Rules::FIRST`, a skipped entry that closes or expires sessions
+    /// still ends them, but the state machine is not notified.
     ///
     /// # Errors
     /// Fails if the host has stopped before, or stops at this entry, for example because a timer panics.

@@ -5,8 +5,9 @@
 //! acknowledges it, so that a retry gets the same result. The host also stores each session's *events* (notifications
 //! from the machine), within limits, until the client's acknowledgement is logged.
 //!
-//! *Log time* is the group's replicated clock. The *rules* are the cluster version that the group uses. Except in
-//! `digest`, calls into the machine go through `guard`, which can catch panics.
+//! *Log time* is the group's replicated clock. The *rules* are the cluster version that the group uses. Calls into the
+//! machine go through `guard`, which can catch panics. Only `digest`, which is meant for tests, calls the machine
+//! directly.
 
 use crate::encoding::digest::Digest;
 use crate::entries::command_header::{CommandHeader, CommandView, HeaderError, Level};

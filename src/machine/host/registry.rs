@@ -365,9 +365,9 @@ impl Registry {
         })
     }
 
-    /// Registers the state machine `M` as the default for `name`. A machine that `machine` registers under that name
-    /// takes precedence, whether that happens earlier or later. This lets a library add a machine whose name some of
-    /// its users may already use.
+    /// Registers the state machine `M` as the default for `name`. If another machine is registered under that name with
+    /// the method `machine`, earlier or later, that machine takes precedence. This lets a library add a machine whose
+    /// name some of its users may already use.
     #[must_use]
     pub fn machine_by_default<M: Operations>(mut self, name: &'static str) -> Self {
         if self.lookup(name).is_err() {

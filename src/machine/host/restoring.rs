@@ -27,7 +27,7 @@ impl Host {
     /// era in which it opens to clients.
     ///
     /// A gap of one would not be enough. Each forced recovery from a lost quorum also advances the era by one, and must
-    /// not open the group. This gap allows for three of them.
+    /// not open the group. A gap of four allows for three such recoveries.
     pub const CLOSED_ERAS: u32 = 4;
 
     /// Creates a host for an existing `machine` value, for example one that was built from another system's data. Call

@@ -280,7 +280,7 @@ impl Host {
         answers: &mut Answers,
     ) -> Result<(), Stopped> {
         if entry.mode == ApplyMode::Skip {
-            // The entry is skipped, so the machine is not notified of its effects.
+            // A skipped entry can still end sessions, but the machine is not notified.
             return Ok(());
         }
         let cause = CallbackCause::Session(session, change);

@@ -65,8 +65,11 @@ impl Stopped {
 /// `non_exhaustive` type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StopReason {
-    /// The state machine panicked, or broke its contract, for example in `reinstate`. If that happened in a command, a
-    /// timer or `on_session`, an operator can skip the call.
+    /// The state machine panicked. If that happened in a command, a timer or `on_session`, an operator can skip the
+    /// call.
+    ///
+    /// Some violations of the machine's contract are reported as panics too, for example a `reinstate` that keeps the
+    /// wrong parts of its entry.
     #[error("the machine panicked")]
     Panicked,
     /// The entry is unusable for this binary, which does not know its command or cannot decode it. Usually the leader
@@ -80,15 +83,16 @@ pub enum StopReason {
     /// This binary cannot run the group, for example because the group was upgraded to a version that it lacks. Run a
     /// binary that can.
     ///
-    /// This reason is also used without any failure, for example for a host that was discarded. The methods of
-    /// `Stopped` identify the cases in which the state is not in memory yet.
+    /// This reason is also used when nothing has failed: for example, if the host was discarded, or its state is not in
+    /// memory yet. The methods of `Stopped` identify the latter case.
     #[error("this binary cannot run the group")]
     Refused,
     /// The state cannot be saved in a checkpoint, for one of these reasons:
     ///
     /// * The state cannot be serialised, or cannot be read back.
     /// * The machine has misused a `Kept` handle, with which it retains a log entry as part of its state.
-    /// * The machine was restored, and has not got all such entries back yet. This does not stop the host.
+    /// * The machine was restored from a checkpoint, and some of its retained entries have not been passed to it again
+    ///   yet. This case does not stop the host.
     #[error("the machine's state cannot be kept")]
     Unkept,
     /// The replicas computed different results from the same entries. Either this replica differs from the majority, or

@@ -6,7 +6,8 @@
 //! 1. `ThawedHost::read` decodes (*thaws*) the bytes piece by piece. It is slow, and may run on any thread.
 //! 2. `ThawedHost::restore` creates the machine from the decoded values. It is quick, and runs on the group's thread.
 //!
-//! The exception is a state in an older version's format that only `Residual::restore_old` can read. Step 2 decodes it.
+//! Step 2 can be slow for a state in an older version's format. If only `Residual::restore_old` can read that format,
+//! the state is decoded in step 2.
 //!
 //! Terms:
 //!

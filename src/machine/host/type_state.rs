@@ -2,8 +2,8 @@
 //! the group accepts.
 //!
 //! A group stores the *shape* of its machine's types, which describes how they are encoded. A newer binary may have
-//! additional commands or enum variants, which other replicas could not decode. If the group has stored a shape without
-//! them, commands that use them are refused until it has stored the new shape.
+//! additional commands or enum variants, which other replicas could not decode. While the group's stored shape lacks
+//! these additions, commands that use them are refused.
 //!
 //! A command is checked only before it is appended to the log, and a query before it is answered. A committed entry is
 //! applied without these checks.

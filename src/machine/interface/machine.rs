@@ -135,7 +135,7 @@ pub trait Machine: Sized + 'static {
     ///
     /// In that case, also implement `Serialize` for the options, so that they are stored in the new format when the
     /// version is raised. Without `Serialize` the old bytes stay, and the new version decodes them in the new format.
-    /// It then misreads them, or the group cannot be upgraded.
+    /// Then either the options are misread, or decoding fails and the group cannot be upgraded.
     ///
     /// # Errors
     /// Fails if the bytes are not valid options of that version.
@@ -144,7 +144,7 @@ pub trait Machine: Sized + 'static {
         Self::Options::decode(bytes)
     }
 
-    /// Creates the machine in its initial state, as a new group needs it.
+    /// Creates the machine in its initial state, for a new group.
     ///
     /// Margay also calls this at other times, for example to validate options, or to restore a machine that has no
     /// residual.
@@ -180,9 +180,10 @@ pub trait Machine: Sized + 'static {
     /// Decides whether `margay keyspace alter` may replace the options `old` with `new`. The default refuses every
     /// change.
     ///
-    /// If the change is allowed, each replica recreates the machine with the new options, at the same log index. It
-    /// uses the residual, if the machine has one. A machine with kept commands gets a call of [`Self::on_alter`]
-    /// instead. In both cases, the machine must cope with a new limit that is below its current usage.
+    /// If the change is allowed, each replica recreates the machine with the new options, at the same log index. The
+    /// state is carried over through the residual, if the machine has one. A machine with kept commands gets a call of
+    /// [`Self::on_alter`] instead. In both cases, the machine must cope with a new limit that is below its current
+    /// usage.
     ///
     /// # Errors
     /// Returns the reason for a refusal, which is shown to the operator.

@@ -11,9 +11,8 @@ use margay_types::OperationId;
 /// the next command and advances the cursor, or returns `None` at the end.
 pub type NextCommand<'a> = &'a dyn Fn(&mut usize) -> Option<CommandView<'a>>;
 
-/// Up to 16 of the next commands in the log, without the kept ones (`ApplyKept`): see
-/// [`Machine::look_ahead`](crate::Machine::look_ahead). They are read and decoded lazily, when the machine iterates
-/// over them.
+/// Up to 16 of the next commands in the log: see [`Machine::look_ahead`](crate::Machine::look_ahead). They are read and
+/// decoded lazily, when the machine iterates over them. Kept commands (`ApplyKept`) are left out.
 pub struct Upcoming<'a, M> {
     next: NextCommand<'a>,
     machine: PhantomData<fn(M)>,

@@ -192,8 +192,8 @@ impl LiveSet {
         })
     }
 
-    /// Returns the unreleased parts of the entry at `index`, in ascending order. The entry must be kept: for any other
-    /// index, this wrongly returns part 0.
+    /// Returns the unreleased parts of the entry at `index`, in ascending order. The caller must ensure that the entry
+    /// is in the set. For any other index, this returns part 0 as if it were kept.
     pub fn parts(&self, index: Index) -> impl Iterator<Item = u16> {
         let mut listed = self.listed_parts(index).peekable();
         let implicit_part = listed.peek().is_none().then_some(0);

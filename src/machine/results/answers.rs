@@ -31,8 +31,7 @@ pub enum Recipient {
         /// The opened session, or `None` if the request was refused.
         session: Option<SessionId>,
     },
-    /// The connection of a session that its client can no longer use, normally because it has ended. The code of the
-    /// answer gives the reason.
+    /// The connection of a session that has ended or was revoked. The code of the answer gives the reason.
     Ended {
         /// The id of the session.
         session: SessionId,

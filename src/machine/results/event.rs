@@ -18,7 +18,7 @@ pub struct Event<'a> {
 }
 
 /// The events that a command of the consistency level `Linearizable` has published. The answer to the command waits
-/// until clients have received them, but at most for `Machine::EVENT_WAIT_MS_MAX`.
+/// until clients have received them. The wait is limited by `Machine::EVENT_WAIT_MS_MAX`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Awaited {
     /// The log time (the group's replicated clock) of the command.

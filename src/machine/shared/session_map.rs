@@ -22,8 +22,8 @@ const CHUNK_SESSIONS_MAX: usize = 32;
 
 /// A few sessions with neighbouring ids. Clones of the map share the chunk until one of them changes it.
 ///
-/// `repr(C)` keeps `values` before `ids`. In a chunk with few sessions, the `Vec`'s pointer and length then lie right
-/// next to the ids in use, so a lookup reads few cache lines.
+/// `repr(C)` keeps `values` before `ids`. The `Vec`'s pointer and length then lie next to the first ids, so a lookup in
+/// a chunk with few sessions reads few cache lines.
 #[derive(Clone, Debug)]
 #[repr(C)]
 struct Chunk<V> {

@@ -86,8 +86,8 @@ pub struct Host<M> {
     client_count: u64,
     /// The encoded events that each session has received, and that the test has not taken yet.
     received_events: BTreeMap<SessionId, Vec<Vec<u8>>>,
-    /// The log time and payload of each command that the machine may keep, for rebuilds. `rebuild` removes those that
-    /// the machine does not keep.
+    /// The log time and payload of each command that the machine may keep as part of its state. `rebuild` passes the
+    /// kept commands to the new machine, and removes the others from this map.
     log: BTreeMap<Index, (LogTime, Vec<u8>)>,
     /// Whether the machine is rebuilt after each log entry.
     always_rebuilds: bool,
@@ -248,8 +248,8 @@ impl<M: Operations> Host<M> {
         self.apply(Input::Expire(&[SessionNumber::new(session)]));
     }
 
-    /// Applies a tick, which is an entry that only carries the current log time. Up to 32 timers that are due fire
-    /// (`TIMERS_PER_ENTRY_MAX`).
+    /// Applies a tick, which is an entry that only carries the current log time. Timers that are due fire, at most 32
+    /// per tick (`TIMERS_PER_ENTRY_MAX`).
     pub fn tick(&mut self) {
         self.apply(Input::Tick);
     }

@@ -26,8 +26,8 @@ pub(crate) enum FlawCause {
     SkipIf {
         field: &'static str,
     },
-    /// `serde(skip)` on a variant has shifted the indexes of later variants. `before` names one of these later
-    /// variants: the skipped variant comes before it.
+    /// `serde(skip)` on a variant has shifted the indexes of later variants. `before` names a variant that follows the
+    /// skipped one.
     SkippedVariant {
         before: &'static str,
     },

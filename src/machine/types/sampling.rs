@@ -195,8 +195,8 @@ impl Sampler {
     }
 
     /// Begins the next field of the value that is under construction. `type_name` is the name under which a flaw of the
-    /// field is reported. It is the name of the field's type, or of the enclosing type for an option, a newtype struct
-    /// or a map's key.
+    /// field is reported. It is normally the name of the field's type. For a map's key, or the content of an option or
+    /// a newtype struct, it is the name of the enclosing type.
     pub(crate) fn enter_field(&mut self, type_name: &'static str) {
         let (node, variant, field) = self.run.stack.last_mut().expect("a field is in a value");
         *field = field.wrapping_add(1);

@@ -120,7 +120,7 @@ pub struct Release {
 /// moment at which the command was submitted.
 ///
 /// The leader measures the timeout on its own clock, so rely on only nine tenths of it. If the command is sent through
-/// a gateway, rely on only five seconds.
+/// a gateway, count five seconds in place of the session timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Confirm {

@@ -1,4 +1,4 @@
-//! Locks: who gets one, and when.
+//! Tests the `lock` machine: the order of grants, timeouts, limits, and the cleanup of ended sessions.
 
 use super::*;
 use margay_machine::testing::{self, Drawn, Host, Random, Workload};
@@ -111,7 +111,8 @@ fn requests_beyond_the_limits_are_refused() {
     assert_eq!(outcomes(&mut host, next), [(fence, true)]);
 }
 
-/// One entry removes only some requests of the session. Each of its last locks is looked at in another way.
+/// The log entry that ends a session removes only one batch of its requests. The remaining requests must not hold their
+/// locks, as seen by `Holder`, `Confirm`, `Acquire` and the timeout of a waiter.
 #[test]
 fn no_lock_is_held_by_a_session_that_has_ended() {
     let mut host = Host::<Locks>::new().rebuilding();
@@ -165,7 +166,7 @@ fn a_lock_behind_too_many_ended_requests_is_free_later() {
     assert_eq!(host.query(next, &Holder { name }, |it| it), None);
 }
 
-/// The numbers of requests are remembered for speed, but not by a checkpoint.
+/// A session's number of requests is cached, and checkpoints omit that cache. The limit must be the same either way.
 #[test]
 fn a_session_may_ask_again_for_each_request_that_has_ended() {
     for is_rebuilt in [false, true] {

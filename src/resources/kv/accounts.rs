@@ -47,8 +47,8 @@ pub(super) struct Accounts {
 }
 
 impl Accounts {
-    /// Returns a counter that increases with each change to users or roles, and when authentication is enabled. If two
-    /// calls return the same value, no user has lost a right in between.
+    /// Returns a counter that increases with each change to users or roles, and each time authentication is switched on
+    /// or off. If two calls return the same value, no user has lost a right in between.
     pub(super) fn rights_epoch(&self) -> u64 {
         self.changes
             .saturating_mul(2)

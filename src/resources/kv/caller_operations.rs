@@ -84,8 +84,8 @@ pub struct Situation {
     pub has_users: bool,
     /// The number of changes of users and roles.
     pub account_changes: u64,
-    /// A number that increases with each change of users or roles, and when authentication is enabled. The expiry of a
-    /// token does not change it.
+    /// A number that increases with each change of users or roles, and each time authentication is switched on or off.
+    /// The expiry of a token does not change it.
     pub rights_epoch: u64,
     /// Whether a write was refused because the store was full, and would still not fit. A later put or new lease that
     /// fits clears this alarm, and so does `Manage::Disarm`.

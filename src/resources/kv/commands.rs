@@ -333,8 +333,8 @@ pub struct Lease {
     pub id: i64,
     /// The time to live that each renewal gives the lease, or 0 if the lease has ended.
     pub ttl_seconds: u64,
-    /// The whole seconds that the lease has left, or `None` if it has ended. A lease that was granted with
-    /// `GrantWithGrace` may last longer.
+    /// The whole seconds that the lease has left, or `None` if it has ended. A lease with a grace period (see
+    /// `GrantWithGrace`) may last longer.
     pub remaining_seconds: Option<u64>,
 }
 
@@ -370,8 +370,8 @@ pub struct Remaining(pub i64);
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Compact(pub u64);
 
-/// Frees space. While disks or memory stay full, the leader submits this command about every two seconds, if the store
-/// has a use for it. Returns the revision of the store.
+/// Frees space, and returns the revision of the store. While disks or memory stay full, the leader submits this command
+/// about every two seconds. It does so only if the store has history worth freeing, or many keys with leases.
 ///
 /// If the history is large, the command compacts all of it. Reads that are in progress then have only 1.5 seconds to
 /// finish.

@@ -39,8 +39,8 @@ const RESUMED_AT_ONCE: usize = 2_048;
 /// The state of the grace periods, which version 4 of the machine added. Under older versions it stays empty.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct LeaseGrace {
-    /// Whether the group ran at least version 4 at the last command, timer or session change. This is stored because
-    /// queries have no access to the version.
+    /// Whether the group runs at least version 4. This is stored because queries have no access to the version. After
+    /// an upgrade, it is only updated by the next command, timer or session change.
     pub(super) is_in_force: bool,
     /// The log time since which doors have served without a break, as they reported it.
     served_since_ns: u64,

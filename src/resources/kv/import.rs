@@ -31,8 +31,8 @@ impl Import {
     /// import drops old versions as it goes.
     #[must_use]
     pub fn new(compacted: u64, keeps_revision: bool) -> Self {
-        // With an era set, the machine does not take its first log entry for the creation of a store, and so keeps the
-        // imported id.
+        // Set an era, so that the store keeps its imported id. Without one, `handle_new_era` would treat the store as
+        // new, and give it a random id.
         let mut state = State {
             era: Some(0),
             has_timers: true,

@@ -279,8 +279,8 @@ impl Kv {
 
 pub(super) fn set_timer(context: &mut Context<Kv>, key: TimerKey, after: Duration) {
     // Scheduling fails if the group does not support timers yet. `run_callback` then expires leases without a timer.
-    // The limits on timers do no harm: there are only four timers, and the countdown of a lease or a token is capped at
-    // the longest delay.
+    // The limits on timers are not reached: there are only four timers, and the lifetime of a lease or a token is
+    // capped at the maximum delay of a timer.
     let _ = context.schedule(key, after, None);
 }
 

@@ -19,7 +19,8 @@ const KEPT_HISTORY_BYTES_MAX: u64 = 512 << 10;
 /// While memory is tight, a history with more versions than this makes the store refuse deletions. A history within
 /// `KEPT_HISTORY_BYTES_MAX` is exempt.
 ///
-/// It is also the number of keys with leases above which a shortage slows the expiry of leases.
+/// The constant has a second use: if more than this many keys are attached to leases, a shortage of disk space or
+/// memory slows the expiry of leases.
 pub(super) const TIGHT_VERSIONS_MAX: usize = 4_096;
 /// The changes of the floor's own revision are normally kept for watchers. If they are larger than this, they are freed
 /// too.

@@ -41,8 +41,8 @@ pub struct State {
 /// The state that version 3 of the machine added. Under older versions it stays empty.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Version3State {
-    /// Whether the machine ran at version 3 or later at the last command, timer or session change. Any upgrade of the
-    /// machine also sets it. This is stored because queries have no access to the version.
+    /// Whether the machine runs at version 3 or later. This is stored because queries have no access to the version.
+    /// Each command, timer and session change updates it. `raise` sets it at any upgrade, without checking the version.
     pub(super) is_in_force: bool,
     pub(super) accounts: Accounts,
     pub(super) uploads: Uploads,

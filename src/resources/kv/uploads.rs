@@ -56,7 +56,8 @@ pub struct LaterSteps(
     pub u64,
 );
 
-/// The upload of one session: its pieces before the transaction has run, and afterwards its results, if there are many.
+/// The upload of one session. It holds the pieces until the transaction runs. Afterwards it is kept only if there are
+/// at least `DIRECT_STEPS_MAX` step results, and then holds those.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Slot {
     ticket: u64,

@@ -63,7 +63,7 @@ pub struct Unwatch<'a>(#[serde(borrow)] pub Watch<'a>);
 pub enum NotWatched {
     /// The key has more than 1,024 bytes.
     TooLong,
-    /// The session or the group has too many watches, or a key that this watch would cover has.
+    /// There are too many watches: in the session, in the group, or on a key that this watch would cover.
     TooMany,
     /// Watches need events, which the cluster does not support until `margay upgrade finalize` has run.
     NotInForce,

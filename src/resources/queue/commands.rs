@@ -102,8 +102,8 @@ impl Batch {
     /// added without its bytes.
     fn try_add(&mut self, key: Key, tries_before: u32, bytes: &[u8]) -> bool {
         let is_left_out = FRAMING_BYTES + bytes.len() > BATCH_BYTES_MAX;
-        // The worker must fetch omitted bytes before its lease ends, so they must be limited too. Charging 1/16 of them
-        // against the 64 KiB of the output keeps them to about 1 MiB in a batch of several items.
+        // An item whose bytes are left out still uses up output space: 1/16 of its size. The worker must fetch those
+        // bytes before its lease ends, and this limits them to about 1 MiB (16 * 64 KiB) in a batch of several items.
         let (cost, bytes) = match is_left_out {
             true => ((bytes.len() / 16).min(BATCH_BYTES_MAX), &[][..]),
             false => (FRAMING_BYTES + bytes.len(), bytes),
@@ -149,8 +149,8 @@ impl Queues {
     }
 
     /// Records the *era* of the current log entry, from version 2 of the machine on. Item ids are derived from log
-    /// indexes, which can repeat after a restore. The era is a number that then rises, so era and id together stay
-    /// unique.
+    /// indexes, which can repeat after a restore from a backup. The era is a number that rises at each restore, so era
+    /// and id together stay unique.
     fn note_era(&mut self, context: &Context<Self>) {
         if context.version() >= 2 {
             self.notes

@@ -341,8 +341,8 @@ impl Machine for Queues {
     type Event = Ready;
     const NAME: Option<&'static str> = Some("queue");
     /// The newest version of the machine. Version 2 gives each item an `ItemKey`. It also changes what happens when a
-    /// lease expires or its session ends. That counts as a try only if the lease had a single item left, and the items
-    /// that go back to waiting are then handed out one at a time.
+    /// lease expires or its session ends. The items that go back to waiting are handed out one at a time, and a try is
+    /// counted only if the lease had a single item left.
     const VERSION: u32 = 2;
     const VERSION_OLDEST: u32 = 1;
     const VERSIONS_WITHOUT_COMMANDS: &'static [u32] = &[2];

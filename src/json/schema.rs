@@ -50,8 +50,8 @@ pub(crate) fn adapt(schema: &mut Schema) {
     }
 }
 
-/// Clamps an integer's `minimum` and `maximum` to `±SAFE_MAX`. If either bound ends up at that limit, the schema also
-/// accepts a string of digits, which can express the larger values.
+/// Clamps an integer's `minimum` and `maximum` to `±SAFE_INTEGER_MAX`. If either bound ends up at that limit, the
+/// schema also accepts a string of digits, which can express the larger values.
 fn adapt_integer(schema: &mut Value) {
     let (min, max) = range(schema);
     let min = i64::try_from(min).map_or(-SAFE_INTEGER_MAX, |it| it.max(-SAFE_INTEGER_MAX));
@@ -102,7 +102,7 @@ fn bytes(list: &Value) -> Value {
 }
 
 /// Returns the minimum and maximum of an integer, from its Rust type and from the bounds that the machine's author has
-/// set. Ignores the `±SAFE_MAX` bounds that `adapt_integer` adds, because a string of digits may exceed them.
+/// set. Ignores the `±SAFE_INTEGER_MAX` bounds that `adapt_integer` adds, because a string of digits may exceed them.
 pub(crate) fn range(schema: &Value) -> (i128, u128) {
     let format = schema["format"].as_str().unwrap_or("int64");
     let digits = format.trim_start_matches(char::is_alphabetic);

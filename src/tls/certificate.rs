@@ -137,6 +137,7 @@ impl Certificate {
     /// * The certificate has neither kind of name.
     /// * It has several common names. The exception is Active Directory's `CN=Users` or `CN=Computers` followed by an
     ///   account's name, which is returned.
+    /// * The common name is not encoded as ASCII or UTF-8, for example because it is a `BMPString`.
     /// * The name is empty, is longer than 128 bytes, or has a control character.
     #[must_use]
     pub fn name(&self) -> Option<&str> {

@@ -177,8 +177,8 @@ impl Credentials {
         }
     }
 
-    /// Returns a warning if all trusted authorities have expired. A single expired authority causes no warning, because
-    /// CA bundles often keep one next to its successor.
+    /// Returns a warning if all trusted authorities have expired. An expired authority among valid ones causes no
+    /// warning here, because CA bundles often keep one next to its successor.
     ///
     /// `first_to_expire` does not cover this case. It looks only at the issuers of this side's certificate, and a
     /// server may trust other authorities for its clients.

@@ -1,4 +1,5 @@
-//! Loads and validates certificates, and provides TLS 1.3 on top of rustls without performing network I/O.
+//! Loads and validates certificates, and provides TLS 1.3 on top of rustls without performing network I/O. It can also
+//! configure a server that accepts TLS 1.2.
 //!
 //! The main types are:
 //!

@@ -1,4 +1,4 @@
-//! Handshakes in memory, between sides whose files are in a temporary folder.
+//! Tests handshakes, file formats and reloads. The handshakes run in memory, with credentials from a temporary folder.
 
 use crate::issue::{Authority, IssuedCertificate, valid_for};
 use crate::*;
@@ -50,7 +50,7 @@ impl Office {
     }
 }
 
-/// Lets both sides talk, a few bytes at a time. Returns what each has to complain of.
+/// Runs the handshake, passing the records a few bytes at a time. Returns the first error of each side.
 fn talk(sides: &mut [Stream; 2]) -> [Option<String>; 2] {
     let mut failures = [None, None];
     for from in [0, 1, 0, 1] {

@@ -51,7 +51,7 @@ impl Server {
     ///
     /// # Panics
     /// Panics if the name is already taken. The exceptions are the built-in machines `kv`, `lock` and `queue`, which
-    /// `M` replaces.
+    /// `M` replaces. The name `system` is reserved for the metadata group: using it makes `main` panic.
     #[must_use]
     pub fn machine<M: Operations>(self, name: &'static str) -> Self {
         Self {

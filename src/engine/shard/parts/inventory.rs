@@ -15,12 +15,11 @@ use std::sync::Arc;
 /// A shard's knowledge of the groups that group 0 has created and deleted.
 #[derive(Debug, Default)]
 pub(crate) struct GroupInventory {
-    /// The latest census. It is `None` in these cases, among others:
+    /// The latest census, or `None` if this shard has not received one yet. There is no census while the cluster's
+    /// version is too old to have stamps. After a restart, there is none until the local replica of group 0 has
+    /// replayed the entries that this node has already acted on.
     ///
-    /// * while the cluster's version is too old to have stamps;
-    /// * after a restart, until the local replica of group 0 has replayed the entries that this node has already acted
-    ///   on;
-    /// * on shard 0, from a forced recovery of group 0 until the next census.
+    /// Shard 0 also discards its census after a forced recovery of group 0.
     census: Option<Arc<Census>>,
     /// The census counts as up to date for all group ids up to this one. Normally a group's creation index shows
     /// whether the census is recent enough. That fails if a forced recovery has lost the creating entry, whose index

@@ -5,8 +5,8 @@ use crate::codes::Code;
 use margay_types::{GroupId, ShardId};
 use margay_wire::admin::HealthReason;
 
-/// Groups can block the removal of the log's oldest segment file. A reason names at most this many of those groups.
-/// Damaged groups are counted separately, with the same limit.
+/// Limits how many groups a reason names as blocking the removal of the log's oldest segment file. The reason for a
+/// full log may name this many damaged groups in addition.
 pub(crate) const BLOCKING_GROUPS_MAX: usize = 4;
 
 /// Returns the health reason for a problem of a shard.

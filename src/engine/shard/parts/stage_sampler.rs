@@ -87,8 +87,8 @@ impl StageSampler {
         }
     }
 
-    /// Called when the batches up to `newest` have been submitted to the disk. `min` replaces `NOT_YET`, but keeps a
-    /// time that is already set.
+    /// Called when the batches up to `newest` have been submitted to the disk. A sample that was submitted earlier
+    /// keeps its time, because `min` only replaces `NOT_YET`.
     pub(super) fn on_submitted(&mut self, newest: Sequence, now_ns: u64) {
         for sample in self.tracked.iter_mut().filter(|it| it.batch <= newest) {
             sample.submitted_ns = sample.submitted_ns.min(now_ns);

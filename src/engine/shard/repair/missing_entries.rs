@@ -1,7 +1,7 @@
 //! Repairs a damaged replica that lacks only log entries, by fetching them from any member that has them.
 //!
-//! No leader is needed. A replica that is itself waiting for entries serves those that it can still read, so members
-//! that lack different entries can repair each other. A repair has these steps:
+//! No leader is needed. A replica that is under repair still serves the entries that it can read, so members that lack
+//! different entries can repair each other. A repair has these steps:
 //!
 //! 1. Once a second, the shard asks all connected nodes for the missing range of entries (the `Hole`).
 //! 2. Each node that has the entries sends them, and the shard writes them to its log.

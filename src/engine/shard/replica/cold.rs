@@ -5,8 +5,9 @@
 //! shard takes results from there at the start of each *turn* (iteration of the loop).
 //!
 //! A read of entries, also called a *load*, holds memory until its result has been used. Too many reads at once could
-//! exhaust memory, for example when a thousand groups start. So each read that has a `LoadPurpose` needs one of a
-//! limited number of *slots*, and waits if none is free. Some slots are reserved for the local state machines.
+//! exhaust memory, for example when a thousand groups start. So the reads that `LoadPurpose` lists, such as those for
+//! applying entries or for a lagging follower, each need one of a limited number of *slots*. A read waits if no slot is
+//! free. Some slots are reserved for the local state machines.
 
 use crate::limits::{LOADS_FOR_FOLLOWERS_MAX, LOADS_MAX};
 use crate::shard::parts::{PeerId, Requester};

@@ -211,9 +211,9 @@ impl Group {
         }
     }
 
-    /// Handles the result of decoding the replica's own checkpoint. The result is discarded if entries are being
-    /// loaded, or if it is no longer needed, for example because another replica's state has been installed in the
-    /// meantime.
+    /// Handles the result of decoding the replica's own checkpoint. The result is discarded if it is no longer needed,
+    /// for example because another replica's state was installed meanwhile. It is also discarded while entries are
+    /// being loaded.
     pub(crate) fn on_reloaded_for_skip<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -155,8 +155,9 @@ impl RecoveredReplicas {
     /// Call this after the log has durably recorded the restart, and before any replica votes or acknowledges an entry.
     ///
     /// # Errors
-    /// Fails only while reading a replica that `storage::recovery` found intact: if a disk operation fails, or if the
-    /// data turns out to be damaged and `peers` says that no other node has a copy.
+    /// Fails if a disk operation fails while an intact replica is being read. Also fails if such a replica turns out to
+    /// be damaged, and `peers` says that no other node has a copy. Damage that `storage::recovery` has already found
+    /// causes no error.
     pub async fn read<D: Disk>(
         log: &Log<D>,
         mut groups: Vec<RecoveredGroup>,

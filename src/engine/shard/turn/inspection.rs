@@ -23,8 +23,8 @@ pub struct ReplicaView<'a> {
     pub replica: &'a Replica,
     /// The host that runs the state machine, and holds its state and its sessions.
     pub host: &'a Host,
-    /// The reason why the state machine applies no entries, or `None` if it is running. A machine that is still being
-    /// loaded also has a reason.
+    /// The reason why the state machine applies no entries, for example that it has failed or is still being loaded.
+    /// `None` if it is running.
     pub stopped: Option<&'a Stopped>,
     /// The number of requests that wait for an entry to be applied. It is 0 unless the replica is the leader.
     pub waiters_count: usize,

@@ -57,11 +57,11 @@ pub struct NodeLocations {
     /// Whether any node was ever moved. If so, this node withholds its table from those nodes in `given_up` that run an
     /// old binary. Such a binary would accept even the table of a copy.
     pub has_moves: bool,
-    /// The addresses of the former nodes that may have missed a forced recovery, such as those that it excluded. If
-    /// such a node runs again, it exits when it receives the table of nodes. Only shard 0 lists them.
+    /// The addresses of former nodes that may not know of a forced recovery, for example because it excluded them. If
+    /// such a node runs again, it exits when it receives the table of nodes. The list is empty except on shard 0.
     pub given_up: Vec<PeerAddress>,
-    /// The addresses of the nodes in whose name a process was recently refused. The process that answers at the address
-    /// is the real node.
+    /// The addresses of the nodes that may be running twice: this shard recently refused a process that claimed to be
+    /// the node. The process that answers at the address is the real node.
     pub contested: Vec<PeerAddress>,
     /// The peers to disconnect. Either the peer's handshake had an outdated count of moves, or another process answers
     /// at its node's address.

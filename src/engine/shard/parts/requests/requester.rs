@@ -14,8 +14,8 @@ pub(crate) enum Purpose {
     Open,
     /// A request to close a session.
     Close,
-    /// A request for the identity of a group, which waits until the replica has applied a given index. The identity
-    /// includes the number of forced recoveries, in which an operator let the group continue without a quorum.
+    /// A request for the identity of a group, which the replica answers once it has caught up with its leader. The
+    /// identity includes the number of forced recoveries, in which an operator let the group continue without a quorum.
     History,
     /// A request for the given fields of the cluster map, which describes the cluster's nodes and groups.
     Map(MapFields, Freshness),

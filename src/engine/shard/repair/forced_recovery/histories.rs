@@ -215,11 +215,13 @@ impl OtherHistories {
     /// Returns whether an invitation from `node` must be refused under an older cluster version. `count` is the number
     /// of recoveries that the group has had on that node.
     ///
-    /// The result is `false` unless the local replica is running and still counts as part of its group (it is not
-    /// `Standing::Split`). There are two reasons to refuse:
+    /// There are two reasons to refuse:
     ///
     /// * The node is a rival, and is then recorded as one. Neither side may delete the other's replica.
     /// * The node has had fewer recoveries than the local replica.
+    ///
+    /// Both apply only if the local replica is running, is not `Standing::Split`, and has had at least one recovery and
+    /// no fewer than the node.
     fn refuses_legacy_invitation<S: Environment>(
         &mut self,
         groups: &Groups,

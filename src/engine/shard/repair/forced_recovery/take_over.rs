@@ -426,10 +426,10 @@ fn may_support_lease<S: Environment>(
     }
 }
 
-/// Takes the vote away from a replica. This also holds if the replica is damaged, and is repaired later. `chosen` is
+/// Takes the vote away from a replica. A damaged replica stays without a vote even if it is repaired later. `chosen` is
 /// the replica with which the group continues. Returns `false` if the change cannot be written to the log now.
 ///
-/// Nothing has to be written in these cases:
+/// Changes nothing in these cases:
 ///
 /// * The replica is running, and is already excluded from all quorums (`Standing::Split`).
 /// * The replica is quarantined (`Group::is_set_aside`).

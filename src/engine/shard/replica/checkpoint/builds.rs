@@ -5,12 +5,13 @@
 //! such states one at a time, the smallest first. `repacking`, which rebuilds a machine to defragment its memory, uses
 //! the same queue.
 //!
-//! A build is dropped if the replica is removed, or receives its leader's state first. Otherwise it has one of these
-//! outcomes:
+//! A finished build has one of these outcomes:
 //!
 //! * The machine is restored, and applies entries.
 //! * The state does not fit into memory, so the machine stays unloaded.
 //! * The checkpoint cannot be restored, so the machine stops with an error.
+//!
+//! A build is abandoned if the replica is removed, or installs its leader's state first.
 //!
 //! The replica does not wait for the build before it contacts the other members. Those members may reveal that this
 //! node's disk was rolled back to an older state. The node must learn of a rollback early, to stop its other replicas

@@ -30,7 +30,8 @@ enum FetchPass {
     /// The pass has requested missing entries, and continues at `next`. `has_received` is whether any have been stored.
     Requesting { next: Index, has_received: bool },
     /// All missing entries have been requested. Another pass follows once no request is in flight, and the stored
-    /// copies are covered. If none were stored, it waits for the request timeout instead.
+    /// copies are covered (see the file header). If this pass has stored nothing, the next also waits until the latest
+    /// request has timed out.
     Waiting { has_received: bool },
     /// The log has all entries of the live set, so the state can be installed.
     Complete,

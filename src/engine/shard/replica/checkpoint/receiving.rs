@@ -55,8 +55,8 @@ impl Group {
     /// only helps a machine that has stopped at or before `at`.
     fn should_install(&self, at: Position) -> bool {
         let stopped = self.machine.state.stopped();
-        // If this binary has refused to run the machine, another state would not help. But a replica that cannot start
-        // without a checkpoint, and has never had one, must still accept its first.
+        // If this binary has refused to run the machine, another state would not help. The exception is a replica that
+        // is still waiting for the checkpoint from which it starts.
         let is_refused =
             self.machine.state.is_unsupported_by_binary() && !self.needs_first_checkpoint();
         let is_refused = is_refused || self.is_log_mixed();
@@ -418,9 +418,9 @@ impl Group {
             reason,
         ));
         self.checkpoints.unusable_reason = Some(reason.into());
-        // Ignore the leader's offers for a while, unless the state came from an operator's backup, which says nothing
-        // about the leader's checkpoint. If `try_install` has already taken the stream, its source is unknown here.
-        // Assume the leader then.
+        // If the leader sent the state, ignore its offers for a while. An unusable backup from an operator says nothing
+        // about the leader's checkpoint. `incoming` is `None` if `try_install` has already taken the stream, which
+        // counts as sent by the leader.
         let incoming = self.checkpoints.incoming.as_ref();
         if incoming.is_none_or(|it| it.source == StreamSource::Leader) {
             self.ignore_offers(context);
@@ -430,8 +430,8 @@ impl Group {
     /// Removes and returns the incoming stream and its decoded state, if the state is ready to be installed. Drops the
     /// stream if its checkpoint is no longer useful.
     ///
-    /// If log entries that the state refers to must be fetched first, calls `queue_cleaning`. That schedules the
-    /// group's work on kept entries, which includes this fetch.
+    /// If log entries that the state refers to must be fetched first, schedules that fetch (with `queue_cleaning`) and
+    /// returns `None`.
     pub(super) fn take_decoded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -74,7 +74,8 @@ impl Group {
     /// * Disk space is short, or the group uses a damaged segment. Space also counts as short if fewer segments are
     ///   left than twice the number that the group's entries occupy.
     ///
-    /// Always returns `false` while the cluster version is older than `Rules::HEALING`.
+    /// Returns `false` while the cluster version is older than `Rules::HEALING`. Also returns `false` if the group's
+    /// oldest entries must stay anyway, because no checkpoint replaces them yet.
     fn stops_waiting_for_members<S: Environment>(&self, context: &ShardContext<S>) -> bool {
         if context.versions.rules() < Rules::HEALING {
             return false;

@@ -213,8 +213,8 @@ impl Group {
             .inspect_err(|_| self.drop_incoming(context))
     }
 
-    /// Writes the next chunk to the log. Fails if `require_space` does, and with `NOT_READY` if `on_chunk` did not
-    /// store the chunk.
+    /// Writes the next chunk to the log. Fails if the log lacks space (see `require_space`). Fails with `NOT_READY` if
+    /// `on_chunk` did not store the chunk.
     fn store_restored_chunk<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -33,9 +33,8 @@ impl Group {
         streams.map(OutgoingStream::needs_log_after).min()
     }
 
-    /// Handles the result of reading a chunk from disk, and sends the chunk to the member `to`. If the read failed
-    /// without being cancelled, ends the stream and tries to transfer leadership, so that another replica can send the
-    /// state.
+    /// Sends a chunk that was read from disk to the member `to`. If the read failed, ends the stream and tries to
+    /// transfer leadership, so that another replica can send the state. A cancelled read does not count as a failure.
     pub(crate) fn on_chunk_loaded<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,

@@ -6,8 +6,9 @@
 //!
 //! 1. A follower reports its chain to the leader (`Mine`) from time to time, and when it becomes idle.
 //! 2. If the chain differs from its own, the leader asks the other voters for theirs (`WhatIsYours`).
-//! 3. If a majority has the same chain, the leader stops its own machine if it is in the minority. Members that differ
-//!    from both the majority and the leader are told to stop theirs (`NotYours`).
+//! 3. If a majority has the same chain, the members that disagreed with both the leader and the majority are told to
+//!    stop their machines (`NotYours`). If the leader is in the minority, it stops its own machine and tries to hand
+//!    over leadership.
 //! 4. If no chain has a majority once all voters have answered or a timeout has passed, all voters are told to stop
 //!    their machines (`Nobodys`).
 //!
@@ -46,8 +47,8 @@ const SAMPLE_INTERVAL_NS: u64 = 10_000_000_000;
 /// The state that a replica needs to report its machine's effect chain, and to have it confirmed.
 #[derive(Debug, Default)]
 pub(crate) struct OwnChain {
-    /// The last index whose chain was reported to the leader, not counting the additional reports at multiples of 64.
-    /// Reset to zero to have the chain reported again.
+    /// The last index whose chain was reported to the leader. The extra reports every `SAMPLE_INTERVAL_NS` do not
+    /// change it. Reset to zero to have the chain reported again.
     reported: Index,
     /// When the chain at a multiple of 64 was last reported.
     sampled_ns: u64,
@@ -458,7 +459,8 @@ impl Leader<'_> {
     /// checkpoint's chain is unknown.
     ///
     /// If `is_overdue` is set, the checkpoint may be sent unconfirmed. The voters that have yet to confirm it, except
-    /// `to`, then become witnesses. If there are any, the hard state must first record durably that they are awaited.
+    /// `to`, then become witnesses. If there are any, the checkpoint waits until `copied_to` is durable in the hard
+    /// state, so that a restart cannot forget the need for witnesses.
     ///
     /// No checkpoint may be sent while differing chains await a verdict.
     pub(crate) fn confirm_checkpoint<S: Environment>(

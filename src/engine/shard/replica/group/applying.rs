@@ -30,7 +30,7 @@ use std::cell::Cell;
 /// Whether a group can apply entries, or what it is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LoadState {
-    /// The group waits for none of the things below.
+    /// No load is in progress, and applying is not suspended.
     Idle,
     /// Committed entries are being loaded, or the load waits for a slot. Applying continues when the entries arrive.
     Loading,

@@ -22,8 +22,8 @@ const APPLY_NS_PER_BUDGET: u64 = 2_000_000;
 pub(crate) struct ApplyBudget {
     /// The time that state machines may still use, in nanoseconds.
     pub(super) ns_left: u64,
-    /// The bytes of entries that state machines may still apply. Despite its name, `SHARD_APPLY_BYTES_PER_TURN` is the
-    /// amount in one budget, so a turn may apply that much twice.
+    /// The bytes of entries that state machines may still apply. Each budget starts with `SHARD_APPLY_BYTES_PER_TURN`,
+    /// and a turn has two budgets.
     pub(super) bytes_left: usize,
     /// The total time that the thread had spent waiting for a CPU, according to the kernel, at the last measurement.
     waited_ns: u64,
@@ -64,8 +64,8 @@ impl ApplyBudget {
         };
     }
 
-    /// Returns whether `bytes_left` is zero, so that no more entries may be applied until the budget is renewed.
-    /// Queries can use up `ns_left` without making this true.
+    /// Returns whether no more entries may be applied until the budget is renewed. This checks only `bytes_left`, so it
+    /// can be `false` although queries have used up the time.
     pub(crate) fn is_spent(&self) -> bool {
         self.bytes_left == 0
     }

@@ -116,7 +116,7 @@ pub(crate) struct LeaderState {
     pub(super) keep_alives: KeepAlives,
     /// The index of the last *housekeeping entry* that this leader appended, such as a session expiry, a checkpoint or
     /// new settings. The next housekeeping entry is appended only after this index is applied. `block_until_replayed`
-    /// raises the index without appending an entry.
+    /// sets it to the end of the log, so that housekeeping waits for a replay.
     pub(super) last_housekeeping: Index,
     /// The index of the last *tick entry*, an empty entry that lets timers fire. It is tracked separately from
     /// `last_housekeeping`, so that busy timers do not delay a checkpoint.

@@ -8,7 +8,7 @@
 //! replica checks the timeout when it applies that entry.
 //!
 //! Logging each keep-alive would be expensive. So the leader collects them, and logs them together in a *refresh
-//! entry*. A keep-alive normally waits for at most a quarter of its session's timeout.
+//! entry*. A keep-alive is normally logged within a quarter of its session's timeout.
 //!
 //! Some behaviour depends on the group's *rules*, the cluster version that is in force in it. With access control, a
 //! session has an *owner*: the principal (the authenticated identity) that may use it.

@@ -6,9 +6,11 @@
 //!
 //! A new leader continues from the log time of the last entry, so the time since that entry is lost when a leader
 //! fails. Frequent changes of leader could thus postpone a deadline forever. To prevent that, an idle leader also
-//! appends *periodic* tick entries: one second after its election, and then at doubling intervals of up to a minute. If
-//! they are committed on time, a failure loses at most one second, or half of the time for which the leader has led,
-//! whichever is more. A leader also tries to append a tick entry before it transfers leadership.
+//! appends *periodic* tick entries: one second after its election, and then at doubling intervals of up to a minute. A
+//! leader also tries to append a tick entry before it transfers leadership.
+//!
+//! A leader that fails thus loses at most half of the time for which it has led, or one second if that is more. This
+//! assumes that its tick entries were committed promptly.
 //!
 //! Tick entries are appended only while a timer exists or, from cluster version `Rules::READERS` on, a session is open.
 
@@ -25,9 +27,11 @@ const TICK_INTERVAL_NS_MIN: u64 = 1_000_000_000;
 const TICK_INTERVAL_NS_MAX: u64 = 60_000_000_000;
 
 impl Group {
-    /// Returns the log time at which this leader must append its next tick entry, or `None` if none is needed. Also
-    /// returns `None` while the previous tick entry is unapplied, and unless this replica is a leader whose machine is
-    /// running and has applied an entry of the current term.
+    /// Returns the log time at which this leader must append its next tick entry. Returns `None` if none is needed, or
+    /// if none may be appended now.
+    ///
+    /// Only a leader whose machine is running may append one. The machine must have applied an entry of the current
+    /// term, and the previous tick entry.
     pub(crate) fn tick_entry_due(&self) -> Option<LogTime> {
         if mutant::is(Mutant::NoTicks) {
             return None;

@@ -215,8 +215,9 @@ fn record_command<S: Environment>(
     write_line(context, records, command, outcome);
 }
 
-/// Writes the command's line, subject to the rate limit, and adds its audit record to `records` if it has a date. Does
-/// neither if the line duplicates the last one within `JOURNAL_WINDOW_NS`.
+/// Writes the command's line, subject to the rate limit. Also adds its audit record to `records`, if the wall-clock
+/// time was known when the command arrived. Does neither if the line duplicates the last one within
+/// `JOURNAL_WINDOW_NS`.
 fn write_line<S: Environment>(
     context: &mut ShardContext<S>,
     records: &mut Vec<AuditRecord>,

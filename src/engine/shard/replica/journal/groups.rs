@@ -69,7 +69,7 @@ pub(super) struct LeaderlessGroups {
 
 impl Journal {
     /// Queues a change of `group` for the next batch of lines. Merges it with the same change in other groups if
-    /// possible. Otherwise drops it if the queue is full.
+    /// possible. A change that cannot be merged is dropped if the queue is full.
     fn add(&mut self, code: Code, text: String, group: &Group) {
         let (id, term, pending) = (
             group.id(),
@@ -132,8 +132,8 @@ impl Group {
         journal.add(Code::LeaderChanged, text, self);
     }
 
-    /// Called when the configuration entry at `index` is applied. Reports the new members if `must_report` holds,
-    /// unless they are unchanged or the configuration is joint.
+    /// Called when the configuration entry at `index` is applied. The leader reports the new members, unless they are
+    /// unchanged or the configuration is joint. Entries that were in the log at startup are not reported.
     pub(crate) fn note_members<S: Environment>(
         &self,
         context: &mut ShardContext<S>,
@@ -159,9 +159,10 @@ impl Group {
         context.journal.add(Code::MembersChanged, text, self);
     }
 
-    /// Called when the entry at `index`, which changes the group's settings, is applied. If `must_report` holds,
-    /// reports a raised version of the state machine, or of Margay's own behaviour (the *rules*). An entry that only
-    /// changes options is not reported here, because the operator's command has its own line.
+    /// Called when the entry at `index`, which changes the group's settings, is applied. The leader reports a raised
+    /// version of the state machine, or of Margay's own behaviour (the *rules*). Entries that were in the log at
+    /// startup are not reported. Nor is an entry that only changes options, because the operator's command has its own
+    /// line.
     pub(crate) fn note_versions<S: Environment>(
         &self,
         context: &mut ShardContext<S>,

@@ -27,8 +27,8 @@ use margay_types::mutant::{self, Mutant};
 use margay_types::{GroupId, Index, NodeId, ReplicaNumber, Revision, Rules};
 use margay_wire::peer::{Filling, Hold, Report, StepWord, Wishes};
 
-/// For this long after an invitation, `poll_change` probes the new replica at each call while there is a request.
-/// Otherwise only the leader's heartbeats would probe it.
+/// For this long after an invitation, the leader probes the new replica on every `poll_change`, instead of waiting for
+/// its next heartbeat. This applies only while the leader has a request from group 0.
 const FAST_PROBE_NS: u64 = 20 * TICK_NS;
 /// For this many ticks after a new request or configuration, the leader checks at every tick whether the next step is
 /// possible.
@@ -36,9 +36,9 @@ const FAST_PROBE_NS: u64 = 20 * TICK_NS;
 const FAST_POLL_TICKS: u64 = 100;
 /// The number of ticks after which the leader repeats a report that group 0 has not acknowledged.
 const REPORT_INTERVAL_TICKS: u64 = 100;
-/// The log space that is allowed for an encoded configuration. It is enough for the maximum number of members and one
-/// history of the maximum length. A configuration can be larger if the history of group 0, which `wanted_at` contains,
-/// is long too.
+/// The log space that the leader requires for each configuration entry before it proposes a change. It is enough for
+/// the maximum number of members and of recorded forced recoveries. It is not a strict upper bound, because `wanted_at`
+/// also lists the recoveries of group 0.
 const CONFIGURATION_BYTES_MAX: usize = 9 << 10;
 /// The assumed size of a log entry, for estimating the progress of a new replica. The leader does not know the real
 /// sizes of old entries.
@@ -52,8 +52,9 @@ pub(crate) struct Reconfiguration(Option<Box<MembershipChange>>);
 struct MembershipChange {
     /// The accepted request of group 0, until it is fulfilled or superseded.
     request: Option<Wishes>,
-    /// The tick since which the leader has had a request with the current `renew` list. The nodes in that list may have
-    /// lost their data directories, so only their responses after this tick show that their replicas still exist.
+    /// The tick at which the request arrived. A further request with the same `renew` list keeps this tick. The nodes
+    /// in that list may have lost their data directories, so only their responses after this tick show that their
+    /// replicas still exist.
     requested_tick: u64,
     /// Whether group 0 still has to acknowledge the current configuration.
     is_unacknowledged: bool,
@@ -439,7 +440,8 @@ impl Leader<'_> {
         }
     }
 
-    /// Calls `invite_all`, unless invitations were sent recently.
+    /// Invites the nodes of the learners that need an invitation (see `invite_all`), unless invitations were sent
+    /// recently.
     fn invite_if_due<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now_ns = context.now_ns;
         let invited_ns = self.ensure_change(context).invited_ns;

@@ -395,8 +395,11 @@ impl Leader<'_> {
         }
     }
 
-    /// Invites the nodes of unresponsive learners to create these replicas. Skips former voters (`Demoted`), and
-    /// replacements that wait for a newer one. Returns whether any learner needs an invitation.
+    /// Invites the nodes of unresponsive learners to create these replicas. Returns whether any learner needs an
+    /// invitation.
+    ///
+    /// Skips former voters (`Demoted`), and learners that must let a newer replacement go first (see
+    /// `waits_for_newer`).
     pub(super) fn invite_all<S: Environment>(&self, context: &mut ShardContext<S>) -> bool {
         let configuration = self.replica.configuration();
         let is_missing = |new: &&Member| {

@@ -149,9 +149,10 @@ impl<S: Environment> Shard<S> {
         }
     }
 
-    /// Forwards a frame if it belongs to another shard, or lets `map_fallback` hold it until shard 0 has answered a
-    /// ping. Returns `false` if the caller must handle the frame itself. A keep-alive for sessions on several shards is
-    /// split, and this shard's part is handled here.
+    /// Forwards a frame if it belongs to another shard. Returns `false` if the caller must handle the frame itself.
+    ///
+    /// A keep-alive for sessions on several shards is split, and this shard's part is handled here. `map_fallback` may
+    /// hold a frame for shard 0 until that shard has answered a ping.
     ///
     /// # Errors
     /// Fails if a shard that the frame belongs to is not ready or is overloaded.

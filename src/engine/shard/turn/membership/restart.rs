@@ -155,8 +155,8 @@ pub(super) fn seed_of<S: Environment>(context: &ShardContext<S>, group: GroupId)
 /// Returns the host of a recovered replica, and its live set if that can be read.
 ///
 /// If this binary cannot run the group or the state does not fit into memory, the host has no machine. The replica then
-/// still stores entries and votes, and other groups are not affected. If `found.is_built_later` is set, the host has no
-/// machine either, until a background task has built it.
+/// still stores entries and votes, and other groups are not affected. The host also starts without a machine if a
+/// background task is to build it (`found.is_built_later`).
 fn recovered_host<S: Environment>(
     context: &ShardContext<S>,
     found: &mut RecoveredReplica,

@@ -118,8 +118,8 @@ impl Tombstones {
         }
     }
 
-    /// Sends a removal query for the groups whose local replicas are damaged or know no leader, except for group 0.
-    /// After a new connection, the query also includes the groups that this shard leads. Called periodically.
+    /// Sends a removal query for the groups whose local replicas are damaged or know no leader. After a new connection,
+    /// the query also includes the groups that this shard leads. Group 0 is left out. Called periodically.
     ///
     /// The query also goes to nodes that a replica does not know as members, because all the members that it knows may
     /// have been removed too. A leader does not ask the members of its own configuration.

@@ -10,7 +10,7 @@
 //! * *Critical*, 97%: leaders stop applying too, so their states can be dropped as well. This mark has no `MemoryMark`
 //!   of its own.
 //!
-//! For the first two marks, memory that the node keeps free as a `reserve` counts as used.
+//! The node keeps some memory free as a *reserve* (see `reserve`). For the first two marks, it counts as used.
 //!
 //! No mark changes the result of an entry. A command is either refused before it is appended, or applied later. Group
 //! 0, the cluster's metadata group, continues to accept commands and to apply entries, so that an operator can still

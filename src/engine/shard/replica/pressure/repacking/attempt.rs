@@ -29,8 +29,8 @@ pub(super) struct RepackAttempt {
     checkpoint_index_min: Index,
     /// The index of the checkpoint whose verification was last started, and the result.
     verification: Option<(Index, VerifyResult)>,
-    /// When the attempt began, or last had a good reason to keep waiting: disk work in flight, or a `Later` from the
-    /// leader. The attempt is abandoned `REPACK_TIMEOUT_NS` after this time.
+    /// The attempt is abandoned `REPACK_TIMEOUT_NS` after this time. It is the start of the attempt at first, and moves
+    /// forward while there is a reason to wait, such as disk work in flight or a `Later` from the leader.
     progress_ns: u64,
     /// Until this time, a leader waits so that its followers can repack first.
     yields_until_ns: u64,
@@ -168,7 +168,7 @@ impl RepackAttempt {
                 return RepackAction::Drop;
             }
             Some(leader) => {
-                // `Repack` has no message type of its own, and borrows the envelope `KeptSays`.
+                // `Repack` messages are sent as a variant of `KeptSays`, although they are not about kept entries.
                 group.send_kept(context, leader, &KeptSays::Repack(Repack::Asks(now_ns)))
             }
             None => {}

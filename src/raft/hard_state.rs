@@ -75,8 +75,8 @@ impl Replica {
             .filter(|_| self.durability.is_durable(self.copied_to_write))
     }
 
-    /// Returns whether the current term and vote are on disk, and the hard state has no change that is still to be
-    /// emitted. A pending write of `copied_to` is ignored.
+    /// Returns whether the current term and vote are on disk. Also returns `false` if any change of the hard state has
+    /// yet to be emitted for writing. A write in flight that only saves `copied_to` does not affect the result.
     pub(crate) fn is_hard_state_durable(&self) -> bool {
         self.hard_state == self.saved_hard_state
             && self.durability.is_durable(self.hard_state_write)

@@ -47,9 +47,11 @@ pub struct RecoveredState {
     /// Do not use the commit index that was in memory before the restart. Below that index, the disk may still hold
     /// stale entries whose committed replacements were never written.
     pub commit_index: Index,
-    /// The configurations with their log indexes, in ascending order. The first is the newest one at or below the
-    /// commit index, if there is such a configuration. Its index may be given as the floor's index or as zero. The list
-    /// is empty if the replica has not received a configuration yet.
+    /// The configurations with their log indexes, in ascending order. The list is empty if the replica has not received
+    /// a configuration yet.
+    ///
+    /// If any configuration is at or below the commit index, the list begins with the newest of those. Its index may be
+    /// given as the floor's index or as zero.
     pub configurations: Vec<(Index, Configuration)>,
     /// The saved record of the other members' acknowledgements: the bytes of the latest `Effect::SaveMemory`, or empty
     /// if there was none.

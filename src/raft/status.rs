@@ -53,8 +53,11 @@ impl Replica {
         current_configuration(&self.configurations)
     }
 
-    /// Returns the log index of the configuration in force, or zero for an initial configuration, which no entry
-    /// contains. If the entry was compacted away, the result may instead be zero or the index at which the log was cut.
+    /// Returns the log index of the configuration in force. Returns zero for an initial configuration, which no entry
+    /// contains.
+    ///
+    /// If the entry was compacted away, its index may be unknown. The result is then zero, or the index up to which the
+    /// log was compacted.
     #[must_use]
     pub fn configuration_index(&self) -> Index {
         self.configurations

@@ -194,8 +194,8 @@ impl Replica {
     }
 
     /// Accepts `from` as the leader of the current term, and resets the election timer. Returns `false` if this term is
-    /// known to have a different leader. That takes a faulty peer, for example one that forgot its vote in a disk
-    /// rollback.
+    /// known to have a different leader. Only a faulty peer can cause that, for example one that forgot its vote in a
+    /// disk rollback.
     pub(crate) fn try_follow(&mut self, from: ReplicaNumber, effects: &mut Vec<Effect>) -> bool {
         match &self.role {
             RoleState::Leader(_) => return false,

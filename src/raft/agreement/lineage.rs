@@ -215,8 +215,8 @@ impl Replica {
     }
 
     /// Returns whether the entries from index `from` on may be deleted now, and records the deletion if so. These
-    /// entries conflict with the leader's log and are not known to be committed. While lineages are disabled, this only
-    /// returns `true`.
+    /// entries conflict with the leader's log and are not known to be committed. Always returns `true`, and records
+    /// nothing, while lineages are disabled.
     ///
     /// Returns `false` while the replica waits for the voters after startup. Also returns `false`, and marks the
     /// replica as split, if a member's report of lost entries shows that these entries may have been committed.

@@ -37,9 +37,11 @@
 //! restart, and makes no recall. It does lose its connections, however. Each new connection therefore begins with both
 //! sides sending a `Recollection` unasked.
 //!
-//! Apart from the silent start, all of this is disabled until `enable_rollback_checks` declares that all members
-//! understand these messages. A replica that receives proof of a loss becomes *fenced*: it counts towards no quorum
-//! until a leader readmits it (see `fence`). A replica in good standing is *intact*.
+//! A replica that receives proof of a loss becomes *fenced*: it counts towards no quorum until a leader readmits it
+//! (see `fence`). A replica in good standing is *intact*.
+//!
+//! These checks are disabled until `enable_rollback_checks` declares that all members understand their messages. The
+//! silent start applies even before that.
 
 use crate::interface::effects::Effect;
 use crate::interface::entry::{Position, Standing};
@@ -156,7 +158,8 @@ impl Replica {
     }
 
     /// Returns whether this replica has finished asking the other members what they remember about it. Also returns
-    /// `true` if it has not had to ask. A fenced or split replica does not finish, even if all members have responded.
+    /// `true` if it has not had to ask. The recall of a fenced or split replica stays open, even if all members have
+    /// responded.
     #[must_use]
     pub fn is_recall_complete(&self) -> bool {
         self.memory.recall.is_none()

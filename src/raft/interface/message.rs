@@ -321,8 +321,10 @@ pub struct Recollection {
     /// The sender's current term. It is an upper bound on the terms in which the receiver may have voted for the
     /// sender, because a candidate makes its term durable before it requests votes.
     pub term: Term,
-    /// The receiver's promises, as far as the sender has seen them. If the receiver was removed from the group, this
-    /// instead names the sender's own last committed entry on disk. A receiver that lacks this entry fences itself.
+    /// The receiver's promises, as far as the sender has seen them.
+    ///
+    /// For a receiver that was removed from the group, this instead names the sender's own last committed entry on
+    /// disk. If the receiver has a `Recall` in progress and lacks this entry, it fences itself.
     pub promises: MemberPromises,
 }
 

@@ -168,9 +168,9 @@ impl Replica {
     /// Records a completed write. If the write makes the term and the vote durable while no leader is known, the
     /// election timer restarts. The replica could not send its vote or its vote requests until now.
     ///
-    /// A candidate also extends its timeout by twice the time that it waited for its disk, counting at most
-    /// `stall_limit_ticks`. The voters' disks are probably just as slow, and a voter may need two writes: one that is
-    /// already in progress, and then its vote.
+    /// A candidate also extends its timeout by twice the time that it waited for its disk. The voters' disks are
+    /// probably just as slow, and a voter may need two writes: one that is already in progress, and then its vote. The
+    /// waiting time is capped at `stall_limit_ticks`.
     pub(crate) fn note_written(&mut self, write: WriteId) {
         let was_durable = self.is_hard_state_durable();
         self.durability.on_written(write);

@@ -56,8 +56,8 @@ impl Replica {
         let was_follower = matches!(self.role, RoleState::Follower(_));
         let next = RoleState::Follower(Follower::new(self.commit_index));
         let previous = mem::replace(&mut self.role, next);
-        // If the replica was already a follower, its election timer keeps running (`enter_term` has one exception). A
-        // greater term alone is no reason to wait longer for a leader.
+        // If the replica was already a follower, its election timer keeps running, because a greater term alone is no
+        // reason to wait longer for a leader. Only leaving term 0 may restart the timer (see `enter_term`).
         if !was_follower {
             self.restart_election_timer();
         }
@@ -163,9 +163,9 @@ impl Replica {
             self.append_configuration(*members, effects);
         }
         if self.memory.standing_to_save.take().is_some() {
-            // A forced recovery lifted this replica's exclusion from quorums (its *standing*), but only in memory.
-            // Until now, each write stored the old standing, `standing_to_save`. The replica leads, so make the new one
-            // durable. No message waits for this write, because the term and the vote are unchanged.
+            // A forced recovery has let this replica count towards quorums again, but the hard state on disk still has
+            // the old standing (`standing_to_save`). Now that the replica leads, save the new standing. No message
+            // waits for this write, because the term and the vote are unchanged.
             let (write, hard_state) = (self.durability.issue(), self.hard_state);
             effects.push(Effect::SaveHardState { write, hard_state });
         }

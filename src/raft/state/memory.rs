@@ -104,8 +104,8 @@ pub(crate) struct RecallState {
 pub struct Evidence {
     /// The member that revealed the problem, or in whose favor an operator excluded the replica.
     pub by: ReplicaNumber,
-    /// The terms and log positions that do not agree with the replica's own state. Some of the fields may agree. No
-    /// entry is named if an operator excluded the replica.
+    /// The terms and log positions that show the problem. Not every field need conflict with the replica's own state.
+    /// If an operator excluded the replica, all fields are zero.
     pub promises: MemberPromises,
 }
 

@@ -126,6 +126,17 @@ fn a_twin_harms_nobody() {
     assert!(reports.iter().any(|it| it.fences > 0));
 }
 
+/// The copy asks for votes in a term that no other replica adopts. The original later votes for another in that term.
+#[test]
+fn a_killed_twin_takes_its_candidacy_with_it() {
+    demand_kept(&[], 20_000, [3_466_191_862]);
+}
+
+#[test]
+fn a_node_that_leaves_gets_no_twin() {
+    demand_kept(&[], 20_000, [3_466_192_073]);
+}
+
 /// Holds harm no client, and each backup whose holds were all called unbroken had its moment.
 #[test]
 fn backups_are_of_one_moment_under_all_faults() {

@@ -47,6 +47,22 @@ impl VoteChecker {
         Ok(())
     }
 
+    /// Forgets the votes that a replica has cast for itself in the terms after `term`, unless it won that term.
+    ///
+    /// Called when a copy of a node is killed, with the term of the original. If no other replica has adopted the term
+    /// of the copy's candidacy, the original can never learn of it, and may vote for another candidate in that term.
+    /// This is safe, because the dead copy can no longer win.
+    pub fn forget_lost_candidacies(&mut self, group: GroupId, replica: ReplicaNumber, term: Term) {
+        let leaders = &self.leaders;
+        self.votes
+            .retain(|(its_group, voter, its_term), candidate| {
+                let is_candidacy = (*its_group, *voter, *candidate) == (group, replica, replica);
+                !is_candidacy
+                    || *its_term <= term
+                    || leaders.get(&(group, *its_term)) == Some(&replica)
+            });
+    }
+
     fn on_message(&mut self, envelope: &Envelope, message: &Message) -> Result<(), String> {
         match message {
             Message::RequestVote(request) => self.note_vote(envelope, request.term, envelope.from),

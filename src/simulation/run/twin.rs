@@ -63,7 +63,8 @@ impl World {
     /// Runs the scenario of the module header, and then continues the run for `faulty_ns`. Returns the number of the
     /// original's replicas that were checked to be fenced.
     ///
-    /// Skips the scenario and returns 0 unless the cluster heals, nodes use streams, and `all_have_three_voters` holds.
+    /// Skips the scenario and returns 0 unless the cluster heals, nodes use streams, `all_have_three_voters` holds, and
+    /// the chosen node stays in the cluster.
     pub(crate) fn run_twin(&mut self, faulty_ns: u64) -> Result<u64, String> {
         let slot = self.draw_node();
         let faults = std::mem::replace(&mut self.schedule, FaultSchedule::none());
@@ -84,6 +85,10 @@ impl World {
         {
             return Ok(0);
         }
+        // The twin of a node that leaves the cluster would exit, as the node itself does.
+        if self.dismissed.contains(&self.nodes[slot].incarnation) {
+            return Ok(0);
+        }
         let mut twin = Twin::start_copy_of(self, slot);
         if twin.node.continued_boot_id.is_none() {
             twin.run_for(self, RUN_BESIDE_NS)?;
@@ -100,6 +105,11 @@ impl World {
             &mut self.network,
         );
         twin.node.disk.drop_tasks();
+        for original in self.nodes[slot].replicas() {
+            let (number, term) = (original.replica.number(), original.replica.term());
+            self.votes
+                .forget_lost_candidacies(original.group, number, term);
+        }
         self.drop_unread_bytes(slot);
         self.nodes[slot].is_rolled_back = true;
         let fenced = self.require_fences(slot, acked_groups)?;

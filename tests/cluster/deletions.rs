@@ -1,6 +1,7 @@
 //! A keyspace is deleted while a node is away.
 
-use crate::harness::Cluster;
+use crate::harness::{Cluster, Verb};
+use margay_types::GroupId;
 
 /// Look at the numbers of replicas: each group lives on another shard of each node, and all shards must follow.
 #[test]
@@ -32,5 +33,23 @@ fn a_deleted_keyspace_is_gone_on_every_shard_whoever_was_away() {
     cluster.succeeds(&create);
     cluster.succeeds(&["health", "--wait"]);
     assert_eq!(cluster.groups()[0].number(), 6);
+    cluster.finish();
+}
+
+/// Both commands find the keyspace, and then wait for the paused node. One of them is then told that the keyspace is
+/// gone, like a command that repeats its request after a lost answer. It must not report that nothing was deleted.
+#[test]
+fn a_keyspace_that_goes_during_the_command_is_reported_as_deleted() {
+    let cluster = Cluster::with_groups(1);
+    cluster.succeeds(&["health", "--wait"]);
+    let follower = (cluster.leader(GroupId::SYSTEM) + 1) % 3;
+    cluster.nodes[follower].pause();
+    let delete = ["keyspace", "delete", "bench", "--yes", "-o", "json"];
+    for mut verb in [(); 2].map(|()| Verb::start(&cluster, &delete)) {
+        verb.demand_exit(0);
+        let report: serde_json::Value = serde_json::from_str(&verb.printed()).expect("JSON");
+        assert_eq!(report["deleted"], true, "{report}");
+    }
+    cluster.nodes[follower].resume();
     cluster.finish();
 }

@@ -85,15 +85,14 @@ impl Delete {
         match operator::keyspace_delete(&endpoints, &request, time_left())
             .map_err(endpoint_failure)?
         {
-            KeyspaceDeleted::Deleted(_) => {
+            // `Gone` means that an earlier attempt succeeded but its answer was lost, or that another operator has just
+            // deleted the keyspace. In both cases the data that this command has listed is deleted.
+            KeyspaceDeleted::Deleted(_) | KeyspaceDeleted::Gone => {
                 report.deleted = true;
                 report.pending_nodes =
                     wait_for_removal(&snapshot, &groups, deadline.at_most(REMOVAL_TIMEOUT));
                 console.result(&report, text);
             }
-            // Another operator has deleted the keyspace in the meantime, or an earlier attempt succeeded but its answer
-            // was lost.
-            KeyspaceDeleted::Gone => console.result(&Report::absent(), |_| self.absent_text()),
             KeyspaceDeleted::RulesNeeded(rules) => {
                 let reason =
                     format!("to delete it needs rules {rules}, but older ones are in force");

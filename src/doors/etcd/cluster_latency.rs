@@ -6,7 +6,7 @@
 //!
 //! The manual tells operators to set the cluster's election timeout to at least five round trips, so that timeout is a
 //! measure of the distance. The door reads it once, at startup. The connection for renewals then waits at least one
-//! election timeout for a silent leader.
+//! election timeout for a silent leader, up to the limit that the client library sets for that wait.
 
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_wire::admin::TimingRequest;

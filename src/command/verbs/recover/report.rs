@@ -278,7 +278,8 @@ fn advice(survivors: &GroupSurvivors, nodes: &Nodes) -> String {
     for aside in survivors.replicas.iter().filter(|it| it.is_aside) {
         let node = aside.remains.node;
         advice += &format!(
-            "\nThe replica on {} is set aside. When you do not need its entries any more:\n  \
+            "\nThe replica on {} is set aside, or it still serves one side of a fork. \
+             When you do not need its entries any more:\n  \
              margay recover drop {group} --node {node}",
             nodes.name(node)
         );

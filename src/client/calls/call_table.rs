@@ -100,7 +100,8 @@ impl CallTable {
     }
 
     /// Handles a call for the cluster map. Answers at once if the current map contains `keyspace`. Otherwise, or if
-    /// `keyspace` is `None`, requests a newer map and answers later.
+    /// `keyspace` is `None`, requests a newer map and answers later. Fails the call if `MAP_CALLS_MAX` calls are
+    /// already waiting.
     pub(super) fn map(
         &mut self,
         protocol: &mut Protocol,

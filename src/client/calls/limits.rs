@@ -2,16 +2,20 @@
 //! exceed it fails with `QueueFull` and is not sent. Many calls of `margay_client::Client` and
 //! `margay_client::sync::Client` first wait for capacity, and fail with `TimedOut` if there is none in time.
 
-/// The minimum number of requests that fit into the queue to the client's driver (the thread or task that does its
-/// I/O). The queue has `SESSIONS_MAX` further slots. On Tokio, each session reserves one of them for its closing. Any
-/// request can use the slots that are not reserved.
+/// The number of slots that are never reserved in the request queue of the client's driver (the thread or task that
+/// does its I/O).
+///
+/// The queue has `SESSIONS_MAX` more slots. On Tokio, each session reserves one of those for its close request. Any
+/// request can use a slot that is not reserved.
 ///
 /// Test: `a_full_queue_refuses_at_once_and_nothing_of_it_is_sent`.
 pub const REQUESTS_MAX: usize = 1_024;
 
 /// The maximum number of sessions that are open, opening or closing. A session is needed for each lock, for each
-/// consumer of a queue (`Taker`), and for each group in a watch. At the limit, the Tokio client
-/// (`margay_client::Client`) waits for a session to end, until the call's deadline.
+/// consumer of a queue (`Taker`), and for each group in a watch.
+///
+/// At the limit, a call of `margay_client::Client` waits until its deadline for a session to end. The low-level
+/// `margay_client::tokio::Client::open` and the blocking clients do not wait for that, and fail with `QueueFull`.
 ///
 /// Test: `a_client_with_many_sessions_opens_no_more_until_one_has_ended`.
 pub const SESSIONS_MAX: usize = 4_096;

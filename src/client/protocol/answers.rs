@@ -21,12 +21,13 @@
 //! | overloaded, no space, window full, machine stopped | wait, then resend, with fewer commands in flight |
 //! | the next expected number is n | resend from n on |
 //! | too large, malformed, denied | send a skip; the command completes with this refusal |
-//! | output gone, skipped, output too large | complete the command with this refusal, whatever its epoch |
+//! | output no longer stored or too large, or a skip took its place | complete it with this refusal, in any epoch |
 //! | session unknown, expired, replaced, closed | report the session as lost |
 //!
 //! The table has these exceptions:
 //!
-//! * If "no space" persists and later commands are waiting, the session sends a skip, because they may free space.
+//! * If "no space" persists and later commands are waiting, the session may send a skip, so that they can free space.
+//!   `Sequencer::blocks_later` decides that.
 //! * A refused skip is never skipped in turn: the session waits and resends it.
 //! * A keyed session sends no skip. The client detaches from that session instead.
 //!
@@ -140,8 +141,8 @@ impl Protocol {
             }
             Answer::Refused(refusal) => {
                 self.refused_count += 1;
-                // `NotReady` does not prove that the command was rejected. The command may have been applied, and its
-                // output may just not be ready yet.
+                // `is_known_not_applied` includes `NotReady`. For a command, however, `NotReady` can also mean that the
+                // command was applied, and that its output is not ready yet.
                 let is_rejected =
                     refusal.is_known_not_applied() && refusal.code() != Code::NotReady;
                 if is_rejected || refusal.ends_session() {
@@ -227,7 +228,8 @@ impl Protocol {
         let blocks_later = lacks_space
             && session.shortage.is_lasting(self.now_ns)
             && session.sequencer.blocks_later(sequence);
-        // A skip cannot itself be skipped, so it is resent until it is accepted.
+        // A skip cannot itself be skipped. If its refusal calls for a skip (`must_repeat`), the session waits and then
+        // resends the skip.
         let is_skip = !session.is_keyed() && session.sequencer.is_skipping(sequence);
         let reaction = Reaction::for_refusal(&refusal);
         let must_repeat = is_skip && reaction == Reaction::Skip;
@@ -279,6 +281,7 @@ impl Protocol {
             return;
         }
         session.sequencer.rewind(next);
+        // `redirects` counts both these resends and the rebinds since the session last made progress.
         session.redirects += 1;
         if session.redirects > IMMEDIATE_RESENDS_MAX {
             self.pause(key, 0);

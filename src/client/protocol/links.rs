@@ -365,7 +365,7 @@ impl Protocol {
         link.is_some_and(|link| link.protocol >= rules.number())
     }
 
-    /// Rebinds sessions that were waiting for a link whose connection has failed.
+    /// Rebinds sessions that were waiting for a link that has failed or was reset.
     pub(super) fn rebind_waiting(&mut self, waiting: Vec<SessionKey>) {
         for key in waiting {
             if self.is_waiting(key) {

@@ -111,9 +111,9 @@ impl Protocol {
         {
             return;
         }
-        // Choose a ready connection. Prefer those whose last map was not suspect (`unconfirmed_map` is 0), and among
-        // them the first from `endpoint_cursor` on. The cursor advances after a failed request, so that the requests
-        // rotate.
+        // Choose a ready connection. Prefer those whose last map was neither unconfirmed nor in need of `cross_check`
+        // (`unconfirmed_map` is then 0), and among them the first from `endpoint_cursor` on. The cursor advances after
+        // a failed request, so that the requests rotate.
         let count = self.links.len();
         let rotated = (0..count).map(|at| at.wrapping_add(self.endpoint_cursor) % count);
         let ready = rotated.filter_map(|number| self.ready_connection(u32::try_from(number).ok()?));
@@ -261,7 +261,8 @@ impl Protocol {
             self.endpoint_cursor += 1;
         }
         if let Some(link) = self.link_mut(connection) {
-            // Record the number of the request that got a suspect map on this link, or 0 if the map is trusted.
+            // A map is *suspect* if it is unconfirmed or needs a cross-check. Record the number of the request that got
+            // such a map on this link, or 0 if the map is trusted.
             link.unconfirmed_map = if is_unconfirmed || needs_cross_check {
                 number
             } else {

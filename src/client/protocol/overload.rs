@@ -171,8 +171,8 @@ impl Protocol {
         }
     }
 
-    /// Sends a session's pending requests, and, if the group has an overload queue, subtracts their number from that
-    /// queue's credit.
+    /// Sends a session's pending requests. If the group has an overload queue, subtracts their number from the queue's
+    /// *credit*, the number of commands that may still be sent.
     fn take_turn(&mut self, key: SessionKey) {
         let sent = self.transmit_now(key);
         let group = self.sessions.get(key).map(|session| session.group);

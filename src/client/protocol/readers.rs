@@ -32,8 +32,8 @@ const EVENT_TIMEOUT_NS: u64 = 500_000_000;
 const AVOID_NS: u64 = 1_000_000_000;
 
 /// Limits how often a session retries a replica that answers `NotReady`. A replica gives that answer until it has
-/// applied the entry that opened the session. The limit applies to all backoffs of the session's search for a replica,
-/// including those with other causes.
+/// applied the entry that opened the session. Every backoff in the session's search for a replica counts towards the
+/// limit, whatever its cause.
 const NOT_READY_COUNT_MAX: u32 = 5;
 
 /// The result of looking for a replica.

@@ -23,8 +23,8 @@ pub const ALL_KEYSPACES: &str = "*";
 
 /// The permissions of a principal in a keyspace.
 ///
-/// The roles are ordered `Backup < Read < Write < Admin`. `Admin` includes `Write`, and `Write` includes `Read`.
-/// `Backup` is a separate role, which sorts lowest.
+/// `Admin` includes `Write`, and `Write` includes `Read`. Only `Admin` for the pattern `*` also includes `Backup`. The
+/// roles sort as `Backup < Read < Write < Admin`, although `Read` and `Write` do not include `Backup`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -172,7 +172,8 @@ impl AccessChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum AccessRefusal {
-    /// The change is malformed: see [`AccessChange::is_valid`].
+    /// The change has an invalid principal or pattern, or grants `Backup` for a pattern other than `*`: see
+    /// [`AccessChange::is_valid`].
     BadName,
     /// The cluster already has [`GRANTS_MAX`] grants.
     Full,
@@ -203,12 +204,13 @@ pub struct CallersRequest {
     pub known: Option<AccessRevision>,
 }
 
-/// The answer to a `CallersRequest`: the principals that a proxy may accept as its callers. It covers only the
-/// keyspaces in which the requester itself has a role.
+/// The answer to a `CallersRequest`: the principals that a proxy may accept as its callers. If the requester's own
+/// roles are checked, it gets only the grants whose patterns overlap one of its own. Otherwise, for example without
+/// TLS, it gets all grants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Callers {
-    /// The grants for those keyspaces, or `None` if the requester already has the current revision.
+    /// The grants that the requester may see, or `None` if the requester already has the current revision.
     pub table: Option<AccessTable>,
     /// The principals that are administrators because the node's setting `security.admin` lists them.
     pub administrators: Vec<String>,

@@ -13,8 +13,9 @@ use serde::{Deserialize, Serialize};
 pub struct GroupSkip {
     /// The group whose machine has stopped.
     pub group: GroupId,
-    /// The callback to skip, as `(index of the entry, number of the callback within the
-    /// entry)`. Copy it from an earlier `SkipState::Panicked`. No other callback is skipped.
+    /// The callback to skip, as `(index of the entry, number of the callback within the entry)`.
+    ///
+    /// Copy it from an earlier `SkipState::Panicked`. No other callback is skipped.
     pub callback: (Index, u64),
     /// Whether to skip the callback, or to make a dry run that only reports the state of the machine.
     pub intent: Intent,

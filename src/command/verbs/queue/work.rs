@@ -235,9 +235,10 @@ impl Worker<'_> {
     }
 
     /// Waits for an item and takes it, retrying through outages. Returns `None` if the worker must stop, because of a
-    /// signal or because `--wait` has passed.
+    /// signal or because `--wait` has passed. If `--wait` passes during an outage, returns the error instead.
     ///
-    /// While the queue is empty (`is_queue_empty`), the worker waits in `ready`, and does not hold the isolation lock.
+    /// While the queue is empty (`is_queue_empty`), the worker releases the isolation lock and calls `Taker::ready`,
+    /// which waits for an item without taking it.
     fn next(&mut self, mut taker: Taker) -> Result<Option<(Taker, Taken)>, Failure> {
         let deadline = Deadline::after(self.work.wait.unwrap_or(Duration::MAX));
         let (mut has_warned, mut is_queue_empty) = (false, false);
@@ -280,8 +281,9 @@ impl Worker<'_> {
             };
             match taken {
                 Ok(Some(taken)) if self.try_admit(&taken) => return Ok(Some((taker, taken))),
-                // The item may not run yet, so put it back. The other workers normally get the same item next, and so
-                // start no new items.
+                // The item may not run yet, so put it back. It normally stays at the head of the queue, so the other
+                // workers take it and put it back too. They thus start nothing new, until one of them can run the item
+                // alone or `ISOLATION_TIMEOUT` has passed.
                 Ok(Some(taken)) => {
                     self.settle(&taken, &JobOutcome::Postponed)?;
                     self.isolation.iter_mut().for_each(IsolationLock::leave);

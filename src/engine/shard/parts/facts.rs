@@ -10,7 +10,7 @@ use margay_wire::admin::{Durability, IoReport, IoSettings, Services, is_elsewher
 pub struct NodeFacts {
     /// The identity of the node's data directory.
     pub incarnation: Incarnation,
-    /// The identity of this run of the node's process.
+    /// The id of this run of the node's process, which is new after each start. It is not the kernel's boot id.
     pub boot_id: ProcessLife,
     /// The `host:port` that the node listens on.
     pub address: String,
@@ -18,10 +18,9 @@ pub struct NodeFacts {
     pub version: String,
     /// Whether synced writes to the node's disk are proven to be durable.
     pub durability: Durability,
-    /// How the node writes to its disk.
+    /// The size unit, concurrency and sync method of log writes, and the device that they go to.
     pub io: IoSettings,
-    /// The I/O method in use: whether it is io_uring with direct I/O, and if not, why. Also has warnings about the file
-    /// system.
+    /// Whether io_uring and direct I/O are in use, and if not, why. Includes warnings about the file system.
     pub driver: IoReport,
     /// The node's settings that affect performance, as names and values.
     pub settings: Vec<(String, String)>,
@@ -32,8 +31,8 @@ pub struct NodeFacts {
     pub raft: Options,
     /// The minimum election timeout of this node. It applies even if the cluster's setting is lower.
     pub election_timeout_min: Ticks,
-    /// Whether the host is known to run without a hypervisor. Leases depend on this, because a hypervisor can stop the
-    /// clock.
+    /// Whether the host is known to run without a hypervisor. If this is false and the cluster setting `leases` is
+    /// `auto`, the node's leaders serve no reads by lease, because a hypervisor could stop their clock.
     pub is_bare_metal: bool,
     /// How many ticks a replica leads a group before it hands over to the group's preferred leader. The wait grows
     /// after repeated handovers.

@@ -21,9 +21,11 @@ pub(crate) struct GroupInventory {
     ///
     /// Shard 0 also discards its census after a forced recovery of group 0.
     census: Option<Arc<Census>>,
-    /// The census counts as up to date for all group ids up to this one. Normally a group's creation index shows
-    /// whether the census is recent enough. That fails if a forced recovery has lost the creating entry, whose index
-    /// may then lie beyond the end of the log.
+    /// The census counts as up to date for all group ids up to this one.
+    ///
+    /// Normally the census covers a group if it was taken at or after the entry that created the group. But a forced
+    /// recovery may lose that entry. Its index may then lie beyond the end of the log, so that no census would cover
+    /// the group.
     covered_up_to: GroupId,
     /// The deleted replicas whose removal is not durable yet, each with the log batch that records the removal.
     removing: BTreeMap<GroupId, Sequence>,

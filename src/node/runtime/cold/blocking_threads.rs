@@ -1,5 +1,5 @@
-//! Runs blocking calls on helper threads, so that the calls do not block the event loops of the shards (the per-core
-//! threads).
+//! Runs blocking calls on background threads, so that the calls do not block the event loops of the shards (the
+//! per-core threads).
 //!
 //! A shard sends a `Job`, and later receives a `JobAnswer` in its mailbox. The threads have these names:
 //!
@@ -71,8 +71,8 @@ pub(crate) enum JobAnswer {
     Spawned(io::Result<()>),
 }
 
-/// A job in the queue of a helper thread. The answer is sent to `answer_to`, together with `key`, by which the shard
-/// matches the answer to the job.
+/// A job in the queue of a background thread. The answer is sent to `answer_to`, together with `key`, by which the
+/// shard matches the answer to the job.
 struct JobRequest<T> {
     job: Job,
     requested_ns: u64,
@@ -80,10 +80,10 @@ struct JobRequest<T> {
     answer_to: MailboxSender<T>,
 }
 
-/// A handle through which a shard sends jobs to the helper threads. The threads exit when the last handle has been
+/// A handle through which a shard sends jobs to the background threads. The threads exit when the last handle has been
 /// dropped and they have finished their jobs. `T` is the type of the messages in a shard's mailbox.
 pub(crate) struct BlockingThreads<T> {
-    /// The queue of the `helper` thread, for all jobs except lookups.
+    /// The queue of the `helper` thread, for file operations and also for computations.
     files: SyncSender<JobRequest<T>>,
     /// The queue of the thread that passes lookups on to the resolver threads.
     lookups: SyncSender<JobRequest<T>>,
@@ -99,8 +99,8 @@ impl<T> Clone for BlockingThreads<T> {
 }
 
 impl<T: From<(Key, JobAnswer)> + Send + 'static> BlockingThreads<T> {
-    /// Starts the helper threads. Also returns the join handle of the `helper` thread, which the caller joins at
-    /// shutdown.
+    /// Starts the `helper` and `names` threads. Also returns the join handle of the `helper` thread, which the caller
+    /// joins at shutdown.
     ///
     /// The resolver threads are not joined. A lookup cannot be interrupted and has no side effects, and a slow DNS
     /// server must not delay the shutdown.
@@ -132,7 +132,8 @@ impl<T: From<(Key, JobAnswer)> + Send + 'static> BlockingThreads<T> {
 }
 
 impl Job {
-    /// Runs the job on the calling thread. `requested_ns` is the time at which the job was sent.
+    /// Runs the job on the calling thread. `requested_ns` is the time at which the job was sent. `names` is the calling
+    /// thread's cache of DNS lookups.
     fn run(self, names: &mut LookupCache, requested_ns: u64) -> JobAnswer {
         match self {
             Self::Resolve(address) => JobAnswer::Resolved(names.resolve(&address, requested_ns)),
@@ -165,7 +166,7 @@ fn spawn_blocking(work: BlockingJob) -> io::Result<()> {
     Ok(())
 }
 
-/// The sender for a helper thread's job queue, and the thread's join handle.
+/// The sender for a background thread's job queue, and the thread's join handle.
 type JobThread<T> = (SyncSender<JobRequest<T>>, JoinHandle<()>);
 
 /// Starts a thread with a new job queue. The thread calls `run` with the receiving end of the queue.

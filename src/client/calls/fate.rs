@@ -6,10 +6,13 @@
 //! | outcome | cause | applied |
 //! | --- | --- | --- |
 //! | `Done` | the cluster answered | once |
-//! | `NotSent` | a queue was full, the group lacked space, or the command was too large | never |
+//! | `NotSent` | a queue was full, or the command was too large | never |
+//! | `NotSent` | the command was sent, but the session had ended, or space was short until the deadline | never |
 //! | `NotSent` | the deadline passed, or the session or client ended, before the command was sent | never |
 //! | `NotSent` | the command was cancelled while it was still queued in the client | never |
-//! | `Refused` | the cluster refused the command, or it was cancelled in time after it was sent | never |
+//! | `Refused` | the cluster refused the command | never |
+//! | `Refused` | the command was sent, but its cancellation took effect before it could be applied | never |
+//! | `Refused` | the command waited for space, and the client cancelled it to let a later command through | never |
 //! | `OutputGone` | the output is no longer stored, is too large, or does not decode | once |
 //! | `UnderWay` | the command was sent, and its deadline has passed | at most once, possibly later |
 //! | `Unknown` | the command was sent, and then its session or client ended | at most once |
@@ -39,11 +42,16 @@ pub struct Reply {
 pub enum Fate<T = Reply> {
     /// The command was applied exactly once, or the query was answered. Holds the output.
     Done(T),
-    /// The command was not applied and never will be. It is safe to retry. Despite the name, this includes some
-    /// commands that were sent but had no effect.
+    /// The command was not applied and never will be. It is safe to retry.
+    ///
+    /// Usually the command never left the client. It may also have been sent without effect, because its session had
+    /// ended, or because the group lacked disk space or memory until the deadline.
     NotSent(ClientError),
     /// The command was not applied, because the cluster refused it or the caller cancelled it in time. A retry of a
     /// refused command is normally refused again.
+    ///
+    /// The client itself may cancel a command that waits for space, because a later command of the session might free
+    /// some. The refusal is then `NoSpace`, and a retry can succeed once there is space.
     Refused(ClientError),
     /// The command was applied once, but its output is not available.
     OutputGone(ClientError),
@@ -140,9 +148,11 @@ pub(crate) const SESSION_LOST_TEXT: &str = "the session was lost";
 pub struct Delivered<T> {
     /// The output of the command.
     pub output: T,
-    /// Whether every session to which the command published events has either received them or ended. An
-    /// [`OwnSession`](crate::sync::OwnSession) is suspended before it expires, which warns its owner that it may miss
-    /// events.
+    /// Whether every session to which the command published events has received them.
+    ///
+    /// A session that has ended counts as having received the events, although it may have missed them. The owner of an
+    /// [`OwnSession`](crate::sync::OwnSession) is warned of that risk: the session reports `Suspended` before it can
+    /// expire.
     ///
     /// For a command of the level `Linearizable`, `false` means that a session has lost the events, or that the wait
     /// timed out and the events may still arrive. For a command of a lower level, this is always `false`.

@@ -25,8 +25,9 @@ pub enum Exit {
     OutcomeUnknown = 6,
     /// The condition that the command checked is false.
     ConditionFalse = 10,
-    /// This process may not use the data directory, for example because another process has locked it. Despite the
-    /// name, there are also permanent causes, such as the removal of the node from its cluster.
+    /// This process may not use the data directory. If another process has locked the directory, a later start can
+    /// succeed. The other causes need an operator: for example, the node was removed from its cluster, the directory is
+    /// a copy of another node's, or it contains a misplaced log segment.
     DirectoryLocked = 20,
     /// Neither copy of the node's manifest (the file that stores its identity) is usable.
     IdentityDamaged = 21,

@@ -27,8 +27,8 @@ pub enum RuntimeError {
     DirectoryLocked {
         /// The data directory.
         directory: PathBuf,
-        /// The id of the process that holds the lock, or a question mark if it is unknown. If that process has ended
-        /// but its writes still hold the lock, the text also says so.
+        /// Text for the message: the id of the process that holds the lock, or `?` if the id is unknown. A note follows
+        /// the id if the process has ended, but the kernel keeps the lock until the process's last writes finish.
         holder: String,
     },
     /// Another process is using the data directory through a different mount, or crashed while it was doing so.
@@ -63,8 +63,8 @@ pub enum RuntimeError {
         /// The kernel's reason.
         source: io::Error,
     },
-    /// The file system does not support direct I/O, but the setting `io.direct` is `on`. Use ext4 or XFS on a block
-    /// device.
+    /// Direct I/O is unavailable or unreliable on this file system, but the setting `io.direct` is `on`. Use ext4 or
+    /// XFS on a block device.
     #[error(
         "no direct I/O in {}: {reason}\n  do  put the data directory on ext4 or XFS on a block device",
         directory.display()
@@ -72,7 +72,8 @@ pub enum RuntimeError {
     NoDirectIo {
         /// The data directory.
         directory: PathBuf,
-        /// The operation that failed, and its error.
+        /// Why direct I/O cannot be used. Either a test write failed, or the mount does not give the usual guarantees
+        /// of direct I/O (FUSE, ZFS, `data=journal`).
         reason: String,
     },
     /// Another process uses the port. Stop that process, or change the setting `listen`.

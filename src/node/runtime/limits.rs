@@ -177,7 +177,8 @@ pub const FIRST_DIAL_DELAY: Duration = Duration::from_millis(40);
 pub const FIRST_PROBE_WAIT: Duration = Duration::from_millis(200);
 
 /// The pause between two probes (test connections) of an address, in addition to the reconnection backoff. For example,
-/// a node probes its own address, and the nodes that a forced recovery from a lost quorum has excluded.
+/// a node probes its own address. It also probes the nodes that an operator has excluded from the cluster in order to
+/// recover from a lost quorum.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The interval at which a core refreshes its copy of the shard's `NodeLocations`. They contain the addresses to probe,

@@ -16,7 +16,7 @@
 //! * `request_stop` sets a flag instead of queuing a message. A core may ask itself to stop, and must not wait for
 //!   space in its own queue.
 //! * `force_send` falls back to an overflow list. Helper threads that serve all cores send their answers this way. If a
-//!   helper waited for one hung core, it could no longer serve the others.
+//!   helper waited for one hung core, it could no longer serve the others. `Shards::force_visit` uses it too.
 
 use crossbeam::queue::ArrayQueue;
 use std::collections::VecDeque;

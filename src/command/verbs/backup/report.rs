@@ -98,6 +98,7 @@ fn report_text(
     for keyspace in &manifest.keyspaces {
         let layout_caveat =
             "as a whole: the node does not know it any more, so it may have more groups than these";
+        // `keys` is the key layout, which says how the keys are distributed over the groups.
         let layout_caveat = keyspace.keys.is_none().then(|| layout_caveat.to_owned());
         let caveats = layout_caveat
             .into_iter()

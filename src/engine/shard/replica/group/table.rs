@@ -12,9 +12,10 @@ use margay_wire::refusal::Refusal;
 pub(crate) type Groups = GroupTable<Box<Group>>;
 
 impl Groups {
-    /// Returns the group for a client's request, or a refusal if this shard cannot serve that group. `context` is
-    /// passed through to the result. Before it is returned, the group processes the elapsed clock ticks, which may send
-    /// Raft messages.
+    /// Returns the group for a client's request, or a refusal if this shard cannot serve that group.
+    ///
+    /// The group first processes the elapsed clock ticks, which may send Raft messages. `context` is returned along
+    /// with the group.
     #[inline(always)]
     pub(crate) fn for_request<'a, S: Environment>(
         &'a mut self,

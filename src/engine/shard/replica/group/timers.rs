@@ -69,17 +69,17 @@ impl Group {
 
     /// Appends a tick entry if one is due.
     ///
-    /// While disk space or memory is short, tick entries for timers need a ration, which a deletion or a cleanup grants
-    /// (see the module `cleanup`). Periodic tick entries are rare, and normally need no ration.
+    /// While disk space or memory is short, the number of tick entries for timers is limited, so that they do not fill
+    /// the log (see the module `cleanup`). Periodic tick entries are rare, and normally do not count against the limit.
     pub(super) fn append_due_tick<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let now = self.log_time_now(context);
         if self.tick_entry_due().is_none_or(|due| Some(due) > now) {
             return;
         }
         self.advance_ticks(context);
-        // Keep-alives are logged in a *refresh entry*. While that entry is overdue, advancing log time would bring the
-        // sessions of live clients closer to expiry. A periodic tick entry is then treated like one for a timer, so it
-        // needs a ration if space is short.
+        // Hold back a periodic tick entry if space is short and keep-alives are overdue to be logged (in a *refresh
+        // entry*). Advancing log time would then bring the sessions of live clients closer to expiry. So in that case,
+        // a periodic tick entry counts against the same limit as a tick entry for a timer.
         let refresh_due = self.leader_state().and_then(|it| it.keep_alives.due_at());
         let is_periodic =
             self.periodic_tick_due() <= now && refresh_due.is_none_or(|due| Some(due) > now);

@@ -13,7 +13,8 @@ pub(crate) enum Level {
     Bounded,
     /// Sees all earlier commands of its own session.
     Sequential,
-    /// Never sees an older state than its session has seen before.
+    /// Never sees an older state than its session has seen before. This holds only with `--read-from leader`, because
+    /// other reads have no session.
     Causal,
 }
 

@@ -69,7 +69,7 @@ pub struct Certificate {
     name: Option<String>,
     /// The organisational units (`OU`) in the subject.
     units: Vec<String>,
-    /// The subject alternative names.
+    /// The DNS names, URIs and IP addresses among the subject alternative names.
     hosts: Vec<String>,
     subject: Vec<u8>,
     issuer: Vec<u8>,
@@ -129,12 +129,12 @@ impl Certificate {
         })
     }
 
-    /// Returns the name of the principal (the identity to which roles are granted). This is the common name, or the
-    /// first subject alternative name if there is no common name.
+    /// Returns the name of the principal (the identity to which roles are granted). This is the common name. If there
+    /// is none, it is the first DNS name, URI or IP address among the subject alternative names.
     ///
     /// Returns `None` in these cases:
     ///
-    /// * The certificate has neither kind of name.
+    /// * The certificate has none of these names. Other alternative names, such as e-mail addresses, do not count.
     /// * It has several common names. The exception is Active Directory's `CN=Users` or `CN=Computers` followed by an
     ///   account's name, which is returned.
     /// * The common name is not encoded as ASCII or UTF-8, for example because it is a `BMPString`.
@@ -164,7 +164,8 @@ impl Certificate {
         self.units.iter().find_map(|it| it.strip_prefix(prefix))
     }
 
-    /// Returns the subject alternative names: DNS names, URIs and IP addresses.
+    /// Returns the DNS names, URIs and IP addresses among the subject alternative names. A URI is listed although it
+    /// does not make the certificate valid for any host. Use `is_for` to test a host.
     #[must_use]
     pub fn hosts(&self) -> &[String] {
         &self.hosts
@@ -201,7 +202,8 @@ impl Certificate {
     /// Returns the reason why clients would refuse a server that presents this certificate, or `None` if no reason is
     /// found. The reason is worded to follow "the certificate".
     ///
-    /// Checks the key usages, and that the certificate names at least one host. Does not check the dates or the issuer.
+    /// Checks the key usages, and that `hosts` is not empty. A certificate whose only alternative name is a URI
+    /// therefore passes, although it is valid for no host. Does not check the dates or the issuer.
     #[must_use]
     pub const fn server_fault(&self) -> Option<&'static str> {
         if !self.is_for_servers {

@@ -36,8 +36,8 @@ pub enum Usage {
     /// within its validity period.
     Server,
     /// Credentials of a cluster node, which is both a client and a server of other nodes. The certificate must meet the
-    /// requirements of `Server`, and must name a cluster and a host. The node's own trusted authorities must accept it
-    /// both as a client and as a server certificate.
+    /// requirements of `Server`, name a cluster, and have a DNS name, URI or IP address as a subject alternative name.
+    /// The node's own trusted authorities must accept it both as a client and as a server certificate.
     Node,
 }
 

@@ -160,8 +160,8 @@ impl Store {
     /// Returns the reason why clients that accept `old` would refuse `new`, worded to follow "the certificate".
     ///
     /// Checks that `new` keeps the hosts of `addresses`. For `Usage::Server`, also checks that it keeps the extended
-    /// key usage for servers, and at least one host of `old`. Other changes, such as a different issuer, are not
-    /// detected.
+    /// key usage for servers, and at least one of `old.hosts()`, which may be a URI. Other changes, such as a different
+    /// issuer, are not detected.
     fn regression(&self, old: &Certificate, new: &Certificate) -> Option<String> {
         let addresses = lock(&self.addresses).clone();
         let covered: Vec<&String> = addresses.iter().filter(|it| old.is_for(it)).collect();

@@ -384,7 +384,7 @@ fn a_common_name_is_read_in_each_encoding_that_etcd_reads() {
         DnValue::BmpString("app".try_into().unwrap()),
         DnValue::TeletexString("app".try_into().unwrap()),
     ] {
-        // The first common name is rcgen's own.
+        // The default parameters already have a common name, so `name` becomes the second and last one.
         let mut params = CertificateParams::default();
         params
             .distinguished_name

@@ -38,7 +38,8 @@ pub(super) async fn join_batch(
     bytes: usize,
 ) -> BatchOutcome {
     // A put with a lease is batched only for an anonymous caller. For a user, the state machine must check the right to
-    // use the lease. That check can be long enough to need a pause, which is impossible in the middle of a batch.
+    // write all keys of the lease, which can be slow. A batch is applied without a break, so many such checks in one
+    // batch would block the node's thread.
     let is_cheap = bytes <= BATCHED_PUT_BYTES_MAX
         && (request.lease == 0 || access.caller == Caller::Anonymous);
     let may_join = is_cheap && !request.prev_kv && access.store.can_batch_puts();
@@ -107,8 +108,7 @@ async fn send(writes: &Session<Kv>, mut puts: Vec<PendingPut>) {
 /// Sends the puts as one command, and waits for its outcome. Before sending, removes from `puts` those for which no
 /// client waits any more.
 async fn submit_batch(writes: &Session<Kv>, puts: &mut Vec<PendingPut>) -> Fate<BatchOutput> {
-    // Wait only briefly for the session to open. The command's timeout starts afterwards, so this wait extends the time
-    // that the puts may take.
+    // Wait only briefly for the session to open, because this wait does not count towards the command's timeout.
     let Ok(Ok(session)) = timeout(PUT_BATCH_GRACE, writes.opened()).await else {
         return Fate::NotSent(SubmitError::NotOpen.into());
     };

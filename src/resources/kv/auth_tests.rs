@@ -1,4 +1,4 @@
-//! Users, roles and tokens.
+//! Tests the users, roles and login tokens of a `kv` store.
 
 use super::bounds::{ACCOUNT_BYTES_MAX, HASH_BYTES_MAX, TOKENS_MAX};
 use super::kv_tests::{ALL, Store, put};
@@ -19,7 +19,8 @@ impl Store {
         self.call(&As(Caller::Owner, change))
     }
 
-    /// Has `root`, and the user `app` with a role of that name, which may do nothing yet.
+    /// Adds the users `root` and `app`, each with the role of the same name, and enables authentication. The role `app`
+    /// has no permissions yet.
     fn guarded(mut self) -> Self {
         self.manage(Manage::AddRole("app")).unwrap();
         for name in ["root", "app"] {
@@ -130,7 +131,7 @@ fn operations_without_a_caller_are_refused_while_users_are_enabled() {
     assert_eq!(store.put(b"a", b""), 4);
 }
 
-/// The probes have a key in each gap between the bounds.
+/// `probes` has each bound and the key that directly follows it, so it has a key in each gap between the bounds.
 #[test]
 fn a_range_is_allowed_if_each_of_its_keys_is() {
     let bounds: [&[u8]; 6] = [b"a", b"a\0", b"ab", b"b", b"c", b"\xff"];

@@ -25,7 +25,8 @@ use serde::{Deserialize, Serialize};
 const PREFETCHED_KEYS: usize = 16;
 
 /// Renews leases for several callers. Returns the revision of the store, and the time to live of each lease, which is 0
-/// if the lease has ended. Each caller must be allowed to write all keys of its lease.
+/// if the lease has ended. A renewal is refused unless its caller may write all keys of the lease. That does not affect
+/// the other renewals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct RenewAs<'a>(#[serde(borrow)] pub Vec<(Caller<'a>, i64)>);
@@ -54,18 +55,19 @@ pub struct Pinned {
     pub from: Position,
 }
 
-/// Asks for changes, for serving etcd watches. It differs from [`Changes`] in three ways:
+/// Asks for one page of changes, for serving etcd watches. This query starts no subscription. It differs from
+/// [`Changes`] in three ways:
 ///
 /// * It runs with the rights of [`Caller::Owner`], which are unrestricted.
 /// * The answer has [`Situation::rights_epoch`] in addition to the page of changes.
-/// * As in etcd, the previous version that comes with a change is the key's version before the whole revision. There is
-///   none if that revision created the key.
+/// * As in etcd, a change's `previous` is the state that the key had before the transaction began, even if the
+///   transaction changed the key several times. It is `None` if the transaction created the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Follow<'a>(#[serde(borrow)] pub Changes<'a>);
 
-/// Asks for the extended status of the store: the answer to [`Status`](super::Status), the state of users and roles,
-/// and whether the store is full.
+/// Asks for the extended status of the store, and is answered with a `Situation`. That holds the basic status (see
+/// [`Status`](super::Status)), the state of users and roles, and whether the store is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Overview;
@@ -75,14 +77,14 @@ pub struct Overview;
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Situation {
-    /// The answer to [`Status`](super::Status).
+    /// The basic status, which is what the query [`Status`](super::Status) returns.
     pub standing: Standing,
     /// Whether operations may name their caller, which needs version 3 of the machine. Under older versions, commands
     /// with [`As`] are refused.
     pub takes_callers: bool,
-    /// Whether users are enabled, that is, whether authentication is on.
+    /// Whether authentication is on. While it is off, this is false even if the store has user accounts.
     pub has_users: bool,
-    /// The number of changes of users and roles.
+    /// The number of changes of users and roles. As in etcd, switching authentication off counts too.
     pub account_changes: u64,
     /// A number that increases with each change of users or roles, and each time authentication is switched on or off.
     /// The expiry of a token does not change it.
@@ -202,6 +204,7 @@ impl Apply<PutAs<'_>> for Kv {
                     transaction.txn.steps.clear();
                     transaction.txn.steps.push(Step::Put(put));
                     let committed = kv.commit_as(caller, &transaction, context);
+                    // A transaction can pause only between two *slices* of its work, and one put needs only one slice.
                     assert!(!kv.paused.has_work(), "one put fits into a slice");
                     revisions.push(committed.map(|it| it.revision));
                 }

@@ -1,4 +1,4 @@
-//! Leases and the absence of doors.
+//! Tests the grace period that leases get while no *door* (etcd proxy) is serving.
 
 use super::kv_tests::Store;
 use super::*;
@@ -7,7 +7,7 @@ use core::time::Duration;
 use margay_machine::testing::Host;
 
 impl Store {
-    /// Has a door, which has served for a minute.
+    /// Returns a store to which a door reported a minute ago that it had started to serve.
     fn attended() -> Self {
         let mut host = Host::new().rebuilding();
         let mut store = Self {
@@ -27,13 +27,13 @@ impl Store {
         .unwrap();
     }
 
-    /// Returns the number of leases after this time without a door.
+    /// Lets `ms` milliseconds pass in which no door sends `Attend`. Returns the number of leases that remain.
     fn rest(&mut self, ms: u64) -> u64 {
         self.host.pass(Duration::from_millis(ms));
         self.status().leases
     }
 
-    /// Returns after how many milliseconds with a door the last lease has ended.
+    /// Sends `Attend` every 250 ms until all leases have ended. Returns how many milliseconds that took.
     fn serve_to_the_end(&mut self) -> u64 {
         let ended = |_: &u64| {
             self.call(&Attend(Some(u64::MAX)));

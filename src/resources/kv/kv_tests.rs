@@ -1,4 +1,4 @@
-//! The limits, leases and history of a store.
+//! Tests the limits, leases and history of a `kv` store.
 
 use super::history::GRACE;
 use super::query_answers::UNDONE_CHANGES_MAX;
@@ -66,7 +66,7 @@ impl Store {
         self.call(&Txn::put(key, value)).unwrap().revision
     }
 
-    /// Puts the keys from 0 to before `count`.
+    /// Puts the keys `0..count`, with empty values, and attaches them to `lease`.
     fn fill(&mut self, count: usize, lease: i64) {
         let keys: Vec<_> = (0..count).map(usize::to_be_bytes).collect();
         for keys in keys.chunks(STEPS_MAX) {
@@ -83,7 +83,7 @@ impl Store {
         self.host.query(self.session, &Status, |it| it)
     }
 
-    /// The values of the first page of all keys, one after the other.
+    /// Reads the first page of all keys, and returns its values concatenated.
     fn values(&self, at: At) -> Result<Vec<u8>, Refused> {
         self.host.query(
             self.session,
@@ -390,7 +390,8 @@ fn a_store_that_is_full_of_history_gives_it_up_at_once() {
     store.put(b"a", b"");
 }
 
-/// Its history is less than the quarter at which any store compacts.
+/// A store normally compacts when its history exceeds a quarter of its size limit. This store would be full before
+/// that.
 #[test]
 fn a_nearly_full_store_compacts_before_it_refuses() {
     let mut store = Store::limited(1_000_000, 0);
@@ -417,7 +418,7 @@ fn a_store_frees_its_history_before_it_deletes_more_while_memory_is_tight() {
     assert!(!waits(&store, true));
 }
 
-/// Nodes that are full take no put, so no later revision can come.
+/// Freeing the deleted values must not wait for a later revision. Full nodes refuse puts, so there may be none.
 #[test]
 fn a_compaction_frees_a_large_deletion_of_its_own_revision() {
     let mut store = Store::new();
@@ -471,7 +472,8 @@ fn a_limit_can_fall_below_what_is_in_use_and_rise_again() {
     );
 }
 
-/// No compaction can go beyond the deletion, and without keys or room nothing could make a later revision.
+/// Compaction cannot go beyond the deletion, which is the last revision. If the deleted value still counted towards the
+/// limit, the store would stay full for ever: no put would fit, and no key is left to delete.
 #[test]
 fn a_full_store_has_room_again_when_its_last_revision_deleted_everything() {
     for history_bytes_max in [0, u64::MAX] {

@@ -1,4 +1,5 @@
-//! What has no limit since version 3, and takes several calls of the machine.
+//! Tests the large operations that version 3 of the `kv` machine allows, such as deleting any number of keys. The
+//! machine does such work in *slices*, between which it can pause and be called again.
 
 use super::history::GRACE;
 use super::kv_tests::{ALL, Store, encoded, put};
@@ -9,7 +10,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use margay_machine::testing::Host;
 
-/// Above the plain limit, and exactly some slices.
+/// A number of keys that exceeds the limit of a plain `Txn`, and is an exact multiple of the keys in a slice.
 const MANY: usize = KEYS_AT_ONCE_MAX + SLICE_KEYS;
 
 impl Store {
@@ -17,7 +18,7 @@ impl Store {
         self.call(&As(Caller::Anonymous, Transaction::from(txn)))
     }
 
-    /// Returns the output with all its steps.
+    /// Uploads a transaction in pieces, and runs it. Returns its output, completed with the results of all steps.
     fn upload(&mut self, txn: Txn<'_>) -> Result<Committed, Refused> {
         let mut ticket = 0;
         for piece in encoded(&Transaction::from(txn)).chunks(100_000) {
@@ -103,7 +104,7 @@ fn any_number_of_keys_is_deleted_in_one_revision() {
     }
 }
 
-/// The lease ends at the entry of the put, before it.
+/// The lease's timer fires at the log entry of the put. All keys of the lease must be deleted before the put runs.
 #[test]
 fn a_command_waits_for_a_timer_that_pauses() {
     let mut store = Store::with_many(MANY);

@@ -1,4 +1,5 @@
-//! The store under random operations: the law of machines, and a naive model.
+//! Tests a `kv` store with random operations. One test runs the checks that every state machine must pass
+//! (`testing::check`). The other compares the store's answers with those of a naive model.
 
 use super::history::GRACE;
 use super::kv_tests::{ALL, Store, absent, branch, encoded, put};
@@ -150,7 +151,7 @@ fn the_store_keeps_the_law() {
 
 type Pairs = BTreeMap<&'static [u8], Pair<'static>>;
 
-/// Keeps each change with a copy of all keys after it, and forgets nothing.
+/// A naive store. With each change, it keeps a copy of all keys as they were afterwards. It never frees history.
 #[derive(Clone, Default)]
 struct Model {
     revision: u64,
@@ -202,7 +203,7 @@ impl Model {
         })
     }
 
-    /// The changes of the revision that is being made.
+    /// Returns the number of changes so far in the revision that is being made.
     fn made(&self) -> u32 {
         let made = self
             .log
@@ -211,7 +212,7 @@ impl Model {
         made.count().try_into().unwrap()
     }
 
-    /// Deletes a key, or sets its value and lease.
+    /// Sets the value and the lease of a key, or deletes the key if `to` is `None`.
     fn change(&mut self, key: &'static [u8], to: Option<(&'static [u8], i64)>) {
         let mut pair = absent(key, Position::new(self.revision + 1, self.made()));
         let previous = self.keys.remove(key);

@@ -1,4 +1,4 @@
-//! What a store does while its nodes are full.
+//! Tests how a `kv` store frees history when it is nearly full, or when its nodes are short of disk space or memory.
 
 use super::kv_tests::{ALL, Store, put};
 use super::space_policy::DELETION_BYTES;
@@ -20,7 +20,8 @@ fn put_many(store: &mut Store, batch: u32, lease: i64) {
     store.call(&puts.fold(Txn::default(), Txn::and)).unwrap();
 }
 
-/// The changes of the puts are reclaimed first, although they are no history.
+/// The puts replace nothing, so they add no history. Their entries in the list of changes must still be reclaimed
+/// before the deletion can be.
 #[test]
 fn a_cleanup_frees_all_history_within_two_seconds_and_is_then_over() {
     let mut store = Store::new();
@@ -113,7 +114,8 @@ fn a_store_reserves_what_its_large_leases_need_to_expire_also_after_a_restart() 
     assert_eq!(reserve(&store), Some(40 * 128 * DELETION_BYTES as u64));
 }
 
-/// After a large deletion the floor is ahead of the revision, so the next deletion is at the floor.
+/// The *floor* is the revision below which history is freed. Freeing a large deletion moves it one past the current
+/// revision. The next deletion is then made at the floor's own revision, and must be freed too.
 #[test]
 fn each_cleanup_frees_a_deletion_whatever_the_size_of_the_one_before() {
     let (mut store, mut first) = (Store::new(), 0_u32);
@@ -128,7 +130,8 @@ fn each_cleanup_frees_a_deletion_whatever_the_size_of_the_one_before() {
     }
 }
 
-/// Overwrites keys that take a quarter of the store, for two minutes. Returns the shortest grace of a compaction.
+/// For two minutes, overwrites keys that take a quarter of the store. Returns the shortest *grace period*, which is the
+/// time between a compaction and the freeing of its history.
 fn overwrite(puts_per_tick: u32) -> Duration {
     const TICK: Duration = Duration::from_millis(250);
     let mut store = Store::limited(1 << 20, 0);
@@ -150,7 +153,7 @@ fn overwrite(puts_per_tick: u32) -> Duration {
     shortest
 }
 
-/// At the default limit, this pace is that of 150,000 puts of 256 bytes a second.
+/// Scaled to the default size limit, this write rate corresponds to 150,000 puts of 256 bytes per second.
 #[test]
 fn history_that_grows_faster_than_its_grace_allows_refuses_no_put() {
     assert!(overwrite(40) < 2 * SECOND);

@@ -1,4 +1,4 @@
-//! Compares the versions with plain maps, whose encoding is that of the releases.
+//! Compares `Versions` with a model made of plain maps. The model's encoding is that of machine versions before 4.
 
 #![allow(clippy::cast_possible_truncation, reason = "the numbers are small")]
 
@@ -15,7 +15,7 @@ use margay_machine::testing::Random;
 use margay_machine::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
-/// Position, creation, number, lease and value.
+/// A version in the model: its position, the revision that created the key, its version number, lease and value.
 type Plain = (Position, u64, u64, i64, Vec<u8>);
 
 #[derive(Serialize, Deserialize)]
@@ -45,7 +45,7 @@ struct Model {
 }
 
 impl Model {
-    /// `None` deletes.
+    /// Sets a key, or deletes it if `value` is `None`.
     fn change(&mut self, key: &[u8], value: Option<&[u8]>, at: Position) {
         let old = self.live.remove(key);
         let (created, number) = old.as_ref().map_or((at.revision, 0), |it| (it.1, it.2));
@@ -77,7 +77,7 @@ impl Model {
         }
     }
 
-    /// The newest first.
+    /// Returns all versions of `key`, newest first.
     fn of(&self, key: &[u8]) -> impl Iterator<Item = &Plain> {
         let [newest, oldest] =
             [Position::after(u64::MAX), Position::default()].map(|it| (key.to_vec(), Reverse(it)));
@@ -167,7 +167,7 @@ impl Model {
 fn versions_answer_and_are_encoded_like_plain_maps_and_so_are_their_frozen_copies() {
     for seed in 0..30 {
         let mut random = Random::new(seed);
-        // The numbers wrap around in each run.
+        // Start near `u32::MAX`, so that the item numbers wrap around in each run.
         let (past, changes) = (
             Sequence::beginning_at(u32::MAX - 200),
             Sequence::beginning_at(u32::MAX - 70),
@@ -240,7 +240,8 @@ fn a_search_in_the_history_of_one_key_takes_few_steps() {
     }
 }
 
-/// After four billion puts, the number that an old key has kept names a version of another key.
+/// Item numbers wrap around after four billion puts. An old key's link to its previous version can then point to a
+/// version of another key, and must be ignored.
 #[test]
 fn an_old_key_takes_no_history_of_another() {
     let [old, other] = [b"a", b"b"].map(|it| SharedBytes::from(&it[..]));

@@ -1,7 +1,10 @@
-//! Lets sessions watch keys of a map, and receive their changes as events. This needs version 3 of the machine.
+//! Lets sessions watch keys of a map, and receive their changes as events.
 //!
-//! Each change also has a *version*, which is a number that increases across all keys. A watcher that has lost events
-//! uses the last version that it saw to ask what it has missed.
+//! Each change has a *version*, which is a number that increases across all keys. A watcher that has lost events uses
+//! the last version that it saw to ask what it has missed.
+//!
+//! Watches need at least *machine version* 3. That is the version of the state machine itself, and is unrelated to the
+//! version of a change.
 //!
 //! Applications should not use these operations directly, but through the watch API of the client library. That API has
 //! its own session, and catches up after lost events.
@@ -28,15 +31,15 @@ const _: () = assert!(
 );
 
 /// The maximum number of watches on one key and on all its prefixes together. The limit bounds the number of events
-/// that one change can cause. Since version 4 of the machine, further watches are refused with `NotWatched::TooMany`.
+/// that one change can cause. Since machine version 4, further watches are refused with `NotWatched::TooMany`.
 /// Test: `no_key_has_more_watches_than_its_limit`.
 pub const KEY_WATCHES_MAX: usize = 16_384;
 
 /// Makes the session watch a key or a prefix, until `Unwatch` or the end of the session. Returns the version at which
 /// the watch begins: the session receives all later changes as events.
 ///
-/// Repeating a watch does not add a second one. So if several users share a session, a single [`Unwatch`] ends the
-/// watch for all of them.
+/// Repeating a watch does not add a second one. So if several parts of a program watch the same key through one
+/// session, a single [`Unwatch`] ends the watch for all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct Watch<'a> {
@@ -91,8 +94,8 @@ impl core::error::Error for NotWatched {}
 /// Returns `None` if the map does not remember that far back. Also returns `None` if one of the deleted keys was so
 /// long that the map remembers only its beginning.
 ///
-/// A map starts to record deletions at its first change or watch, provided that the machine runs at version 3 or later.
-/// When the record exceeds [`super::DELETED_BYTES_MAX`], the oldest deletions are dropped.
+/// A map starts to record deletions at its first change or watch under machine version 3 or later. When the record
+/// exceeds [`super::DELETED_BYTES_MAX`], the oldest deletions are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "json", derive(schemars::JsonSchema))]
 pub struct DeletedAfter<'a> {
@@ -229,6 +232,7 @@ mod tests {
         assert_eq!(deleted, [None, Some(2), Some(1)]);
     }
 
+    /// The "first version" is that of the map's first change, not machine version 1.
     #[test]
     fn deletions_are_remembered_from_the_first_version_on() {
         let mut host = Host::<Map>::new();

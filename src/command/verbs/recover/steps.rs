@@ -195,6 +195,8 @@ pub(super) fn evaluate_answer(
     Err(refused(group, reason))
 }
 
+/// Returns the error for an action that needs a newer cluster version than the one in force. `rules` is the version
+/// that is needed.
 pub(super) fn old_rules_failure(rules: Rules) -> Failure {
     refused::because(format!("this needs the rules of version {rules}"))
         .remedy("put them in force: margay upgrade finalize")

@@ -121,7 +121,7 @@ impl Group {
     }
 
     /// Skips the ticks before `tick`, so that they do not count towards the core's election or heartbeat timeout.
-    /// Called when the replica starts, and when it wakes from quiescence (see `on_alarm`).
+    /// Called when the replica starts, and when it wakes from quiescence (see `wake` in `quiescence.rs`).
     pub(crate) fn skip_ticks_until(&mut self, tick: u64) {
         let quiescent_ticks = tick.saturating_sub(self.processed_tick);
         self.replica
@@ -154,6 +154,7 @@ impl Group {
         from: ReplicaNumber,
         message: Message,
     ) {
+        // This call injects a bug in mutation tests, and otherwise does nothing.
         self.inject_late_round_start(&message, context.now_ns);
         let may_reveal_rollback = matches!(&message, Message::Recollection(_));
         let was_intact = may_reveal_rollback && self.replica.standing() == Standing::Intact;
@@ -255,9 +256,10 @@ impl Group {
         } else {
             self.execute(context, effects, received);
         }
-        // Setting the alarm can be skipped if inputs only postpone the core's deadline. But do not skip it if the group
-        // was already on the ready list. Its role may have changed earlier in this turn, and the alarm may still be
-        // that of the old role.
+        // If this input has scheduled a flush (`will_flush`), `flush` sets the alarm. Otherwise set it here if the
+        // deadline may have moved closer. That is possible if the core says so, or if the group was already on the
+        // ready list for sending. Its role may then have changed earlier in this turn, and the alarm may still be that
+        // of the old role.
         let may_be_due_sooner =
             self.ready_flags.sends() || !self.replica.inputs_only_postpone_due();
         if !will_flush && may_be_due_sooner {
@@ -322,9 +324,9 @@ impl Group {
                 context.fail_on_error(written);
                 context.hurry_write();
             }
-            // `memory` is what this replica remembers of the other members, not RAM. With lineages, it needs a newer
-            // disk format. If that format is not in effect yet, or space is short, the write is skipped. The core then
-            // requests it again later.
+            // `memory` holds the *recollections*: what this replica remembers of the other members. With lineages, they
+            // need a newer disk format. If that format is not in effect yet, or space is short, the write is skipped.
+            // The core then requests it again later.
             Effect::SaveMemory { ref memory } => {
                 let needs_new_format = self.replica.compares_lineages();
                 let lacks_format = needs_new_format && !context.format.request(Rules::MEMBERS);

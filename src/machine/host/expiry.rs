@@ -2,7 +2,7 @@
 //! an entry so that timers fire.
 //!
 //! Sessions and timers use *log time*, a replicated clock that advances only with the timestamps of entries. So nothing
-//! expires or fires unless the leader appends an entry.
+//! expires or fires unless the leader appends an entry. A *tick entry* is appended only to advance log time.
 
 use crate::host::host::Host;
 use crate::host::keep_alives::KeepAlives;

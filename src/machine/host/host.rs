@@ -15,8 +15,8 @@
 //! * `freeze` copies the state for a checkpoint (a snapshot), and `restore` creates a host from a checkpoint.
 //!
 //! If a call into the machine panics, an operator can get past it with a *skip entry* that names the call (see
-//! `callbacks.rs`). A skip entry can instead name a whole entry, which must then be passed to `apply_skipped` instead
-//! of `apply`. Margay's server does not use that second form.
+//! `callbacks.rs`). A second form of skip entry names a whole log entry, which must then be passed to `apply_skipped`
+//! instead of `apply`. Margay's server does not use the second form.
 //!
 //! Invariants:
 //! * Entries are applied one by one, in index order, and log time never goes back.

@@ -178,9 +178,8 @@ impl Host {
     /// Applies a settings entry. If it changes the machine's version or options, the machine is converted, and keeps
     /// its state.
     ///
-    /// A settings entry also opens a group that was restored from a backup to clients (see `restoring.rs`). Such an
-    /// entry raises `serial_base`, the start of the machine's serial numbers. It ends all sessions, which came from the
-    /// backup.
+    /// A group that was restored from a backup accepts clients only after a settings entry (see `restoring.rs`). That
+    /// entry increases `serial_base`, the start of the machine's serial numbers, and ends the sessions from the backup.
     pub(crate) fn apply_settings(
         &mut self,
         entry: Entry,
@@ -190,9 +189,10 @@ impl Host {
         if let Err(error) = self.check_settings(settings) {
             return Err(self.stop_as_refused(entry, error.to_string()));
         }
+        // `is_raised` is only about the machine version. An upgrade of the rules alone needs no conversion.
         let is_raised = settings.machine_version != self.version;
-        // Before `Rules::TRUST`, options cannot be altered. Their bytes may still change in an upgrade, for example to
-        // spell out the default values.
+        // Altering the options is supported from cluster version `Rules::TRUST` on. Below that version, different bytes
+        // do not count as different options: an upgrade may, for example, only have written out the default values.
         let is_altered = self.rules >= Rules::TRUST && settings.options != &self.options[..];
         if (is_raised || is_altered)
             && let Some(machine) = self.machine.take()
@@ -249,13 +249,14 @@ impl Host {
     /// Returns whether the command was added in a later version of the machine than the group uses. Other replicas may
     /// not know such a command.
     ///
-    /// If this binary has a later version, a command counts as added later in two cases:
+    /// The result is false unless this binary's machine is newer than the group's. If it is newer, the result is true
+    /// if either of these conditions holds:
     ///
-    /// * Its constant `SINCE` names a version above that of the group.
+    /// * The command's constant `SINCE` is above the group's machine version.
     /// * The group's settings list the output sizes of commands, and this command is missing.
     ///
-    /// The second test alone would miss commands. A group at `Rules::FIRST` has no such list, and a list that this
-    /// binary wrote may include its newest commands.
+    /// The list alone is not enough: a group at `Rules::FIRST` has none, and a list that this binary wrote may include
+    /// the binary's newest commands.
     pub(crate) fn is_from_later_version(&self, operation: OperationId) -> bool {
         let is_listed = |outputs: &[OutputLimit]| {
             outputs

@@ -346,7 +346,7 @@ impl Registry {
             .map(|it| &it.1)
     }
 
-    /// Returns the flaws that an upgrade of the named machine from `version` would expose new data to. A *flaw* is a
+    /// Returns the flaws that would affect new data if the named machine were upgraded from `version`. A *flaw* is a
     /// type that the encoding cannot represent correctly.
     ///
     /// These are the flaws in the options, in the new state, and in new commands and their outputs. Flaws of commands

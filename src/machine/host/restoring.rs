@@ -1,5 +1,6 @@
-//! Starts a Raft group from a backup. Such a group is *closed*, and serves no clients, until a settings entry opens it.
-//! That entry also ends all sessions from the backup. Timers fire even while the group is closed.
+//! Starts a Raft group from a backup. Such a group is *closed*, and serves no clients, until a *settings entry* (a log
+//! entry that changes the group's settings, see `raising.rs`) opens it. That entry also ends all sessions from the
+//! backup. Timers fire even while the group is closed.
 //!
 //! A state machine issues *serial numbers*, for example as fencing tokens. The original group may have issued more of
 //! them after the backup was taken, and the restored group must not repeat those. So it continues in a later *era*,
@@ -23,8 +24,8 @@ use alloc::vec::Vec;
 use margay_types::{ClientId, Index, LogTime, Rules, Term};
 
 impl Host {
-    /// The number of eras (ranges of serial numbers) by which a group that is restored from a backup starts below the
-    /// era in which it opens to clients.
+    /// The gap between the era (range of serial numbers) in which a group starts after a restore from a backup, and the
+    /// later era in which it begins to serve clients.
     ///
     /// A gap of one would not be enough. Each forced recovery from a lost quorum also advances the era by one, and must
     /// not open the group. A gap of four allows for three such recoveries.

@@ -156,8 +156,8 @@ impl Console {
         self.output_failure.borrow_mut().take().map_or(Ok(()), Err)
     }
 
-    /// Prints a message like `note`, but waits at most `WRITE_TIMEOUT` for the write. A blocked terminal must not stop
-    /// a server.
+    /// Prints a message like `note`, but waits at most `WRITE_TIMEOUT` for the write. A blocked terminal must not stall
+    /// a server, or a subcommand that supervises a child process, such as `margay lock`.
     pub(crate) fn note_with_timeout(&self, text: String) {
         if self.is_quiet {
             return;

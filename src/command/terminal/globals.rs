@@ -84,7 +84,7 @@ pub(crate) struct Globals {
     #[arg(short, long, global = true)]
     pub(crate) verbose: bool,
 
-    /// The process to end with, whoever started this one
+    /// Id of the parent process; this process is killed when it ends
     #[arg(long, global = true, hide = true, value_name = "PROCESS")]
     pub(crate) parent: Option<i32>,
 
@@ -235,7 +235,7 @@ impl Globals {
     }
 }
 
-/// Form of what is printed: a table for people, or one object for programs.
+/// The output format: a table for people, or JSON for programs.
 ///
 /// The variants have no doc comments, because those would make clap print the help of every option over several lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -244,7 +244,7 @@ pub(crate) enum Output {
     Json,
 }
 
-/// When messages are coloured. `Auto` is on a terminal, unless `NO_COLOR` is set.
+/// When to colour messages. `Auto` colours them if standard error is a terminal and `NO_COLOR` is not set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Color {
     Auto,

@@ -33,7 +33,7 @@ pub(crate) fn about(kind: &'static str, subject: impl Display) -> RefusalBuilder
 }
 
 /// Returns the error for a subcommand that needs `--yes` as confirmation, but was run without it. `action_label` is the
-/// label for `subject`, such as "would delete". `consequences` describes the consequences.
+/// label for `subject`, such as "would delete". `consequences` follows with the label "then".
 pub(crate) fn without_yes(
     action_label: &'static str,
     subject: impl Display,

@@ -15,7 +15,7 @@ pub(crate) struct TlsOptions {
     #[arg(long, global = true, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
 
-    /// Your certificate; with it, TLS is required [env: MARGAY_TLS_CERT]
+    /// Your certificate; --tls defaults to require [env: MARGAY_TLS_CERT]
     #[arg(long, global = true, value_name = "FILE")]
     tls_cert: Option<PathBuf>,
 
@@ -37,8 +37,9 @@ impl TlsOptions {
     /// default TLS configuration of this process.
     ///
     /// # Errors
-    /// Fails if `MARGAY_TLS` is needed and names no valid mode. Also fails if a required file is not specified, or is
-    /// unreadable or invalid.
+    /// Fails if `--tls` is not given and `MARGAY_TLS` is set to an invalid mode. Also fails if TLS is on and one of the
+    /// three files is not specified, or is unreadable or invalid. TLS is on if any option is set, unless the mode is
+    /// `off`.
     pub(crate) fn apply(&self) -> Result<Choice, Failure> {
         let choice = self.explicit().or_environment().map_err(options_failure)?;
         tls::set_default(choice.resolve().map_err(options_failure)?);

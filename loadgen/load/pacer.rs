@@ -64,8 +64,9 @@ pub(crate) struct Pacer {
     needs_client: bool,
     /// The time at which a client last became ready while a send was waiting for one.
     ready_since_ns: u64,
-    /// The time of the last call to `advance_to` that found the queue empty. If a send was due before this time, the
-    /// generator noticed it late. That delay is blamed on the generator, not on the cluster.
+    /// The time at which the generator last woke up with no send queued: that of the last `advance_to` that found the
+    /// queue empty. With an empty queue, the generator waits only for its own timer (see `due_ns`). So if a send was
+    /// due before this time, the generator noticed it late. That delay is blamed on the generator, not on the cluster.
     woke_ns: u64,
     /// The sends that were given up, and that the caller has not taken yet.
     given_up: Vec<ScheduledSend>,
@@ -186,9 +187,9 @@ impl Pacer {
     pub(crate) fn on_issued(&mut self) {
         let send = self.queue.pop_front();
         let intended_ns = send.expect("what is issued was due").intended_ns;
-        // `ready_ns` is the earliest time at which a punctual generator could have sent this. Any later delay counts as
-        // the generator's lateness. A generator that woke `overslept_ns` late has also delayed the answers that make
-        // clients ready, so that time is subtracted.
+        // `ready_ns` is when a punctual generator would have sent this: when it was due or when a client became ready,
+        // whichever is later. Any further delay counts as the generator's lateness. If the generator overslept, it also
+        // delayed the answers that make clients ready, so `overslept_ns` is subtracted from `ready_since_ns`.
         let overslept_ns = self.woke_ns.saturating_sub(intended_ns);
         self.unflushed.push(SendTimes {
             intended_ns,

@@ -43,8 +43,8 @@ pub struct Census {
     pub living: Vec<Origin>,
     /// The groups that were deleted, sorted by id. The oldest ones may have been dropped from the list.
     pub deleted: Vec<Origin>,
-    /// The limit below which `deleted` may be incomplete. A deleted group that was dropped from that list was created
-    /// at this log index or earlier.
+    /// The highest log index at which group 0 created a group that has since been dropped from `deleted`, or 0 if none
+    /// was dropped. For groups that were created at a later index, `deleted` is complete.
     pub forgotten: Index,
 }
 

@@ -33,9 +33,8 @@ use std::collections::VecDeque;
 pub(super) struct Rebuild {
     /// Identifies this attempt, so that reads which were started for an earlier attempt are ignored.
     number: u64,
-    /// The log batch that must be *covered* before reading starts. A batch is covered once a later durable batch
-    /// confirms that it is durable. This batch holds the checkpoint, or the missing entries that a member sent most
-    /// recently.
+    /// The log batch that holds the checkpoint, or the missing entries that a member sent last. Reading starts once it
+    /// is *covered*, which means that a later batch on disk records that it was written completely.
     awaited_batch: Sequence,
     /// The earliest time at which reading is retried, after an entry was found missing.
     retry_ns: Option<u64>,
@@ -161,10 +160,10 @@ impl Group {
         }
     }
 
-    /// Reinstates the entries that have been read, and starts further reads. Returns when the next step is due.
+    /// Reinstates the entries that have been read, and starts further reads. Returns when the next call is due.
     ///
-    /// `rebuilds_left` limits how many groups of this shard work on their rebuilds in one step. This group waits if it
-    /// is 0, and decrements it when it does work.
+    /// `rebuilds_left` is the number of groups that may still work on their rebuilds in the current pass over the
+    /// shard's groups. This group waits if it is 0, and decrements it when it does work.
     pub(super) fn step_rebuild<S: Environment>(
         &mut self,
         context: &mut ShardContext<S>,
@@ -332,7 +331,9 @@ impl Group {
         if !lost.is_empty() && self.machine.state.is_running() {
             rebuild.has_stopped_machine = true;
             let stopped = Stopped {
-                // Give the first index after the checkpoint, because only a newer checkpoint can replace this machine.
+                // Report the stop at the first index after the checkpoint, not at the lost entry. A replica whose log
+                // is up to date installs a received checkpoint only if it reaches this index (see `should_install`),
+                // and only a newer checkpoint can replace this machine.
                 index: self.machine.host.applied_index().next(),
                 operation: None,
                 reason: StopReason::Unreadable,

@@ -9,8 +9,8 @@ use super::Explanation;
 /// Two different groups have the same number.
 pub(super) const OTHER_GROUP: Explanation = Explanation {
     meaning: "Two nodes have different groups with the same number. Group 0, which assigns the numbers, has lost \
-              entries: most of its members got an older copy of their disks back, and created a keyspace in place of \
-              one that they had forgotten. Each group has a stamp, by which nodes notice this.",
+              entries: a majority of its members were restored from older copies of their disks, and created a \
+              keyspace in place of one that they had forgotten. Each group has a stamp, by which nodes notice this.",
     danger: "One of the two groups lacks members. Its data is still on the nodes that the message names.",
     done: "The two nodes exchange nothing for this group, so neither is overwritten with the data of the other.",
     remedy: "Find out which node had its disk replaced, and whether the newer copy still exists: if so, stop the node \
@@ -54,21 +54,21 @@ pub(super) const OTHER_HISTORY: Explanation = Explanation {
 
 pub(super) const GROUPS_DELETED: Explanation = Explanation {
     meaning: "A keyspace was deleted with `margay keyspace delete`, and this node removed its replicas.",
-    danger: "None. The data cannot be brought back.",
+    danger: "None for the cluster. The deletion is final.",
     done: "The node wrote to the log that the replicas are gone, and freed their room. Their numbers are never given \
            again.",
     remedy: "Nothing to do. A keyspace of the same name can be created, and is empty.",
-    avoid: "Do not put an older copy of the data directory back to get the data: the node would lose what it promised \
-            since.",
+    avoid: "Do not put an older copy of the data directory back to get the data: the node would lose the votes and \
+            writes that it has acknowledged since.",
     concerns: &["margay keyspace list", "margay keyspace create"],
 };
 
 pub(super) const ENTRIES_SET_ASIDE: Explanation = Explanation {
     meaning: "An operator let this group continue with the log of another replica. The one here has entries that were \
-              not in that log, and that are committed or may be. Or it contradicts its group (M205), which has \
-              since moved to other nodes.",
+              not in that log, and that are committed or may be. This code also appears if the replica's log conflicts \
+              with its group's (M205), and the group has since moved to other nodes.",
     danger: "Commands that were answered may exist only here. The group has no replica on this node while this one \
-             stays, and the log frees no room that it occupies.",
+             stays, and its entries keep taking space in the log.",
     done: "The node set the replica aside: it takes part in nothing, and no new replica takes its place.",
     remedy: "If you need the entries, stop the node and copy its directory; `margay inspect log --group` reads them. \
              Then delete the replica with `margay recover drop GROUP --node NODE`. The node gets a new one.",
@@ -78,7 +78,7 @@ pub(super) const ENTRIES_SET_ASIDE: Explanation = Explanation {
 
 pub(super) const GROUP_FORKED: Explanation = Explanation {
     meaning: "Two runs of `margay recover apply` each kept a different replica of this group, because the nodes could \
-              not reach each other and each was declared lost. The message names the ballots of both histories.",
+              not reach each other and each was declared lost. The message usually identifies both recoveries.",
     danger: "Both sides answer commands, and a client sees one of them. Whichever goes on, the commands of the other \
              one are lost.",
     done: "The nodes exchange nothing for this group between the two histories. Neither history is deleted, and no \
@@ -86,20 +86,21 @@ pub(super) const GROUP_FORKED: Explanation = Explanation {
     remedy: "`margay recover plan GROUP` shows both. Choose one, and delete each replica of the other with `margay \
              recover drop GROUP --node NODE`. Those nodes then get new replicas. If group 0 was recovered twice, each \
              side has given the other up, and is a cluster of its own: stop the nodes of one side, keep their \
-             directories, and put blank nodes in their places with `margay node replace`. `margay health` reports the \
-             problem until the node that found it is restarted.",
+             directories, and put blank nodes in their places with `margay node replace`. In that case, `margay \
+             health` reports the problem until the node that found it is restarted.",
     avoid: "Do not drop replicas on both sides.",
     concerns: &["margay recover plan", "margay recover drop", "M224"],
 };
 
 /// Replicas on this node are no longer members of their groups.
 pub(super) const REPLICAS_LEFT: Explanation = Explanation {
-    meaning: "Groups have moved to other nodes, or have fewer replicas now. Their leaders proved that this node is no \
-              longer a member.",
+    meaning: "Groups have moved to other nodes, or have fewer replicas now. Their leaders have proved that this node \
+              is no longer a member, or so far another node has only reported it.",
     danger: "None. The remaining members have everything that was committed.",
-    done: "The node wrote to the log that the replicas are gone, and freed their room. Clients are sent to the \
-           members.",
+    done: "The node deletes such a replica and frees its room once a leader has proved the removal. Until then, the \
+           replica counts towards no quorum. Clients are sent to the members.",
     remedy: "Nothing to do. `margay group list` shows where the groups are.",
-    avoid: "Do not put an older copy of the data directory back: the node would lose what it promised since.",
+    avoid: "Do not put an older copy of the data directory back: the node would lose the votes and writes that it has \
+            acknowledged since.",
     concerns: &["margay group list", "margay group show"],
 };

@@ -50,6 +50,4 @@ fn a_keyspace_that_goes_during_the_command_is_reported_as_deleted() {
         let report: serde_json::Value = serde_json::from_str(&verb.printed()).expect("JSON");
         assert_eq!(report["deleted"], true, "{report}");
     }
-    cluster.nodes[follower].resume();
-    cluster.finish();
 }

@@ -135,8 +135,8 @@ fn decode_huffman(bytes: &[u8]) -> String {
         .iter()
         .flat_map(|byte| (0..8).rev().map(move |at| usize::from(byte >> at & 1)));
     let next_character = || {
-        // `offset` is the position of the bits read so far among the codes of that length. If it is beyond the last
-        // character of that length, the code is longer.
+        // The shortest code has five bits. At each lookup, `offset` is the number read so far, minus the first code of
+        // the current length. If this length has no character at that offset, read one more bit.
         let mut offset = (0..4).try_fold(0, |offset, _| Some(2 * offset + bits.next()?))?;
         for characters in HUFFMAN_CHARACTERS {
             offset = 2 * offset + bits.next()?;

@@ -75,8 +75,9 @@ impl SavedRun {
         Ok(runs)
     }
 
-    /// Looks for the directory of a failed run. A run creates its directory first and writes its report last, so a
-    /// failed run can leave a directory without a report.
+    /// Looks for the directory of a failed run. A run creates its directory first and writes its report only after the
+    /// measurement, so a failed run can leave a directory without a report. A run that fails later, while it writes its
+    /// latency logs, is not found.
     ///
     /// `runs` are the runs that were found in or below `root`. The search covers the subdirectories of `root`, and the
     /// sibling directories of each run below `root`. Returns the first directory, by name, that is not hidden and
@@ -126,8 +127,8 @@ impl SavedRun {
             ("commit", self.margay.commit.clone()),
             ("profile", self.profile.clone().or(Some("none".to_owned()))),
             ("driver", self.driver.clone()),
-            // A default for `tls`. A report has that key only if it is true, and `comparison_basis` then replaces the
-            // default below.
+            // Reports omit `tls` when it is false. If it is true, the entries of `comparison_basis`, which are added
+            // last, overwrite this value.
             ("tls", Some(false.to_string())),
             ("kernel", Some(host.kernel.clone())),
             ("cores", Some(format!("{} x {}", host.cores, host.cpu))),
@@ -149,8 +150,8 @@ impl SavedRun {
     /// Returns the value of `figure`. Returns `None` if the value is missing or 0, because callers form ratios of these
     /// values.
     ///
-    /// If `kind` is "write" or "read", a metric covers only those operations. `kind` does not affect the servers' costs
-    /// per operation.
+    /// `kind` ("write" or "read") restricts `Figure::Of` to those operations. It is ignored for `Figure::CpuTime` and
+    /// `Figure::Written`.
     pub(crate) fn figure(&self, figure: Figure, kind: Option<&str>) -> Option<f64> {
         let of_kind = self
             .operations

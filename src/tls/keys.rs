@@ -35,7 +35,8 @@ pub(crate) fn curve_secret<'a>(key: &'a PrivateKeyDer<'_>) -> Option<&'a [u8]> {
     rest.get(..=CURVE_KEY_START.len() + usize::from(*bytes))
 }
 
-/// Builds a private key from `secret`, the result of `curve_secret`, and from the public key in `certificate`.
+/// Builds a private key from `secret` and from the public key in `certificate`. The argument `secret` is not the bare
+/// secret: it is the DER-encoded version and secret that `curve_secret` returns.
 ///
 /// Java omits the public key from a private key file, but the provider requires it. When the provider loads the result,
 /// it checks that the secret and the public key belong together.

@@ -183,8 +183,8 @@ impl Splitter {
         self.split_as(piece)
     }
 
-    /// Works like `split_any`, but accepts only the original frame kinds, those of [`FrameKind`]. The kinds that were
-    /// added later exist only in `AnyKind`, and are reported as unknown.
+    /// Works like `split_any`, but accepts only the subset of frame kinds that is in [`FrameKind`]. Reports any other
+    /// kind as unknown. Use `split_any` to accept all kinds.
     pub fn split<'a>(&'a mut self, piece: &'a [u8]) -> Frames<'a> {
         self.split_as(piece)
     }

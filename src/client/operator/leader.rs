@@ -10,8 +10,9 @@ use margay_types::GroupId;
 use margay_wire::admin::{Map, MapRequest};
 use std::time::Duration;
 
-/// After a failed round of attempts, the cluster map is fetched again if it is older than this, in case the group has
-/// moved to other nodes or was deleted. This is also the timeout of the fetch.
+/// While attempts fail, the cluster map is fetched again at this interval, in case the group has moved to other nodes
+/// or was deleted. The interval starts with the attempts, however old the map is. This is also the timeout of the
+/// fetch.
 const MAP_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Sends a request to the leader of `group`, and returns its answer. Returns `None` if the cluster has no such group.

@@ -5,8 +5,9 @@
 //! connection takes longer than that, and the door would never reach a distant leader.
 //!
 //! The manual tells operators to set the cluster's election timeout to at least five round trips, so that timeout is a
-//! measure of the distance. The door reads it once, at startup. The connection for renewals then waits at least one
-//! election timeout for a silent leader, up to the limit that the client library sets for that wait.
+//! measure of the distance. The door reads it once, at startup. If it is longer than `RENEWAL_SILENCE_MIN`, the
+//! connection for renewals waits one election timeout for a silent leader. The client library caps this wait at 2.5 s,
+//! which is half of the session timeout.
 
 use margay_client::operator::{Deadline, ask_cluster};
 use margay_wire::admin::TimingRequest;

@@ -27,7 +27,8 @@ pub(super) type CallsByThread = Family<[(&'static str, usize); 1], Counter>;
 /// Returns the default number of threads for connections: half of the processors, up to `THREADS_DEFAULT_MAX`. The
 /// other half is left for a Margay node, which often runs on the same host.
 ///
-/// A host with two or three processors gets two threads, because a call takes more time in the proxy than in the node.
+/// As an exception, a host with two or three processors gets two threads instead of one, because a call takes more time
+/// in the proxy than in the node.
 pub(super) fn default_count() -> usize {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     (processors / 2).clamp(processors.min(2), THREADS_DEFAULT_MAX)

@@ -1,9 +1,10 @@
 //! Holds the texts that `margay explain` prints for each message code. The texts are written for an on-call operator
 //! who has just been alerted.
 //!
-//! Each submodule holds the texts of related codes. A commit that changes the behaviour that a text describes must also
-//! update the text. Tests check that the texts mention only existing options, subcommands and codes, and that the items
-//! in `concerns` exist.
+//! Each submodule holds the texts of related codes. (`log` is about the Raft log, and `journal` about events such as
+//! leader changes.) A commit that changes the behaviour that a text describes must also update the text. Tests check
+//! that the texts mention only existing options, subcommands and codes, and that everything listed in
+//! `Explanation::concerns` exists.
 
 mod backup;
 mod cluster;

@@ -13,7 +13,7 @@
 //!
 //! Invariants:
 //! * `outputs` has one element for each number in `acknowledged_below..=applied`, so `applied` is computed from its
-//!   length. Even a skipped command has an element, with only a result code.
+//!   length. A command that an operator skipped or its client abandoned has an element too, with only a result code.
 //! * Neither `acknowledged_below` nor `applied` ever decreases.
 //! * `cached_bytes` is the total size of `outputs`.
 
@@ -31,8 +31,7 @@ use margay_types::{ClientId, Index, LogTime, SequenceNumber, SessionId};
 
 /// Outputs up to this size are stored inline, without an allocation.
 const INLINE_BYTES: usize = 32;
-/// The bytes that are added to the size of a cached output for each session in its `Awaited` list (see
-/// `Bytes::Awaiting`).
+/// The cache size that is charged for each session that an output waits for (see `Bytes::Awaiting`).
 const RECEIVER_BYTES: u64 = 16;
 /// The queue of outputs is shrunk only if its capacity is above this number.
 const OUTPUTS_SHRINK_ABOVE: usize = 16;
@@ -60,8 +59,8 @@ pub(crate) struct CachedOutput {
     pub(crate) event_counter: u64,
     /// The result code.
     pub(crate) code: Code,
-    /// The hash of the command. It is `UNKNOWN` for the no-op `SKIP`, and if the command was applied before the cluster
-    /// version `Rules::GRACE`, which introduced these hashes.
+    /// The hash of the command. It is `UNKNOWN` in two cases: the command is the no-op `SKIP`, or it was applied before
+    /// the cluster version that introduced these hashes (`Rules::GRACE`).
     pub(crate) digest: CommandDigest,
     bytes: Bytes,
 }
@@ -125,7 +124,8 @@ pub(crate) enum SequenceStatus {
 
 /// The replicated state of one open session.
 ///
-/// The fields are laid out in declaration order, so that those which every command needs share one cache line.
+/// The fields are laid out in declaration order, so that those up to `event_counter` share the first cache line. A
+/// command also reads `id` and `is_revoked`, which are in the second.
 #[derive(Clone, Debug)]
 #[repr(C, align(64))]
 pub(crate) struct Session {

@@ -8,7 +8,7 @@ use super::setting::Setting;
 pub enum Driver {
     /// Use io_uring if it works, and epoll otherwise.
     Auto,
-    /// Use io_uring. The node does not start if io_uring does not work.
+    /// Use io_uring. The node does not start if io_uring does not work. Buffered file I/O still uses threads.
     Uring,
     /// Use epoll for sockets, and threads for the disk.
     Epoll,

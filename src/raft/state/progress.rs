@@ -10,8 +10,9 @@
 //! * `Stream` (waiting for a snapshot): the member needs entries that the leader has compacted away. The leader sends
 //!   no entries until a snapshot has been streamed to the member, and then returns to `Probe`.
 //!
-//! A heartbeat response may report entries that the member has received, but that are not durable yet. In `Probe` mode,
-//! the leader does not send these entries again. It switches to `Replicate` when one of them is acknowledged.
+//! A member with a slow disk may report in a heartbeat response that it has received entries, before they are durable
+//! and it can acknowledge them. A leader in `Probe` mode then does not resend those entries. It switches to `Replicate`
+//! when one of them is acknowledged.
 //!
 //! A *round* is a sequence number that the leader puts in its requests and the member echoes, so that the leader knows
 //! how recent a response is. A *fenced* member has lost data, for example in a disk rollback. It is sent entries, but
@@ -58,7 +59,7 @@ pub struct MemberProgress {
     /// The total size of the entries in the unanswered requests. Requests in `Probe` mode count as 0.
     pub in_flight_bytes: u64,
     /// The time since the member last responded to a new round of heartbeats or appends. It also restarts when an idle
-    /// group resumes its heartbeats.
+    /// group resumes its heartbeats, except for a passive member that has already been silent for an election timeout.
     pub silent: Ticks,
     /// The member's leader stickiness: for at least this long after hearing from the leader, it refuses to vote for
     /// another candidate. This does not apply to an election that the leader initiates. `None` until the member has
@@ -106,7 +107,7 @@ const NEW_PROBE: ModeState = ModeState::Probe {
     has_unacknowledged_entries: false,
 };
 
-/// The leader's view of one member (thesis 3.5).
+/// The leader's view of one member (Ongaro's thesis on Raft, section 3.5).
 #[derive(Clone, Debug)]
 pub(crate) struct Progress {
     match_index: Index,
@@ -114,7 +115,7 @@ pub(crate) struct Progress {
     state: ModeState,
     /// The latest round that the member has echoed.
     echoed_round: Round,
-    /// Ticks since the member last echoed a new round, or since an idle group resumed its heartbeats.
+    /// Ticks since the member last echoed a new round, or since `on_quiescence_ended` was called.
     silent_ticks: u32,
     pub(crate) sticky_ticks: Option<Ticks>,
     pub(crate) applies: bool,
@@ -122,8 +123,8 @@ pub(crate) struct Progress {
     is_fenced: bool,
     /// Whether the member is passive: a non-voter that the group never waits for.
     pub(crate) is_passive: bool,
-    /// Whether the member has yet to respond on a new connection. Its first response may show that this leader's own
-    /// disk was rolled back. Until then, its probes carry no entries.
+    /// Whether the member has yet to respond on a new connection. Until it responds, its probes carry no entries,
+    /// because its response may show that this leader's own disk was rolled back.
     pub(crate) awaits_first_response: bool,
     /// The index that a fenced member's log must reach before the member is readmitted. It is chosen once, and does not
     /// rise as the leader's log grows.
@@ -220,12 +221,13 @@ impl Progress {
         }
     }
 
-    /// Returns the ticks since the member last echoed a new round, or since an idle group resumed its heartbeats.
+    /// Returns the ticks since the member last echoed a new round, or since `on_quiescence_ended` was called.
     pub(crate) fn silent_ticks(&self) -> u32 {
         self.silent_ticks
     }
 
-    /// Resets the member's silence timer when an idle group resumes its heartbeats.
+    /// Resets the member's silence timer when an idle group resumes its heartbeats. Not called for a passive member
+    /// that has already been silent for an election timeout.
     pub(crate) fn on_quiescence_ended(&mut self) {
         self.silent_ticks = 0;
     }

@@ -102,8 +102,8 @@ impl Batch {
     /// added without its bytes.
     fn try_add(&mut self, key: Key, tries_before: u32, bytes: &[u8]) -> bool {
         let is_left_out = FRAMING_BYTES + bytes.len() > BATCH_BYTES_MAX;
-        // An item whose bytes are left out still uses up output space: 1/16 of its size. The worker must fetch those
-        // bytes before its lease ends, and this limits them to about 1 MiB (16 * 64 KiB) in a batch of several items.
+        // The worker must fetch omitted bytes with `Read` before its lease ends. To limit them to about 1 MiB per
+        // batch, charge 1/16 of their size to the 64 KiB of output. An item of 1 MiB or more goes alone.
         let (cost, bytes) = match is_left_out {
             true => ((bytes.len() / 16).min(BATCH_BYTES_MAX), &[][..]),
             false => (FRAMING_BYTES + bytes.len(), bytes),

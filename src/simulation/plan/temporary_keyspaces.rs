@@ -1,6 +1,6 @@
-//! Draws keyspaces that the operator repeatedly creates and deletes during a simulated run. No client uses them.
+//! Randomly plans keyspaces that the simulated operator repeatedly creates and deletes. No client uses them.
 //!
-//! The draw uses its own random generator, so it does not shift the run's other random choices.
+//! The planning uses its own random generator, so it does not shift the run's other random choices.
 
 use crate::faults::trials::Trial;
 use crate::plan::options::RunOptions;
@@ -33,6 +33,7 @@ pub(crate) fn plan_temporary_keyspaces(
         let temporary = TemporaryKeyspace {
             create,
             created: None,
+            // The number of rounds of creation and deletion.
             left: random.between(1, 5),
         };
         let at_ns = random.below(options.faulty_ns.max(1));

@@ -49,8 +49,8 @@ impl World {
         Ok(())
     }
 
-    /// Accepts or refuses a connection to a node that was dialed. As with a real kernel, the connection is accepted
-    /// whenever the process is listening, even while the process is paused.
+    /// Handles a connection attempt that arrives at `node`, by accepting or refusing it. As with a real kernel, the
+    /// connection is accepted whenever the process is listening, even while the process is paused.
     pub(crate) fn connect(&mut self, connection: ConnectionNumber, node: NetworkSlot) {
         if self.nodes[node].is_listening() {
             self.nodes[node].sockets.accept(connection);
@@ -162,8 +162,9 @@ impl World {
 
     /// Opens the missing connections between shards and their peers. Of two nodes, the node with the smaller id dials.
     ///
-    /// The node with the greater id also dials if the cluster's nodes may change, which is the case with `Trial::Nodes`
-    /// and after a forced recovery. It retries less often, and dials only the other node's first shard.
+    /// The node with the greater id also dials if the cluster's nodes may change. That is the case with `Trial::Nodes`,
+    /// and once a simulated disaster has taken the majority, so that a forced recovery is needed (`may_logs_fork`).
+    /// That node retries less often, and dials only the other node's first shard.
     pub(crate) fn dial_peers(&mut self) {
         let do_nodes_change = self.trials.has(Trial::Nodes) || self.may_logs_fork;
         for slot in 0..self.nodes.len() {

@@ -43,8 +43,8 @@ pub struct Census {
     pub living: Vec<Origin>,
     /// The groups that were deleted, sorted by id. The oldest ones may have been dropped from the list.
     pub deleted: Vec<Origin>,
-    /// The highest log index at which group 0 created a group that has since been dropped from `deleted`, or 0 if none
-    /// was dropped. For groups that were created at a later index, `deleted` is complete.
+    /// `deleted` is complete for the groups that were created after this log index of group 0. Deletions of older
+    /// groups may have been dropped from that list. The value is 0 if none was dropped.
     pub forgotten: Index,
 }
 

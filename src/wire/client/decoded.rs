@@ -1,7 +1,7 @@
 //! Decodes a client's frames about sessions, commands, queries and events into one enum, `ClientRequest`.
 //!
-//! A request names either its Raft group or an *attachment*, the number that identifies a session on one connection. An
-//! *event* is a notification from the group's state machine to a session.
+//! A request names its Raft group, an *attachment*, or both. An attachment is the number that identifies a session on
+//! one connection. An *event* is a notification from the group's state machine to a session.
 
 use super::event::{Listen, listen};
 use super::reading::{Identify, LaterQuery, Receipt, RecentQuery, Renew};
@@ -41,7 +41,8 @@ pub enum ClientRequest<'a> {
     ReaderAttach(Attach),
     /// Like `Listen`, but for a session that was bound with `ReaderAttach`.
     ReaderListen(Listen),
-    /// Tells the leader which events a session has received. The events usually came from another replica.
+    /// Tells the leader which events a session has received. Used mainly when the session gets its events from a
+    /// replica other than the leader.
     Receipt(Receipt),
     /// A query that limits how stale its answer may be.
     RecentQuery(RecentQuery<'a>),

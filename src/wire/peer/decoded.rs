@@ -1,4 +1,5 @@
-//! Decodes the frames that a node receives from other nodes into one enum, `PeerFrame`. A *group* is a Raft group.
+//! Decodes the frames that a node receives from other nodes into one enum, `PeerFrame`. A *group* is a Raft group, and
+//! a *shard* is one of a node's event loops.
 
 use super::append::append;
 use super::envelope::Envelope;
@@ -11,9 +12,9 @@ use margay_types::GroupId;
 
 /// A frame from another node. It borrows its body from the receive buffer.
 ///
-/// Only the frames for replication are decoded fully: `Append`, `Messages` and `Stream`. The other variants contain the
-/// raw body, so that their handlers can decide what a malformed body means. For example, even a malformed heartbeat
-/// (`Rest`) shows that its sender is alive.
+/// `Append` and `Stream` are decoded here, and `Messages` is decoded as it is iterated. The other variants contain the
+/// raw body, so that their handlers can decide what a malformed body means. For example, even a malformed shard
+/// heartbeat (the variant `Rest`) shows that its sender is alive.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum PeerFrame<'a> {

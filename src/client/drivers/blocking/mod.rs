@@ -177,7 +177,7 @@ impl Client {
     }
 
     /// Returns the cluster map together with its *slots*, the assignment of keys to groups. Fetches a new map if the
-    /// current map lacks `keyspace`.
+    /// background thread's map lacks `keyspace`. Does not update the copy that `map` returns.
     ///
     /// # Errors
     /// Returns `NotReached` if no node sent a map in time.
@@ -202,7 +202,8 @@ impl Client {
         self.open_with(group, Some(self.strategy.renewal.unwrap_or_default()))
     }
 
-    /// Opens a session. The session has a `SessionStatus` if `renewal` is given.
+    /// Opens a session. If `renewal` is given, the client regularly asks the group to confirm that the session has not
+    /// expired, and publishes the result in a `SessionStatus`.
     fn open_with(
         &self,
         group: GroupId,
@@ -269,9 +270,11 @@ impl Client {
         })
     }
 
-    /// Returns a reader for the events that a session receives from now on. The first reader of a session also gets the
-    /// events since the session opened, unless the session has already sent a command or a query. Each reader gets its
-    /// own copy of every event.
+    /// Returns a reader for the events that a session receives from now on. Each reader gets its own copy of every
+    /// event.
+    ///
+    /// The first reader of a session also gets the events since the session opened (at most the newest 128 KiB), unless
+    /// the session has already sent a command or a query.
     ///
     /// # Errors
     /// Returns `Submit` with `NotOpen` if the session has ended.

@@ -33,8 +33,8 @@ pub(crate) struct HeldEvent {
     pub(crate) number: u64,
     pub(crate) index: Index,
     pub(crate) payload: Vec<u8>,
-    /// The sequence number that the session's next command would have got when the event arrived. Commands from this
-    /// number on were submitted after the event, so the event does not wait for them.
+    /// The session's next unused sequence number at the time the event arrived. Commands from this number on were
+    /// submitted after the event, so the event does not wait for them.
     pub(crate) next_sequence: SequenceNumber,
 }
 

@@ -1,4 +1,5 @@
-//! Takes checkpoints of many groups at the same instant, so that a backup is consistent across groups.
+//! Takes checkpoints of many groups at the same instant, so that a backup is consistent across groups. Such a set of
+//! checkpoints is a *consistent cut*.
 //!
 //! If the groups were saved at different times, a backup could contain a write, but lack its cause in another group. To
 //! prevent that, each leader appends a checkpoint entry and then *holds*: it appends nothing more until all groups have
@@ -44,8 +45,8 @@ const HOLD_PAUSE: Duration = Duration::from_millis(1);
 /// The time that the groups have to get ready, as a multiple of `--timeout`. It is generous because many groups change
 /// their leader when a node fails, and again when the node returns.
 ///
-/// A leader may first have to finish an earlier checkpoint. Whenever it reports progress with that, the deadline is
-/// reset, and is then at least `STALL_TIMEOUT` away.
+/// A leader may first have to finish an earlier checkpoint. Each report of progress with that restarts the wait, which
+/// then lasts this time or `STALL_TIMEOUT`, whichever is longer.
 const PREPARE_TIMEOUT_FACTOR: u32 = 2;
 
 /// The interval at which the pins are renewed.

@@ -41,7 +41,7 @@ pub(super) struct Move {
     #[arg(value_name = "ADDRESS", required_unless_present = "all")]
     address: Option<Endpoint>,
 
-    /// Where the nodes run now, in any order; needs no quorum and no endpoints
+    /// Where the nodes run, in any order; needs no endpoints or prior quorum
     #[arg(long, value_name = "ADDRESS,..", value_delimiter = ',')]
     #[arg(conflicts_with_all = ["node", "address"])]
     all: Vec<Endpoint>,
@@ -49,7 +49,7 @@ pub(super) struct Move {
     /// Only show what would be done
     #[arg(long)]
     dry_run: bool,
-    /// Shut out the old directory even if it may have writes that no other has
+    /// Do it even if the old directory may have the only copy of some writes
     #[arg(long)]
     lose_writes: bool,
 }
@@ -139,6 +139,7 @@ impl Move {
         address: String,
     ) -> Result<LocatedNode, Failure> {
         let info = fetch_node_info(globals, &address)?;
+        // The identity of the node that answers at `address`, and its own copy of the table of nodes.
         let known = fetch_known_nodes(globals, &address)?;
         // Use the new address as an endpoint too. The moved node may be the leader of group 0, and the other nodes know
         // only its old address.
@@ -183,6 +184,7 @@ impl Move {
 
     fn move_all(&self, console: &Console, globals: &Globals) -> Result<Vec<LocatedNode>, Failure> {
         let all: Vec<String> = self.all.iter().map(Endpoint::to_string).collect();
+        // For each address, the identity of the node that answers there, and its own copy of the table of nodes.
         let known = in_parallel(&all, |address| {
             require_expected_cluster(globals, address, &fetch_node_info(globals, address)?)?;
             fetch_known_nodes(globals, address)
@@ -203,8 +205,8 @@ impl Move {
             };
             console.note(&format!("{} is not listed, and {outcome}", row_name(row)));
         }
-        // Send addresses for an unlisted node only if its address changes now, or has changed before. An interrupted
-        // earlier run may have given the node a new address, and notified only some of the other nodes.
+        // Include an unlisted node in the update only if its address changes now, or if it has ever moved. An
+        // interrupted earlier run may have given the node a new address, and notified only some of the other nodes.
         unlisted.retain(|(row, address)| row.address != *address || row.move_count > 0);
         self.check_losses(console, globals, &all, &located)?;
         if self.dry_run {

@@ -111,7 +111,8 @@ impl Founding {
         let was_blank = !is_member(data);
         self.found_cluster(data, &Console::new(globals));
         self.contact.remove();
-        // If the node was already a member at startup, the startup has logged this warning.
+        // Warn if the cluster's name differs from `cluster.name`. If the node was already a member at startup, the
+        // startup has done so.
         if let Some((code, text)) =
             cluster_name::warning(data, &self.config.name).filter(|_| was_blank)
         {
@@ -149,8 +150,8 @@ impl Founding {
     /// `/etc/hosts` may map the host's name to a loopback address on which the node does not listen. If exactly one
     /// listed name resolves like that, this process's connections to that name are redirected to the `listen` address.
     ///
-    /// Other unreachable names are not redirected. Otherwise, a node that is not listed could take the place of a
-    /// listed node that is down.
+    /// A name is not redirected just because it is unreachable: an unlisted node could then take the place of a listed
+    /// node that is down.
     fn route_own_name(&self) {
         if self.listen.ip().is_unspecified() {
             return;

@@ -33,7 +33,7 @@ const AUTHORITY_INDEX: usize = 1;
 /// The Huffman code of `X`, which has exactly eight bits.
 const HUFFMAN_X: u8 = 0xfc;
 
-/// A value of up to this many bytes on the wire is left unchanged, because it is too short to be an endpoint's URL.
+/// A value of up to this many bytes on the wire is left unchanged, because an endpoint's URL is almost always longer.
 ///
 /// Overwriting it could even make the decoded value longer. For example, `[::1]` has five characters, but its Huffman
 /// encoding has six bytes, which would become six `X` characters.
@@ -218,7 +218,8 @@ enum IntegerRole {
     Standalone,
     /// The table index of a header field's name, or 0 if the name follows as a string.
     NameIndex,
-    /// The length of a string. Holds the kind of the string, and the byte that represents `X` in its encoding.
+    /// The length of a string. Holds the kind of the string, and the *filler*: the byte with which an authority is
+    /// overwritten. That is `b'X'`, or `HUFFMAN_X` if the string is Huffman-coded.
     Length(StringKind, u8),
 }
 
@@ -240,7 +241,7 @@ enum HpackState {
     InInteger(IntegerRole, usize, usize),
     /// Before the length of a string.
     BeforeString(StringKind),
-    /// Inside a string. Holds its kind, the byte that represents `X` in its encoding, and the number of bytes left.
+    /// Inside a string. Holds its kind, its filler (see `IntegerRole::Length`), and the number of bytes left.
     InString(StringKind, u8, usize),
 }
 
@@ -310,8 +311,8 @@ mod tests {
         [&length[1..], &[kind, flags, 0, 0, 0, 1], payload].concat()
     }
 
-    /// Returns the bytes of a connection with two long authorities: `plain`, and the Huffman-coded `huffman`. The
-    /// filler is 0x41, which a parser that has lost its position would take for the start of an authority.
+    /// Returns the bytes of a connection with two long authorities: `plain`, and the Huffman-coded `huffman`. Most
+    /// other bytes are 0x41, which a parser that has lost its position would take for the start of an authority.
     fn client_bytes(plain: &[u8; 13], huffman: &[u8; 10]) -> Vec<u8> {
         let block = [
             &[0x3f, 0xe1, 0x1f, 0x83, 0xff, 0x41][..],

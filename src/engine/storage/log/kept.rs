@@ -5,8 +5,8 @@
 //! kept, and does not free that entry's segment (log file). Each checkpoint lists the entries that the machine really
 //! retained at that point. A *sweep* then makes the log forget the others.
 //!
-//! A sweep must use a *covered* checkpoint. A record is covered once a later durable batch (disk write) confirms that
-//! the record's batch is durable.
+//! The log is written in *batches* (disk writes). A batch is *covered* once a later durable batch confirms that it is
+//! durable. A sweep may use a checkpoint only when the batch that completes the checkpoint is covered.
 //!
 //! Kept entries may be copied to other segments. Any intact record with the right [`EntryId`] can serve as the entry,
 //! whether it is the original or a copy.
@@ -74,8 +74,8 @@ impl<D: Disk> Log<D> {
         numbers.filter(|number| self.kept.usage(*number).bytes > 0)
     }
 
-    /// Returns the batch that must be covered before the group's checkpoint and the copies of kept entries are all
-    /// covered. It is the later of these two:
+    /// Returns the batch to wait for. Once it is covered, so are the group's newest checkpoint and all
+    /// copies of kept entries. It is the later of these two:
     ///
     /// * the batch that completes the group's newest checkpoint;
     /// * the newest uncovered batch with copies of kept entries, of any group.

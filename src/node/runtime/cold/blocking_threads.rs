@@ -30,9 +30,9 @@ use std::thread::JoinHandle;
 /// Test: `a_full_queue_refuses_jobs_until_one_is_taken`.
 const JOBS_MAX: usize = 1024;
 
-/// The maximum number of resolver threads that accept jobs. It is meant to exceed the number of nodes in a cluster. If
-/// one more thread is needed, all existing resolver threads finish their queued jobs and exit. New threads are then
-/// started on demand.
+/// The limit on resolver threads, which is meant to exceed the number of nodes in a cluster. If one more thread is
+/// needed, the queues of all resolver threads are closed. Those threads no longer count: they finish their queued jobs
+/// and exit, while new threads are started on demand.
 const RESOLVER_THREADS_MAX: usize = 256;
 
 /// A call that may block.

@@ -1,5 +1,5 @@
-//! The event loop of a *core*, which is the thread that runs one shard. In the code, the shard is the value `core`,
-//! because it implements the trait `Core`.
+//! `CoreLoop` is the event loop of a *core*, which is the thread that runs one shard. Its field `core` holds that
+//! shard, and is named after the trait `Core` that the shard implements.
 //!
 //! The loop shares its thread with *cold tasks*: futures that do background work, such as reading files. To keep these
 //! tasks from delaying commands, the loop decides when they run. The loop blocks only in the *ring*, the core's I/O
@@ -107,12 +107,13 @@ pub(crate) struct CoreLoop<C> {
     /// Messages from other shards that arrived before the shard was ready.
     pub(crate) early_messages: Vec<(ShardId, SiblingMessage)>,
     pub(crate) next_tick_ns: u64,
-    /// The time by which the shard must be ready to stop, not counting the extra time of `Core::stop_delay_ns`. `None`
-    /// until a running shard is asked to stop.
+    /// The time at which a stop request times out. `advance_stage` adds the extra time that the shard asks for
+    /// (`Core::stop_delay_ns`). `None` until a running shard is asked to stop.
     pub(crate) stop_deadline_ns: Option<u64>,
     /// The number of accept operations in flight.
     pub(crate) pending_accepts: usize,
-    /// Whether a connection was queued on the listening socket when this core last polled it.
+    /// Whether a connection was queued on the listening socket when this core last polled it. Always false until the
+    /// first shard has recovered its log.
     pub(crate) saw_accept_backlog: bool,
     /// How long the loop busy-polls after `last_work_ns` before it blocks.
     busy_poll_ns: u64,
@@ -167,6 +168,7 @@ impl<C: Core + 'static> CoreLoop<C> {
             // While the core drains, ignore the shard's remaining work. Log entries that the shard has not applied yet
             // are applied after a restart.
             let core = self.core.as_ref().filter(|_| self.is_before_draining());
+            // Receives that ran out of buffers count as work, because the loop must restart them.
             let has_more = self.parts.network.has_starved_receives()
                 || core.is_some_and(Core::has_pending_work);
             let is_idle = !more_cold_work && !ran && !has_more && !self.parts.io.has_ready_task();

@@ -1,10 +1,11 @@
-//! Moves a core through its stages, from startup to shutdown. A *core* is the thread that runs one shard. In the code,
-//! the value `core` is that shard.
+//! Moves a *core*, the thread that runs one shard, through its stages from startup to shutdown. `CoreLoop` is the
+//! thread's event loop, and its field `core` holds the shard.
 //!
 //! The stages normally follow in this order:
 //!
 //! 1. `Starting` ends when the shard has been created, which includes recovering its log.
-//! 2. `Running` ends when the shard has stopped. After a stop request, it also ends on a timeout.
+//! 2. `Running` ends when the shard has stopped. After a stop request, it also ends on a timeout, which the shard can
+//!    extend.
 //! 3. `Lingering` ends when the connections have sent their remaining bytes, or after the time `LINGER`.
 //! 4. `Draining` ends when the kernel has completed all operations of the core. The event loop then exits.
 //!

@@ -5,8 +5,8 @@
 //! clients while it applies its backlog, so their sessions could expire through no fault of theirs. Log time is
 //! therefore stopped during that work.
 //!
-//! Log time keeps running while the backlog is stuck, waiting for a quorum or for memory. The cause may be a lack of
-//! space that only the machine's timers can free.
+//! Log time keeps running while the backlog is stuck, waiting for a quorum or for memory. Stopping it then could cause
+//! a deadlock, because the wait may end only when one of the machine's timers fires and frees space.
 //!
 //! A replica that is replaying its log also avoids being the leader.
 
@@ -29,7 +29,8 @@ pub(super) enum Backlog {
 }
 
 impl Backlog {
-    /// Makes the backlog end at `term_start`, the last index of the log at the election. A `Replay` stays a `Replay`.
+    /// Makes the backlog end at `term_start`. That is the last index that the log had when this replica was elected and
+    /// its term as the leader started. A `Replay` stays a `Replay`.
     pub(super) const fn on_elected(&mut self, term_start: Index) {
         *self = match self {
             Self::Replay(_) => Self::Replay(term_start),
@@ -81,8 +82,9 @@ impl Group {
     /// Keeps leadership away from this replica while it replays its log, or while its shard rewrites a damaged log
     /// segment. Called periodically. Does nothing before cluster version `Rules::KEEPING`.
     ///
-    /// * A follower sends its leader the message that normally means "my machine is being rebuilt". The leader then
-    ///   prefers other members as its successor.
+    /// * A follower sends its leader `KeptSays::Rebuilds`, which normally reports the progress of rebuilding a machine
+    ///   from kept entries. The value `u64::MAX` stands for a replay or a rewrite. The leader then prefers other
+    ///   members as its successor.
     /// * A replaying leader tries to transfer leadership to a member that can serve, unless it was only just elected.
     pub(super) fn avoid_leading<S: Environment>(&mut self, context: &mut ShardContext<S>) {
         let is_rewriting = context.log.has_damaged_segments() && self.machine.state.is_running();

@@ -8,7 +8,8 @@ use margay_wire::peer::Envelope;
 use margay_wire::refusal::Refusal;
 
 /// The groups of a shard by id. Each `Group` is this shard's replica of that group. Damaged replicas that await repair
-/// are not included. The values are boxed, so that a lookup among thousands of groups touches few cache lines.
+/// are not included. A `Group` is large, so the values are boxed. That keeps the table itself small, and more of it
+/// stays in the CPU cache.
 pub(crate) type Groups = GroupTable<Box<Group>>;
 
 impl Groups {

@@ -3,8 +3,9 @@
 //!
 //! Each replica of a group has a unique *replica number*. The same number must never be created twice, because the
 //! second replica would not remember the votes of the first. The log therefore stores the number of the group's last
-//! replica on this node. If that replica was removed, a record called a *tombstone* holds the number. An invitation
-//! must have a greater number, so a repeated or late invitation changes nothing.
+//! replica on this node. If that replica was removed, a record called a *tombstone* holds the greatest number that the
+//! group had issued by then. An invitation must have a greater number, so a repeated or late invitation changes
+//! nothing.
 //!
 //! For an accepted invitation, one write to the log removes the old replica and adds the `created` record of the new
 //! one. The new replica starts when that write is durable.
@@ -37,9 +38,10 @@ impl<S: Environment> Shard<S> {
         if !is_expected_peer || (self.context.is_leaving() && group != GroupId::SYSTEM) {
             return;
         }
-        // The invitation needs a minimum cluster protocol version (`Rules`), and the data directory's format must
-        // support that version. Derive the version from the invitation, because a node that has just joined may not
-        // know the active version yet.
+        // The data directory's format must support the cluster protocol version (`Rules`) that the new replica needs.
+        // That is `HEALING`, or `MEMBERS` after a forced recovery that the group's history records, or the version in
+        // the group's description if that is higher. Request that format, and drop the invitation until it is in place.
+        // Do not use the active version, because a node that has just joined may not know it yet.
         let rules = match History::number_of(invitation.recovery_number) {
             0 => Rules::HEALING,
             _ => Rules::MEMBERS,
@@ -78,7 +80,8 @@ impl<S: Environment> Shard<S> {
     ///
     /// In two cases this returns `false`, but prepares for the leader's next invitation:
     ///
-    /// * If a superseded local replica has the same number, that replica is discarded.
+    /// * If the local replica is from a superseded history and happens to have the invited number, it is discarded
+    ///   first, because the results of background I/O are delivered by that number.
     /// * If the peer's history of the group is unknown, the peer is asked for it.
     fn admit_invited(&mut self, peer: PeerId, invited: &NewReplica) -> bool {
         let (groups, context, repairs) = (&self.groups, &mut self.context, &self.repairs);
@@ -116,8 +119,8 @@ impl<S: Environment> Shard<S> {
         if succession == Succession::Descendant {
             return true;
         }
-        // The invited learner must wait for a newer replacement in the group. Keep the local voter until then, because
-        // that replacement may need its vote.
+        // If the invited replica is to replace the local voter, but another replacement in the group was begun later,
+        // that one goes first. Keep the local voter until then, because the other replacement may need its vote.
         if let Some(group) = intact
             && waits_for_newer(group.replica.configuration(), number)
         {
@@ -159,7 +162,8 @@ impl<S: Environment> Shard<S> {
         number > local
     }
 
-    /// Starts the invited replicas whose `created` records have become durable.
+    /// Starts the invited replicas whose `created` records have become durable. Once no replica is damaged or waits to
+    /// be started, also releases the log segments that were held for repairs.
     pub(crate) fn start_invited(&mut self) {
         for new_replica in self
             .membership

@@ -117,7 +117,7 @@ impl<D: Disk> LogFiles<D> {
             let Some(spare) = roles.spares.iter_mut().find(|spare| **spare == name) else {
                 continue;
             };
-            // `SegmentCondition::Spare` means that the scan found no leftovers of the current generation.
+            // Skip a spare that is already clean: the scan found no leftovers of its current generation.
             if segment.condition == SegmentCondition::Spare {
                 continue;
             }
@@ -220,7 +220,8 @@ impl<D: Disk> LogFiles<D> {
         items
     }
 
-    /// Chooses the segment and offset of the restart batch, and whether a segment header must precede it.
+    /// Chooses and prepares the segment and offset of the restart batch, and returns whether a segment header must
+    /// precede it. May rewrite the manifest, to clear the mark that the segment is full or to add a new spare.
     ///
     /// The restart batch follows the log's last batch, provided that the end of that batch is known, and its segment is
     /// still in use and has enough space. Otherwise the restart batch starts a spare.
@@ -247,9 +248,9 @@ impl<D: Disk> LogFiles<D> {
     /// Clears the manifest's mark that `segment` is full, if there is one. A marked segment can become the end of the
     /// log again if recovery has discarded all later batches.
     ///
-    /// The mark says that the segment ends at batch N. If the batches after N are missing, recovery then assumes that
-    /// the log has freed their segment, and reports no loss. So the mark must be cleared before batch N + 1 is appended
-    /// to this segment.
+    /// The mark says that batch N is the last in this segment. Suppose that batch N + 1 were appended here and then
+    /// lost. Recovery would assume that it had been in a later segment that the log has freed, and would report no
+    /// loss. So the mark must be cleared first.
     async fn clear_full_mark(&mut self, segment: SegmentName) -> Result<(), StorageError> {
         let mut entries = self.manifest.segments.iter_mut();
         let full = entries.find(|entry| entry.name == segment && entry.full.is_some());

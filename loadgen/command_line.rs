@@ -2,7 +2,8 @@
 //! user did not type.
 //!
 //! Each key of the file is converted to the command-line option of the same name, and parsed by clap. A key therefore
-//! accepts the same values as its option, and causes the same error messages.
+//! accepts the same values as its option, and causes the same error messages. The key of a flag takes `true` or
+//! `false`.
 
 use crate::failure::{Exit, Failure};
 use crate::options::{Arguments, LoadgenCommand, Sweep};
@@ -14,7 +15,7 @@ use toml::{Table, Value};
 
 /// The options that a workload file may set. They describe the load, the faults to inject, and the limits that the
 /// results must meet. Other options are left out, for example those that choose the cluster or the server program.
-const WORKLOAD_KEYS: [&str; 22] = [
+const WORKLOAD_KEYS: [&str; 23] = [
     "machine",
     "batch",
     "outstanding",
@@ -23,6 +24,7 @@ const WORKLOAD_KEYS: [&str; 22] = [
     "skew",
     "groups",
     "size",
+    "incompressible",
     "clients",
     "in-flight",
     "connections",
@@ -143,7 +145,7 @@ fn read_workload(path: &Path) -> Result<String, String> {
 }
 
 /// Parses a workload file, and returns pairs of a key and the equivalent command-line argument. `fault` and `fail-if`
-/// may hold a list, which yields one pair for each value.
+/// may hold a list, which yields one pair for each value. The flag `incompressible` yields a pair only if it is true.
 fn parse_workload(text: &str) -> Result<Vec<(String, String)>, String> {
     let table = text.parse::<Table>().map_err(|error| error.to_string())?;
     let mut options = Vec::new();
@@ -153,6 +155,15 @@ fn parse_workload(text: &str) -> Result<Vec<(String, String)>, String> {
                 "unknown key `{key}`\nthe keys are {}",
                 WORKLOAD_KEYS.join(", ")
             ));
+        }
+        if key == "incompressible" {
+            let Some(is_set) = value.as_bool() else {
+                return Err(format!("`{key}` takes true or false, not {value}"));
+            };
+            if is_set {
+                options.push((key.clone(), format!("--{key}")));
+            }
+            continue;
         }
         let list = value
             .as_array()
@@ -207,12 +218,21 @@ mod tests {
     }
 
     #[test]
+    fn a_file_sets_a_flag_with_true_but_not_with_false() {
+        let flag = ("incompressible".to_owned(), "--incompressible".to_owned());
+        assert_eq!(parse_workload("incompressible = true"), Ok(vec![flag]));
+        assert_eq!(parse_workload("incompressible = false"), Ok(Vec::new()));
+    }
+
+    #[test]
     fn a_bad_file_is_refused_with_the_cause() {
         for (text, cause) in [
             ("client = 3", "unknown key `client`"),
             ("server = 'other'", "unknown key `server`"),
             ("clients = 0", "--clients"),
             ("clients = [1, 2]", "a string or a number"),
+            ("clients = true", "a string or a number"),
+            ("incompressible = 'yes'", "true or false"),
             ("fault = ['kill-leader']", "at="),
             ("\nrate = 5k", "line 2"),
         ] {

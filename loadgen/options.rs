@@ -151,6 +151,11 @@ pub(crate) struct Run {
     #[arg(long, value_name = "BYTES", default_value = "256", value_parser = command_size)]
     pub(crate) size: u32,
 
+    /// Give each command, value or item its own random bytes. By default they are slices of one small pool, so
+    /// a backup of them compresses unusually well
+    #[arg(long)]
+    pub(crate) incompressible: bool,
+
     /// Number of clients; each has a session in one group
     #[arg(long, default_value_t = 64, value_parser = value_parser!(u32).range(1..=65_536))]
     pub(crate) clients: u32,

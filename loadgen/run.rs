@@ -358,6 +358,7 @@ fn workload_shape(options: &Run) -> WorkloadShape {
         clients: options.clients,
         in_flight: options.in_flight,
         size_bytes: options.size,
+        incompressible: options.incompressible,
         reads: options.reads,
         level: options.level().name(),
         read_from: options.read_target().name(),

@@ -111,7 +111,8 @@ impl KeyLoad {
             is_kv: target.is_kv(),
             threads,
             names: KeyFormatter::new(target.key_bytes()),
-            values: Workload::new(options.size, 0.0, seed),
+            values: Workload::new(options.size, 0.0, seed)
+                .with_incompressible(options.incompressible),
             versions: vec![KeyVersions::default(); own_key_count as usize],
             shares: (0..parts).map(share).collect(),
             clients: groups.iter().map(client).collect(),

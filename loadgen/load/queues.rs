@@ -56,6 +56,10 @@ pub(crate) enum Phase {
 #[derive(Debug, Default)]
 struct Queue {
     items: ItemTracker,
+    /// The `client` argument of `Workload::write_payload` for this queue's items. Every queue numbers its items from 0,
+    /// so with `--incompressible` each queue of the thread has a different value, or the queues would hold identical
+    /// items. Without that option, the value is 0.
+    payload_client: usize,
     /// The number of items that further takes may ask for: those of successful pushes, minus those that were taken or
     /// that takes in flight have asked for.
     takeable_count: u32,
@@ -85,14 +89,20 @@ pub(crate) struct QueueLoad {
 impl QueueLoad {
     /// Creates the state for one thread. `groups` has the group of each of the thread's clients.
     pub(crate) fn new(options: &Run, groups: &[GroupId], seed: u64) -> Self {
-        let queues: BTreeMap<_, _> = groups.iter().map(|it| (*it, Queue::default())).collect();
+        let mut queues: BTreeMap<_, _> = groups.iter().map(|it| (*it, Queue::default())).collect();
+        if options.incompressible {
+            for (index, queue) in queues.values_mut().enumerate() {
+                queue.payload_client = index;
+            }
+        }
         let target_backlog = options.target.outstanding() as usize;
         Self {
             phase: Phase::Load,
             name: format!("loadgen-{seed:016x}"),
             batch: options.target.batch().into(),
             target_backlog: target_backlog.div_ceil(queues.len() * usize::from(options.threads)),
-            workload: Workload::new(options.size, 0.0, seed),
+            workload: Workload::new(options.size, 0.0, seed)
+                .with_incompressible(options.incompressible),
             queues,
             clients: groups.iter().map(|it| (*it, VecDeque::new())).collect(),
             scratch: Vec::new(),
@@ -138,7 +148,8 @@ impl QueueLoad {
                 let numbers = queue.items.next_numbers(self.batch.into());
                 self.scratch.clear();
                 for number in numbers.clone() {
-                    self.workload.write_payload(0, number, &mut self.scratch);
+                    self.workload
+                        .write_payload(queue.payload_client, number, &mut self.scratch);
                 }
                 let items = self
                     .scratch
@@ -236,7 +247,7 @@ impl Queue {
         for (item, receipt) in taken.items.iter().zip(taken.receipts()) {
             let number = u64::from_le_bytes(*item.bytes.first_chunk().ok_or(BAD_OUTPUT)?);
             expected.clear();
-            workload.write_payload(0, number, expected);
+            workload.write_payload(self.payload_client, number, expected);
             if item.bytes != *expected {
                 result = Err(Violation::new("an item was changed", Some(number)));
             }

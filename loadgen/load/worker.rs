@@ -172,7 +172,8 @@ impl<'a> Worker<'a> {
         let clients = clients.collect();
         let driver = Driver::new(protocol)
             .map_err(|error| Failure::of_io("wait for connections by epoll", &error))?;
-        let workload = Workload::new(options.size, options.reads, seed);
+        let workload = Workload::new(options.size, options.reads, seed)
+            .with_incompressible(options.incompressible);
         let groups: Vec<GroupId> = assignment.members.keys().copied().collect();
         let checker = Checker::new(&groups, options.total_in_flight());
         let mut worker = Self {

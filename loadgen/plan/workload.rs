@@ -1,11 +1,15 @@
 //! Generates the payloads of commands, and the mix of reads and writes, from a seed. Queue items and the values of keys
 //! are generated like payloads.
 //!
-//! A payload is the command's sequence number (8 bytes), followed by *filler*. The filler is a slice of a pool of
-//! random bytes. Its offset in the pool is a hash of the client and the sequence number.
+//! A payload is the command's sequence number (8 bytes), followed by *filler*. By default, the filler is a slice of a
+//! pool of random bytes. Its offset in the pool is a hash of the client and the sequence number.
 //!
-//! The load generator therefore need not store a payload to check the response. It regenerates the payload when the
-//! response arrives.
+//! Copying a slice is cheap, but the slices overlap. A backup of many payloads therefore compresses far better than
+//! real data, which hides the cost of compression. With `--incompressible`, each filler is instead computed from the
+//! seed, the client and the sequence number.
+//!
+//! In both cases, the load generator need not store a payload to check the response. It regenerates the payload when
+//! the response arrives.
 
 use margay_client::input::size;
 use margay_resources::bench::SEQUENCE_BYTES;
@@ -30,6 +34,9 @@ pub(crate) enum Kind {
 pub(crate) struct Workload {
     pool: Vec<u8>,
     filler_bytes: usize,
+    seed: u64,
+    /// Whether fillers are computed from `seed` instead of copied from `pool`.
+    is_incompressible: bool,
     /// An operation is a read if a random 32-bit number is below this threshold.
     read_threshold: u64,
     /// The counter that `draw` hashes to get a random number.
@@ -50,9 +57,17 @@ impl Workload {
         Self {
             pool,
             filler_bytes,
+            seed,
+            is_incompressible: false,
             read_threshold: scale_to_2_pow_32(reads),
             draw_counter: seed,
         }
+    }
+
+    /// Sets whether each payload gets a filler of its own (`--incompressible`) instead of a slice of the pool.
+    pub(crate) fn with_incompressible(mut self, is_incompressible: bool) -> Self {
+        self.is_incompressible = is_incompressible;
+        self
     }
 
     /// Draws the kind of the next operation.
@@ -73,10 +88,33 @@ impl Workload {
     /// `sequence` is usually the command's sequence number. A load on queues passes the number of an item instead, and
     /// a load on keys passes the id of a write.
     pub(crate) fn write_payload(&self, client: usize, sequence: u64, out: &mut Vec<u8>) {
+        out.extend_from_slice(&sequence.to_le_bytes());
+        if self.is_incompressible {
+            self.write_incompressible_filler(client, sequence, out);
+            return;
+        }
         let offset = mix(((client as u64) << 40) ^ sequence) & (POOL_OFFSETS - 1);
         let offset = usize::try_from(offset).expect("the pool is small");
-        out.extend_from_slice(&sequence.to_le_bytes());
         out.extend_from_slice(&self.pool[offset..offset + self.filler_bytes]);
+    }
+
+    /// Appends a filler whose 8-byte words are the hashes of consecutive counter values. The last word is truncated if
+    /// the size requires it.
+    ///
+    /// The counter starts at a hash of the seed, the client and the sequence number. Two fillers share a word only if
+    /// their counter ranges overlap, which is very unlikely among 2^64 values. The client and the sequence number are
+    /// hashed one after the other, because the id of a write uses all 64 bits of `sequence`.
+    fn write_incompressible_filler(&self, client: usize, sequence: u64, out: &mut Vec<u8>) {
+        let mut counter = mix(mix(self.seed ^ mix(client as u64)) ^ sequence);
+        let start = out.len();
+        out.resize(start + self.filler_bytes, 0);
+        let (words, tail) = out[start..].as_chunks_mut::<8>();
+        for word in words {
+            *word = mix(counter).to_le_bytes();
+            counter = counter.wrapping_add(1);
+        }
+        let tail_bytes = tail.len();
+        tail.copy_from_slice(&mix(counter).to_le_bytes()[..tail_bytes]);
     }
 }
 
@@ -121,6 +159,11 @@ pub(crate) const fn mix(number: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
+
+    fn incompressible(size: u32, seed: u64) -> Workload {
+        Workload::new(size, 0.0, seed).with_incompressible(true)
+    }
 
     fn payload(workload: &Workload, client: usize, sequence: u64) -> Vec<u8> {
         let mut payload = Vec::new();
@@ -137,6 +180,45 @@ mod tests {
         assert_eq!(first, payload(&workload, 3, 9));
         assert_ne!(first[8..], payload(&workload, 3, 10)[8..]);
         assert_ne!(first[8..], payload(&workload, 4, 9)[8..]);
+    }
+
+    #[test]
+    fn incompressible_fillers_share_no_word_at_any_offset() {
+        let mut seen = BTreeSet::new();
+        // The high sequence numbers are like the ids of writes in a load on keys.
+        let sequences = (0..20_u64).chain([1 << 32, 1 << 40, 2 << 40, u64::MAX]);
+        for seed in 0..3 {
+            let workload = incompressible(256, seed);
+            for client in 0..4 {
+                for sequence in sequences.clone() {
+                    for word in payload(&workload, client, sequence)[8..].windows(8) {
+                        assert!(seen.insert(word.to_vec()), "{seed} {client} {sequence}");
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn an_incompressible_payload_is_reproducible() {
+        let first = payload(&incompressible(256, 7), 3, 9);
+        assert_eq!(first[..8], 9_u64.to_le_bytes());
+        // Neither draws nor the earlier contents of the buffer affect the payload.
+        let mut workload = Workload::new(256, 0.5, 7).with_incompressible(true);
+        workload.draw();
+        let mut buffer = vec![1, 2, 3];
+        workload.write_payload(3, 9, &mut buffer);
+        assert_eq!(buffer[..3], [1, 2, 3]);
+        assert_eq!(buffer[3..], first[..]);
+    }
+
+    #[test]
+    fn an_incompressible_payload_of_any_size_is_a_prefix_of_a_longer_payload() {
+        let longest = payload(&incompressible(1_024, 7), 3, 9);
+        for size in (8..=33_u32).chain([255, 1_001]) {
+            let shorter = payload(&incompressible(size, 7), 3, 9);
+            assert_eq!(shorter[..], longest[..size as usize], "{size}");
+        }
     }
 
     #[test]

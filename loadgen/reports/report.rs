@@ -168,6 +168,9 @@ pub(crate) struct WorkloadShape {
     pub(crate) in_flight: u16,
     /// The size of a command, a queue item or a value.
     pub(crate) size_bytes: u32,
+    /// Whether the run had `--incompressible`. Omitted from the JSON if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) incompressible: bool,
     /// The fraction of operations that are reads.
     pub(crate) reads: f64,
     /// The consistency level of reads.

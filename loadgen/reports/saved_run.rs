@@ -111,6 +111,11 @@ impl SavedRun {
     /// be reported as `proven` in one run and as `unproven` in the next.
     pub(crate) fn comparison_basis(&self) -> Map<String, Value> {
         let mut conditions = self.cluster_and_load();
+        // A report has this key only if it is true. Runs are compared only in the keys that both have, so without the
+        // default, a run with `--incompressible` would be accepted as equal to a run without it.
+        conditions
+            .entry("incompressible")
+            .or_insert(Value::Bool(false));
         let durable = self.durable.as_deref();
         let durable = durable.map(|it| if it == "no" { it } else { "yes" });
         conditions.extend(durable.map(|it| ("durable".to_owned(), it.into())));

@@ -477,6 +477,16 @@ mod tests {
     }
 
     #[test]
+    fn incompressible_payloads_on_one_side_need_vary() {
+        let (_out, mut options) = rounds(|it| it.workload.incompressible = true);
+        let failure = execute(&options).unwrap_err();
+        assert!(failure.title().contains("`incompressible`"), "{failure}");
+        options.vary = vec!["incompressible".to_owned()];
+        let text = table(&options).unwrap();
+        assert!(text.contains("incompressible: false -> true"), "{text}");
+    }
+
+    #[test]
     fn fail_below_applies_to_costs_only_if_metrics_names_them() {
         let (_out, mut options) = rounds(|it| it.server_cpu_us_per_operation = Some(9.0));
         assert!(table(&options).unwrap().contains("9.0 us     2.000"));

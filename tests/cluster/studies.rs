@@ -72,10 +72,11 @@ fn two_threads_lose_nothing_when_the_leader_is_killed() {
 fn each_item_of_a_queue_is_acknowledged_once_when_the_leader_is_killed() {
     let desk = Desk::new();
     let workload = "machine = 'queue'\ngroups = 2\nsize = '4KiB'\nbatch = 20\nclients = 4\nrate = 100\n\
-        fault = ['at=1s kill-leader for=1s']";
+        incompressible = true\nfault = ['at=1s kill-leader for=1s']";
     fs::write(desk.path("load.toml"), workload).expect("it can be written");
     let line = "run --workload load.toml --threads 2 --warmup 0s --duration 4s -o json";
     let report = desk.run(line, &[0, INVALID]);
+    assert_eq!(report["workload"]["incompressible"], true, "{report}");
     assert_eq!(report["operations"]["write"]["count"], 400, "{report}");
     assert_eq!(report["check"]["replicas"], 3, "{report}");
     assert!(report["check"]["items"].as_u64() >= Some(1_024), "{report}");
@@ -116,7 +117,9 @@ fn each_put_counts_once_and_no_read_is_stale_when_the_leader_is_killed() {
 fn a_large_state_is_filled_loaded_and_read_back() {
     for machine in ["map", "kv"] {
         let load = "--workload ycsb-a --keys 40k --size 32 --groups 1 --spawn 1 --warmup 0s --duration 300ms";
-        let report = Desk::new().run(&format!("run {load} --machine {machine} -o json"), &[0]);
+        let line = format!("run {load} --machine {machine} --incompressible --check -o json");
+        let report = Desk::new().run(&line, &[0]);
+        assert_eq!(report["workload"]["incompressible"], true, "{report}");
         assert_eq!(report["workload"]["skew"], "zipf:0.99", "{report}");
         assert!(
             report["check"]["commands"].as_u64() > Some(40_000),
@@ -132,7 +135,8 @@ fn nothing_is_lost_when_nodes_are_paused_or_a_follower_is_killed() {
     let workload = "groups = 1\nclients = 2\nrate = 50\nfault = [\n\
         'at=0s pause-leader for=1s', 'at=2s kill-follower for=500ms', 'at=3s pause-follower']";
     fs::write(desk.path("load.toml"), workload).expect("it can be written");
-    let line = "run --workload load.toml --warmup 0s --duration 7s -o json";
+    let line =
+        "run --workload load.toml --incompressible --check --warmup 0s --duration 7s -o json";
     let report = desk.run(line, &[0, INVALID]);
     let expected = [
         ("pause-leader", 1),

@@ -157,8 +157,14 @@ fn the_voters_that_an_open_change_wants_count_too() {
 
 #[test]
 fn a_zone_that_can_stop_a_group_and_a_drained_node_are_warned_of() {
-    let codes = |zones: [&str; 4], state| {
+    let warnings = |zones: [&str; 4], state, is_fourth_up: bool| {
         let mut snapshot = voting(3, ReplicaRole::Leader);
+        let fourth = if is_fourth_up {
+            up(FOUR, Vec::new())
+        } else {
+            down()
+        };
+        snapshot.answers.insert(FOUR, fourth);
         let row = |(node, zone): (u16, &str)| {
             let mut row = NodeRow::from(&MapNode {
                 node: NodeId::new(node),
@@ -175,11 +181,16 @@ fn a_zone_that_can_stop_a_group_and_a_drained_node_are_warned_of() {
             (1..).zip(zones).map(row).collect(),
         ));
         let warnings = Overview::new(&snapshot).warnings;
-        warnings
-            .iter()
-            .map(|it| it.to_string()[9..13].to_owned())
-            .collect::<Vec<_>>()
+        Vec::from_iter(warnings.iter().map(ToString::to_string))
     };
+    let codes = |zones, state| {
+        let texts = warnings(zones, state, true).into_iter();
+        Vec::from_iter(texts.map(|it| it[9..13].to_owned()))
+    };
+    let advice =
+        [true, false].map(|it| warnings(["a", "a", "b", "c"], NodeState::Active, it).concat());
+    assert!(advice[0].contains("rebalance --apply"), "{advice:?}");
+    assert!(advice[1].contains("bring zone c back") && !advice[1].contains("rebalance"));
     assert_eq!(codes(["a", "a", "b", "c"], NodeState::Active), ["M370"]);
     assert_eq!(codes(["a", "b", "c", "a"], NodeState::Draining), ["M371"]);
     // No placement survives the loss of either of two zones.

@@ -26,7 +26,7 @@ pub(crate) struct Overview {
 pub(crate) struct NodeOverview {
     pub(crate) node: u16,
     pub(crate) address: String,
-    /// `ok`, `unwell` if the node reports problems, or `down`.
+    /// `ok`, `unwell` if the node reports problems or a leader reports it as behind, or `down`.
     pub(crate) state: String,
     /// The node's role in group 0 (the metadata group): `voter`, `passive` (a non-voter), `reserve` (a member without
     /// data), or empty if unknown.

@@ -46,6 +46,31 @@ fn lag_is_measured_against_the_greatest_commit_that_anyone_knows() {
 }
 
 #[test]
+fn the_follower_that_is_behind_is_blamed_and_not_its_leader() {
+    let NodeAnswer::Up(mut leader) = up(ONE, vec![group(0, ReplicaRole::Leader, 9, 9)]) else {
+        unreachable!("it is up")
+    };
+    leader.health.push(HealthReason {
+        code: 217,
+        since_ms: 0,
+        shard: Some(ShardId::new(3)),
+        group: None,
+        text: "node 2 is 8 entries behind in 1 group".to_owned(),
+    });
+    let follower = up(TWO, vec![group(0, ReplicaRole::Follower, 1, 1)]);
+    let overview = Overview::new(&snapshot(&[0], NodeAnswer::Up(leader), follower));
+    let states = Vec::from_iter(overview.nodes.iter().map(|it| it.state.as_str()));
+    assert_eq!(states, ["ok", "unwell"]);
+    let [reason] = &overview.health[..] else {
+        panic!("{:?}", overview.health)
+    };
+    assert_eq!(
+        (reason.node.as_deref(), reason.shard),
+        (Some("n2:7400"), None)
+    );
+}
+
+#[test]
 fn a_stopped_machine_is_named_once() {
     let stopped = || GroupStatus {
         stopped: Some("panicked".to_owned()),

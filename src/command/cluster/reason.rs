@@ -142,30 +142,43 @@ fn node_reasons(snapshot: &ClusterSnapshot, node: NodeId) -> Vec<Reason> {
             node: address.clone(),
             node_number: Some(node.number()),
             since_ms: Some(reason.since_ms),
-            shard: reason.shard.map(ShardId::number),
+            // The shard of a leader says nothing about the node that is behind.
+            shard: reason
+                .shard
+                .filter(|_| lagging_node(reason).is_none())
+                .map(ShardId::number),
             group: reason.group.map(GroupId::number),
             text: reason.text.clone(),
         })
         .collect()
 }
 
-/// Returns the problems that a node reports itself. Omits a report that another node lags if that node's disk hangs,
-/// because that node already reports the cause.
+/// Returns the problems of a node: those that it reports about itself, and the reports of leaders that it is behind.
+/// The latter are omitted if the node's disk hangs, because the node already reports that cause.
 pub(super) fn own_reasons(
     snapshot: &ClusterSnapshot,
     node: NodeId,
 ) -> impl Iterator<Item = &HealthReason> {
-    let is_due_to_hung_disk = move |reason: &HealthReason| {
-        let mut hung = snapshot
-            .map
-            .nodes
-            .iter()
-            .filter(|it| has_hung_disk(snapshot, it.node));
-        reason.code == Code::MemberBehind.number()
-            && hung.any(|it| reason.text.starts_with(&format!("node {} is ", it.node)))
+    let reported_by = |reporter: NodeId| {
+        snapshot
+            .status(reporter)
+            .into_iter()
+            .flat_map(|it| &it.health)
     };
-    let reported = snapshot.status(node).into_iter().flat_map(|it| &it.health);
-    reported.filter(move |reason| !is_due_to_hung_disk(reason))
+    let about_itself = reported_by(node).filter(|it| lagging_node(it).is_none());
+    let nodes = snapshot.map.nodes.iter();
+    let by_leaders = nodes
+        .flat_map(move |it| reported_by(it.node))
+        .filter(move |it| lagging_node(it) == Some(node) && !has_hung_disk(snapshot, node));
+    about_itself.chain(by_leaders)
+}
+
+/// Returns the node that is behind, if `reason` is a leader's report about another node. The report names that node
+/// only in its text, as in `node 3 is 500 entries behind in 1 group`.
+fn lagging_node(reason: &HealthReason) -> Option<NodeId> {
+    let (number, _) = reason.text.strip_prefix("node ")?.split_once(" is ")?;
+    let number = number.parse().ok()?;
+    (reason.code == Code::MemberBehind.number()).then_some(NodeId::new(number))
 }
 
 /// Returns the problem of a group that has no leader or lacks a voter's replica. A missing leader is not reported in

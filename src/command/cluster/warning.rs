@@ -105,6 +105,14 @@ impl Warning {
                     .sum::<usize>()
                     >= voters
         };
+        // A rebalance cannot move replicas into a zone that is down.
+        let is_down = |nodes: &[NodeId]| nodes.iter().all(|it| snapshot.status(*it).is_none());
+        let advice = match zones.iter().find(|(_, nodes)| is_down(nodes)) {
+            Some((zone, _)) => {
+                format!("bring zone {zone} back first, because none of its nodes answers")
+            }
+            None => "`margay group rebalance --apply`".to_owned(),
+        };
         let warning = |(zone, nodes): (&&str, &Vec<NodeId>)| {
             // Count only groups that have too few voters outside the zone. `find_outages` also lists groups that have
             // enough voters there, but unhealthy ones. That problem is reported separately.
@@ -114,7 +122,7 @@ impl Warning {
             });
             let count = misplaced.count();
             let text = format!(
-                "{} would stop without zone {zone}: `margay group rebalance --apply`",
+                "{} would stop without zone {zone}: {advice}",
                 counted(count, "group")
             );
             (count > 0).then(|| {

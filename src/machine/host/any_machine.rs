@@ -73,6 +73,8 @@ pub(crate) trait AnyMachine: core::any::Any {
     fn needs_room(&self, operation: OperationId, bytes: &[u8], shortage: Shortage) -> bool;
     /// Returns the machine's estimate of the memory that applying the encoded command would take.
     fn growth_bytes(&self, operation: OperationId, bytes: &[u8]) -> Result<usize, Unfit>;
+    /// Returns the machine's estimate of how many items of the state the encoded command changes.
+    fn changed_items(&self, operation: OperationId, bytes: &[u8]) -> usize;
 }
 
 impl<M: Operations> AnyMachine for M {
@@ -162,6 +164,10 @@ impl<M: Operations> AnyMachine for M {
 
     fn growth_bytes(&self, operation: OperationId, bytes: &[u8]) -> Result<usize, Unfit> {
         self.operation_growth_bytes(operation, bytes)
+    }
+
+    fn changed_items(&self, operation: OperationId, bytes: &[u8]) -> usize {
+        self.operation_changed_items(operation, bytes)
     }
 }
 

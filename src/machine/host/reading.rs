@@ -207,6 +207,25 @@ impl Host {
         needs_room
     }
 
+    /// Returns the state machine's estimate of how many items of its state this command changes. See
+    /// [`Apply::changed_items`](crate::Apply::changed_items).
+    #[must_use]
+    pub fn changed_items(&self, operation: OperationId, bytes: &[u8]) -> usize {
+        let mut items = 1;
+        if let Some(machine) = &self.machine {
+            // A panic here does not stop the host. It leaves the estimate at 1.
+            let _ = (self.guard)(&mut || {
+                if self
+                    .type_state
+                    .admits(Role::Command(operation.number()), bytes)
+                {
+                    items = machine.changed_items(operation, bytes);
+                }
+            });
+        }
+        items
+    }
+
     /// Returns the payload of the state machine's [cleanup](crate::Machine::cleanup) command, which frees space.
     ///
     /// Returns `None` if the machine offers no such command, if the cluster version is below `Rules::TRUST`, or if the

@@ -88,6 +88,15 @@ where
     Ok(machine.growth_bytes(&C::decode(bytes)?))
 }
 
+/// Decodes a command, and returns the machine's estimate of how many items of the state it changes.
+pub fn changed_items<'a, M, C>(machine: &M, bytes: &'a [u8]) -> usize
+where
+    M: Apply<C>,
+    C: Decode<'a>,
+{
+    C::decode(bytes).map_or(1, |command| machine.changed_items(&command))
+}
+
 /// Returns whether the command must be refused during this shortage of disk space or memory. Returns `false` for a
 /// command that does not decode, because a later check refuses it with the appropriate error.
 pub fn needs_room<'a, M, C>(machine: &M, bytes: &'a [u8], shortage: Shortage) -> bool

@@ -341,6 +341,16 @@ pub trait Apply<C>: Machine {
         0
     }
 
+    /// Estimates how many separate items of the state this command changes, such as the keys of a batch of puts.
+    /// Implement it if that can be far more than one.
+    ///
+    /// While a checkpoint is written, each change copies the part of the state around its item. If those copies take
+    /// too much memory, the leader limits the rate of commands by this estimate. Changing it needs no new version.
+    fn changed_items(&self, command: &C) -> usize {
+        let _ = command;
+        1
+    }
+
     /// Applies the command to the state. The result must be the same on every replica.
     fn apply(&mut self, commit: Commit<C>, context: &mut Context<Self>) -> Self::Output;
 }

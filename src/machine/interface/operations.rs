@@ -184,6 +184,13 @@ pub trait Operations: Machine {
         Self::check_operation(operation, bytes).map(|_| 0)
     }
 
+    /// Returns [an estimate](crate::Apply::changed_items) of how many items of the state a command changes. The
+    /// estimate is 1 for a kept command, and for one that is unknown or does not decode.
+    fn operation_changed_items(&self, operation: OperationId, bytes: &[u8]) -> usize {
+        let _ = (operation, bytes);
+        1
+    }
+
     /// Returns the maximum size of a command's output, or `None` if no command has this id.
     fn output_bytes_max(operation: OperationId) -> Option<usize>;
 

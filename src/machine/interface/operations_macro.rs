@@ -147,6 +147,12 @@ macro_rules! operations {
                 <Self as $crate::Operations>::check_operation(operation, bytes).map(|_| 0)
             }
 
+            fn operation_changed_items(&self, operation: $crate::OperationId, bytes: &[u8]) -> usize {
+                $( $crate::operations!(@items $kind $id $operation, self, operation, bytes); )*
+                let _ = (operation, bytes);
+                1
+            }
+
             fn operation_needs_room(
                 &self,
                 operation: $crate::OperationId,
@@ -324,6 +330,12 @@ macro_rules! operations {
         }
     };
     (@growth $($other:tt)*) => {};
+    (@items command $id:literal $operation:ty, $self:ident, $called:ident, $bytes:ident) => {
+        if $called.number() == $id {
+            return $crate::macros::expansion::changed_items::<Self, $operation>($self, $bytes);
+        }
+    };
+    (@items $($other:tt)*) => {};
     // Returns the maximum size of the command's output.
     (@bound command $id:literal $operation:ty, $called:ident) => {
         if $called.number() == $id {

@@ -115,6 +115,10 @@ impl Apply<KeepTokens> for Kv {
     const SINCE: u32 = 3;
     const GROWS_STATE: bool = false;
 
+    fn changed_items(&self, KeepTokens(tokens): &KeepTokens) -> usize {
+        tokens.len()
+    }
+
     fn apply(&mut self, commit: Commit<KeepTokens>, context: &mut Context<Self>) {
         self.run_callback(context, |kv, context| {
             let deadline_ns = commit.time.number().saturating_add(IDLE_TIMEOUT_NS);
@@ -137,6 +141,10 @@ impl Apply<KeepTokensFor> for Kv {
     const OUTPUT_BYTES_MAX: usize = 0;
     const SINCE: u32 = 4;
     const GROWS_STATE: bool = false;
+
+    fn changed_items(&self, KeepTokensFor(_, tokens): &KeepTokensFor) -> usize {
+        tokens.len()
+    }
 
     fn apply(&mut self, commit: Commit<KeepTokensFor>, context: &mut Context<Self>) {
         self.run_callback(context, |kv, context| {

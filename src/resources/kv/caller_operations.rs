@@ -169,6 +169,10 @@ impl Apply<As<'_, Transaction<'_>>> for Kv {
         self.deletion_bytes(&it.txn)
     }
 
+    fn changed_items(&self, As(_, it): &As<'_, Transaction<'_>>) -> usize {
+        self.changed_items(&it.txn)
+    }
+
     fn apply(
         &mut self,
         commit: Commit<As<'_, Transaction<'_>>>,
@@ -189,6 +193,10 @@ impl Apply<PutAs<'_>> for Kv {
     type Output = Result<Vec<Result<u64, Refused>>, Refused>;
     const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
     const SINCE: u32 = 4;
+
+    fn changed_items(&self, PutAs(puts): &PutAs<'_>) -> usize {
+        puts.len()
+    }
 
     fn apply(&mut self, commit: Commit<PutAs<'_>>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {
@@ -246,6 +254,10 @@ impl Apply<As<'_, Revoke>> for Kv {
         self.growth_bytes(revoke)
     }
 
+    fn changed_items(&self, As(_, revoke): &As<'_, Revoke>) -> usize {
+        self.changed_items(revoke)
+    }
+
     fn apply(
         &mut self,
         commit: Commit<As<'_, Revoke>>,
@@ -260,6 +272,10 @@ impl Apply<RenewAs<'_>> for Kv {
     type Output = Result<(u64, Vec<Result<u64, Refused>>), Refused>;
     const SINCE: u32 = 3;
     const GROWS_STATE: bool = false;
+
+    fn changed_items(&self, RenewAs(leases): &RenewAs<'_>) -> usize {
+        leases.len()
+    }
 
     fn apply(&mut self, commit: Commit<RenewAs<'_>>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {

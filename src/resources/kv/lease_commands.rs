@@ -250,6 +250,10 @@ impl Apply<Revoke> for Kv {
         self.state.leases.key_count(revoke.0).unwrap_or(0) * DELETION_BYTES
     }
 
+    fn changed_items(&self, revoke: &Revoke) -> usize {
+        1 + self.state.leases.key_count(revoke.0).unwrap_or(0)
+    }
+
     fn apply(&mut self, commit: Commit<Revoke>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {
             kv.revoke(Caller::Anonymous, commit.command.0, context)
@@ -260,6 +264,10 @@ impl Apply<Revoke> for Kv {
 impl Apply<Renew> for Kv {
     type Output = Result<Renewed, Refused>;
     const GROWS_STATE: bool = false;
+
+    fn changed_items(&self, Renew(ids): &Renew) -> usize {
+        ids.len()
+    }
 
     fn apply(&mut self, commit: Commit<Renew>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {

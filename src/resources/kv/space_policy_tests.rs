@@ -90,6 +90,7 @@ fn a_deletion_weighs_as_much_as_the_keys_that_it_finds() {
     let kv = store.host.machine();
     assert_eq!(kv.growth_bytes(&Txn::delete(ALL)), 256 * DELETION_BYTES);
     assert_eq!(kv.growth_bytes(&Revoke(lease)), 128 * DELETION_BYTES);
+    assert_eq!(kv.changed_items(&Revoke(lease)), 129);
     assert_eq!(kv.growth_bytes(&Txn::delete(Keys::Prefix(b"none"))), 0);
 }
 

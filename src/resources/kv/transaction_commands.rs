@@ -116,6 +116,10 @@ impl Kv {
     }
 }
 
+/// The assumed size of one step of a transaction that is sent in pieces. A piece cannot be decoded by itself, so the
+/// items that the transaction will change are estimated from the sizes of its pieces.
+pub(super) const ENCODED_STEP_BYTES: usize = 1 << 10;
+
 impl Apply<Txn<'_>> for Kv {
     type Output = Result<Committed, Refused>;
     const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
@@ -136,6 +140,12 @@ impl Apply<Txn<'_>> for Kv {
         allowed.sum::<usize>().min(KEYS_AT_ONCE_MAX) * DELETION_BYTES
     }
 
+    /// Counts the deletion of a range once, because its keys lie next to each other.
+    fn changed_items(&self, txn: &Txn<'_>) -> usize {
+        let is_write = |step: &&Step<'_>| matches!(step, Step::Put(_) | Step::Delete(_));
+        txn.steps.iter().filter(is_write).count()
+    }
+
     fn apply(&mut self, commit: Commit<Txn<'_>>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {
             kv.check_anonymous_allowed()?;
@@ -147,6 +157,10 @@ impl Apply<Txn<'_>> for Kv {
 impl Apply<Stage<'_>> for Kv {
     type Output = Result<u64, Refused>;
     const OUTPUT_BYTES_MAX: usize = SMALL_OUTPUT_BYTES;
+
+    fn changed_items(&self, Stage(piece): &Stage<'_>) -> usize {
+        piece.len() / ENCODED_STEP_BYTES
+    }
 
     fn apply(&mut self, commit: Commit<Stage<'_>>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {
@@ -163,6 +177,10 @@ impl Apply<Stage<'_>> for Kv {
 impl Apply<Staged<'_>> for Kv {
     type Output = Result<Committed, Refused>;
     const OUTPUT_BYTES_MAX: usize = COMMITTED_BYTES_MAX;
+
+    fn changed_items(&self, Staged(_, piece): &Staged<'_>) -> usize {
+        piece.len() / ENCODED_STEP_BYTES
+    }
 
     fn apply(&mut self, commit: Commit<Staged<'_>>, context: &mut Context<Self>) -> Self::Output {
         self.run_callback(context, |kv, context| {

@@ -8,6 +8,7 @@ use super::auth::As;
 use super::commands::{Committed, Refused, Transaction};
 use super::machine::{COMMITTED_BYTES_MAX, Kv, SMALL_OUTPUT_BYTES, session_of};
 use super::space_policy::DELETION_BYTES;
+use super::transaction_commands::ENCODED_STEP_BYTES;
 use super::uploads::{LaterSteps, Upload, Uploaded};
 use alloc::vec::Vec;
 use margay_machine::{Answer, Apply, Commit, Context, Decode, SessionId, Shortage, View};
@@ -19,6 +20,10 @@ impl Apply<Upload<'_>> for Kv {
 
     fn needs_room(&self, Upload(_, piece): &Upload<'_>, _: Shortage) -> bool {
         !piece.is_empty()
+    }
+
+    fn changed_items(&self, Upload(_, piece): &Upload<'_>) -> usize {
+        piece.len() / ENCODED_STEP_BYTES
     }
 
     fn apply(&mut self, commit: Commit<Upload<'_>>, context: &mut Context<Self>) -> Self::Output {

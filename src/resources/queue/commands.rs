@@ -356,6 +356,10 @@ impl Apply<Acknowledge> for Queues {
     const OUTPUT_BYTES_MAX: usize = BATCH_ITEMS_MAX + 3;
     const GROWS_STATE: bool = false;
 
+    fn changed_items(&self, command: &Acknowledge) -> usize {
+        command.receipts.len()
+    }
+
     fn apply(&mut self, commit: Commit<Acknowledge>, context: &mut Context<Self>) -> Self::Output {
         check_batch(&commit.command.receipts)?;
         Ok(self.settle(&commit.command.receipts, Settlement::Acknowledged, context))
@@ -366,6 +370,10 @@ impl Apply<GiveBack> for Queues {
     type Output = Result<Vec<bool>, Refused>;
     const OUTPUT_BYTES_MAX: usize = BATCH_ITEMS_MAX + 3;
     const GROWS_STATE: bool = false;
+
+    fn changed_items(&self, command: &GiveBack) -> usize {
+        command.receipts.len()
+    }
 
     fn apply(&mut self, commit: Commit<GiveBack>, context: &mut Context<Self>) -> Self::Output {
         let give_back = commit.command;

@@ -14,7 +14,7 @@ const SPARE_FDS_MIN: u64 = 32;
 const SPARE_FDS_MAX: u64 = 1_024;
 /// The additional file descriptors that are set aside for each thread after the first. The thread needs them for its
 /// async runtime and its connections to the cluster.
-const SPARE_FDS_PER_THREAD: u64 = 16;
+const SPARE_FDS_PER_THREAD: u64 = 24;
 
 /// The amount of memory that a door (the etcd proxy) or a gateway (the JSON proxy) may use on behalf of its callers.
 /// The process needs about 128 MiB in addition.

@@ -11,6 +11,9 @@ use crate::directories::{DOORS, Written, formats, verify};
 use crate::harness::{Cluster, Proxy, Version, demand_done};
 use crate::programs::{KEYSPACES_OF_TALLY, create_keyspaces};
 use crate::recorded::Recorded;
+use margay_client::QueryLevel;
+use margay_client::sync::Client;
+use margay_resources::kv::{Attendance, Kv};
 use std::fs::{self, File};
 use std::path::Path;
 
@@ -171,4 +174,21 @@ fn the_streamed_backup_of_a_release_restores_users_and_options() {
     for format in &formats()[4..] {
         demand_backup(format);
     }
+}
+
+/// The store applies nothing between the upgrade and the grant, so its queries still report the old version.
+#[test]
+fn the_first_lease_after_an_upgrade_has_a_grace() {
+    let today = Version::Today;
+    let cluster = DOORS.open(today, &Written::read(&formats()[4], DOORS.name));
+    let proxies = Proxies::start(today, &cluster);
+    let login = proxies.log_in("root");
+    let grant = || (proxies.door).post("/v3/lease/grant", &login, r#"{"TTL": 600}"#, 200);
+    grant();
+    cluster.succeeds(today, &["upgrade", "finalize", "--yes"]);
+    grant();
+    let client = Client::connect(&cluster.endpoints().join(",")).unwrap();
+    let store = client.session::<Kv>("store").unwrap();
+    let answer = store.read(&Attendance, QueryLevel::Linearizable).unwrap();
+    assert!(answer.value().unwrap().unwrap().due_ns.is_some());
 }

@@ -38,7 +38,9 @@ pub(super) async fn compact(store: &Store) {
                 .flatten()
                 .filter(|it| *it > status.standing.compacted)
             {
-                let compacted = StoreAccess::as_owner(store).call(Compact(revision)).await;
+                let compacted = StoreAccess::as_owner(store)
+                    .call_in(&store.sessions().upkeep, Compact(revision))
+                    .await;
                 let compacted = compacted.and_then(|it| Ok(it?));
                 if let Some(failure) = compacted.err().filter(|it| *it != COMPACTED) {
                     tracing::warn!(revision, "cannot compact: {}", failure.message);

@@ -7,6 +7,7 @@
 //! services.
 
 use super::failure::{COMPACTED, Code, Failure, GONE, Result, TOO_LARGE, TOO_MANY};
+use super::lease::grant_with_grace;
 use super::protocol::ResponseWriter;
 use super::protocol::messages::{
     CampaignRequest, CampaignResponse, DeleteRangeRequest, HeaderResponse, KeyValue, LeaderKey,
@@ -44,7 +45,7 @@ impl Candidate {
     pub(super) async fn enter(access: StoreAccess<'_>, request: CampaignRequest) -> Result<Self> {
         let CampaignRequest { name, lease, value } = request;
         let lease = match lease {
-            0 => access.call(Grant::new(TTL_SECONDS)).await??.id,
+            0 => grant_with_grace(access, Grant::new(TTL_SECONDS)).await?.id,
             lease => lease,
         };
         let suffix = format!(

@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use margay_client::QueryLevel;
 use margay_resources::kv::Refused;
 use margay_resources::kv::{
-    As, Attached, Authorize, Grant, GrantWithGrace, Leases, RENEWALS_MAX, Remaining, Renew,
+    As, Attached, Authorize, Grant, GrantWithGrace, Lease, Leases, RENEWALS_MAX, Remaining, Renew,
     RenewAs, Revoke,
 };
 use tokio::sync::mpsc;
@@ -142,18 +142,7 @@ pub(super) async fn grant(
 ) -> Result<LeaseResponse> {
     let mut grant = Grant::new(u64::try_from(request.ttl).unwrap_or(0));
     grant.id = request.id;
-    // From version 4 of the state machine `kv` on, grant the lease with a grace period. The lease then gets extra time
-    // after an outage in which no etcd proxy was serving (see the module `attendance`).
-    let lease = match access.store.has_version_4().await? {
-        true => {
-            let sessions = access.store.sessions();
-            sessions
-                .writes
-                .call(&As(access.caller, GrantWithGrace(grant)))
-                .await??
-        }
-        false => access.call(grant).await??,
-    };
+    let lease = grant_with_grace(access, grant).await?;
     Ok(LeaseResponse {
         header: access.store.header(lease.revision),
         id: lease.id,
@@ -161,12 +150,26 @@ pub(super) async fn grant(
     })
 }
 
+/// Grants a lease. From version 4 of the state machine `kv` on, the lease has a grace period: it gets extra time after
+/// an outage in which no etcd proxy was serving (see the module `attendance`).
+pub(super) async fn grant_with_grace(access: StoreAccess<'_>, grant: Grant) -> Result<Lease> {
+    if !access.store.has_version_4().await? {
+        return Ok(access.call(grant).await??);
+    }
+    let command = As(access.caller, GrantWithGrace(grant));
+    Ok(access.store.sessions().writes.call(&command).await??)
+}
+
 pub(super) async fn revoke(
     access: StoreAccess<'_>,
     request: LeaseId,
     _: &mut Reservation,
 ) -> Result<HeaderResponse> {
-    let header = access.store.header(access.call(Revoke(request.id)).await??);
+    let sessions = access.store.sessions();
+    let revision = access
+        .call_in(&sessions.upkeep, Revoke(request.id))
+        .await??;
+    let header = access.store.header(revision);
     Ok(HeaderResponse { header })
 }
 
@@ -178,7 +181,7 @@ pub(super) async fn time_to_live(
 ) -> Result<LeaseTimeToLiveResponse> {
     access.authorize(Authorize::Any).await?;
     let (store, sessions, mut keys) = (access.store, access.store.sessions(), Vec::new());
-    let lease = sessions.writes.call(&Remaining(request.id)).await?;
+    let lease = sessions.upkeep.call(&Remaining(request.id)).await?;
     let mut next = (request.keys && lease.remaining_seconds.is_some()).then(Vec::new);
     while let Some(from) = &next {
         let page = attached_keys(access, Attached(request.id, from)).await?;
@@ -267,7 +270,9 @@ pub(super) async fn run_renewals(store: &Store, mut renewals: mpsc::Receiver<Ren
         // Renewals wait in the queue during an outage. Drop those whose client has left meanwhile, so that its lease is
         // not extended.
         batch.retain(|it: &Renewal| !it.answers.is_closed());
+        store.set_renewing(true);
         let commands = join_all(batch.chunks(RENEWALS_MAX).map(|it| renew_chunk(store, it))).await;
+        store.set_renewing(false);
         for (index, renewal) in batch.drain(..).enumerate() {
             let command = commands[index / RENEWALS_MAX]
                 .as_ref()

@@ -1,9 +1,9 @@
 //! Opens the client sessions through which a *door* (the etcd proxy) uses its *store*. The store is a Margay keyspace
 //! that runs the state machine `kv`.
 //!
-//! Each thread has one session for writes and one for reads. All threads share one session for lease renewals. Each of
-//! these sessions has its own cluster client, and thus its own connection, so that a renewal does not queue behind a
-//! scan or a large write.
+//! Each thread has one session for writes, one for upkeep and one for reads. All threads share one session for lease
+//! renewals. Each of these sessions has its own cluster client, and thus its own connection, so that a renewal or the
+//! release of a lock does not queue behind a scan or a large write.
 
 use super::pending_puts::PutBatch;
 use super::remaining_counts::RemainingCounts;
@@ -116,6 +116,10 @@ pub(super) type Identity = (ClusterId, GroupId, u64);
 /// The sessions of one thread.
 pub(super) struct Sessions {
     pub(super) writes: Session<Kv>,
+    /// The session for commands that only release something or keep it alive, such as deletions and revocations. An
+    /// overloaded leader still admits those. But a session keeps its commands in order, so in `writes` they would wait
+    /// behind every put that the leader refuses.
+    pub(super) upkeep: Session<Kv>,
     pub(super) reads: Session<Kv>,
     /// A handle for reads without a session. Any replica may answer them, even while there is no leader.
     pub(super) replica: Session<Kv>,
@@ -125,8 +129,8 @@ pub(super) struct Sessions {
     pub(super) remaining_counts: RemainingCounts,
     /// The puts that wait to be sent together as one command.
     pub(super) puts: PutBatch,
-    /// The cluster clients behind `writes` and `reads`, in that order.
-    clients: [Client; 2],
+    /// The cluster clients behind `writes`, `reads` and `upkeep`, in that order.
+    clients: [Client; 3],
 }
 
 impl Sessions {
@@ -140,8 +144,8 @@ impl Sessions {
         read_at: ReadAt,
     ) -> Result<Arc<Self>, ClientError> {
         let open = || StoreSession::open_with(&settings, Options::default(), read_at);
-        let (writes, reads) = tokio::try_join!(open(), open())?;
-        if [writes.identity(), reads.identity()] != [identity; 2] {
+        let (writes, reads, upkeep) = tokio::try_join!(open(), open(), open())?;
+        if [writes.identity(), reads.identity(), upkeep.identity()] != [identity; 3] {
             // The keyspace was replaced after `identity` was read. Report it as missing, so that the caller starts
             // again.
             return Err(ClientError::NoKeyspace(settings.keyspace));
@@ -156,11 +160,12 @@ impl Sessions {
             // `giving_up` tries to cancel a write that times out. If that write were applied later, it could overwrite
             // a newer write of the same etcd client.
             writes: writes.session.giving_up(),
+            upkeep: upkeep.session.giving_up(),
             reads: reads.session,
             upload_lock: Mutex::new(()),
             remaining_counts: RemainingCounts::default(),
             puts: PutBatch::default(),
-            clients: [writes.client, reads.client],
+            clients: [writes.client, reads.client, upkeep.client],
         }))
     }
 }

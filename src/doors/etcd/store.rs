@@ -17,8 +17,9 @@ use super::threads::Threads;
 use super::used_tokens::UsedTokens;
 use crate::full_nodes::FullNodes;
 use crate::memory_pool::MemoryPool;
+use margay_client::clock::now_ns;
 use margay_client::{ClientError, Conclusion, QueryLevel, ReadAt, Refusal, Session};
-use margay_resources::kv::{Attendance, Attended, Kv, Situation};
+use margay_resources::kv::{Attendance, Attended, Kv, Remaining, Situation};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -58,6 +59,8 @@ pub(super) struct Store {
     takes_callers: AtomicBool,
     /// Whether version 4 of `kv` is known to be in force.
     has_version_4: AtomicBool,
+    /// The time at which the current batch of renewals was sent, or `u64::MAX` if there is none.
+    renewing_since_ns: AtomicU64,
     /// The highest revision that a client may have seen.
     seen_revision: AtomicU64,
     pub(super) passwords: Passwords,
@@ -119,6 +122,7 @@ impl Store {
             situation: watch::Sender::new(has_leader.then_some(initial_status)),
             outage: watch::Sender::new(None),
             has_version_4: AtomicBool::new(false),
+            renewing_since_ns: AtomicU64::new(u64::MAX),
             takes_callers: initial_status.takes_callers.into(),
             seen_revision: initial_status.standing.revision.into(),
         })
@@ -235,11 +239,13 @@ impl Store {
     /// Asks the store when the next *attendance* report is due. With these reports, doors tell the store that they are
     /// serving, which it must know to expire leases on time.
     ///
-    /// Returns `None` unless version 4 of `kv` is in force, and updates `has_version_4` accordingly.
+    /// Returns `None` unless version 4 of `kv` is in force, and updates `has_version_4` accordingly. The query does not
+    /// use the session, so that it does not wait for earlier commands.
     pub(super) async fn attendance(&self) -> std::result::Result<Option<Attended>, ClientError> {
         let attended = match self
             .renewals()
-            .ask(&Attendance, QueryLevel::Linearizable)
+            .within(LEADERLESS_TIMEOUT)
+            .read(&Attendance, QueryLevel::Linearizable)
             .await
         {
             Err(ClientError::Refused(Refusal::BadOperation)) => None,
@@ -256,7 +262,24 @@ impl Store {
 
     /// Returns whether version 4 of `kv` is in force. Asks the store unless the cached answer is `true`.
     pub(super) async fn has_version_4(&self) -> Result<bool> {
-        Ok(self.has_version_4.load(Relaxed) || Box::pin(self.attendance()).await?.is_some())
+        if self.has_version_4.load(Relaxed) {
+            return Ok(true);
+        }
+        // After an upgrade, the store's queries report the new version only once it has applied a command. So send one
+        // that changes nothing.
+        Box::pin(self.sessions().upkeep.call(&Remaining(0))).await?;
+        Ok(Box::pin(self.attendance()).await?.is_some())
+    }
+
+    /// Records that a batch of renewals is being sent now, or with `false` that it has been answered.
+    pub(super) fn set_renewing(&self, is_renewing: bool) {
+        let since_ns = if is_renewing { now_ns() } else { u64::MAX };
+        self.renewing_since_ns.store(since_ns, Relaxed);
+    }
+
+    /// Returns for how long the current batch of renewals has been unanswered, or 0 if there is none.
+    pub(super) fn renewal_delay_ns(&self) -> u64 {
+        now_ns().saturating_sub(self.renewing_since_ns.load(Relaxed))
     }
 
     /// Waits until the cached status says that the store has no leader.

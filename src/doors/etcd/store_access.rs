@@ -95,10 +95,21 @@ impl<'a> StoreAccess<'a> {
     where
         As<'a, C>: Command<Kv, Output = C::Output>,
     {
-        let sessions = self.store.sessions();
+        self.call_in(&self.store.sessions().writes, command).await
+    }
+
+    /// Works like `call`, in the given session.
+    pub(super) async fn call_in<C: Command<Kv>>(
+        self,
+        session: &Session<Kv>,
+        command: C,
+    ) -> Result<C::Output>
+    where
+        As<'a, C>: Command<Kv, Output = C::Output>,
+    {
         Ok(match self.store.takes_callers() {
-            true => sessions.writes.call(&As(self.caller, command)).await?,
-            false => sessions.writes.call(&command).await?,
+            true => session.call(&As(self.caller, command)).await?,
+            false => session.call(&command).await?,
         })
     }
 

@@ -39,14 +39,14 @@ pub(super) async fn keep_alive(store: &Store, tokens: Vec<TokenHash>) -> Result<
     if let Some(seconds) = store.settings.token_ttl_seconds {
         if store.has_version_4().await? {
             let command = KeepTokensFor(seconds.saturating_add(TTL_MARGIN_SECONDS), tokens);
-            return Ok(sessions.writes.call(&command).await?);
+            return Ok(sessions.upkeep.call(&command).await?);
         }
         static WARNED: Once = Once::new();
         WARNED.call_once(|| {
             tracing::warn!("--auth-token-ttl has no effect before `upgrade finalize`")
         });
     }
-    Ok(sessions.writes.call(&KeepTokens(tokens)).await?)
+    Ok(sessions.upkeep.call(&KeepTokens(tokens)).await?)
 }
 
 /// Periodically reports the used tokens to the store, so that they do not expire. After a failure, the tokens are kept

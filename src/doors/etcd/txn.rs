@@ -114,7 +114,10 @@ pub(super) async fn compact(
     _: &mut Reservation,
 ) -> Result<HeaderResponse> {
     let compact = Compact(positive(request.revision).unwrap_or(0));
-    let revision = match access.call(compact).await? {
+    let revision = match access
+        .call_in(&access.store.sessions().upkeep, compact)
+        .await?
+    {
         // etcd accepts a first compaction at revision 0, because its compacted revision starts at -1. In `kv` it starts
         // at 0, so `kv` refuses. Report success, as etcd would.
         Err(Refused::Compacted(0)) if request.revision == 0 => {
@@ -175,14 +178,20 @@ pub(super) async fn commit(
     transaction: Transaction<'_>,
 ) -> Result<Committed> {
     let sessions = access.store.sessions();
+    // The deletion of a range may be refused like a put, and would then hold up the releases behind it.
+    let is_release = |step: &Step<'_>| {
+        matches!(
+            step,
+            Step::Delete(Keys::One(_)) | Step::Read(_) | Step::If { .. }
+        )
+    };
+    let session = match transaction.txn.steps.iter().all(is_release) {
+        true => &sessions.upkeep,
+        false => &sessions.writes,
+    };
     Ok(match access.store.takes_callers() {
-        true => {
-            sessions
-                .writes
-                .call(&As(access.caller, transaction))
-                .await??
-        }
-        false => sessions.writes.call(&transaction.txn).await??,
+        true => session.call(&As(access.caller, transaction)).await??,
+        false => session.call(&transaction.txn).await??,
     })
 }
 

@@ -1,7 +1,10 @@
 //! Leases while no door serves.
 
-use super::door::{Door, base64, cluster};
-use crate::harness::{Cluster, eventually, take_turn_alone};
+use super::door::{Door, base64, cluster, number};
+use crate::harness::{Cluster, PATIENCE, eventually, take_turn_alone};
+use margay_client::QueryLevel;
+use margay_client::sync::Client;
+use margay_resources::kv::{Attendance, Kv};
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -68,5 +71,48 @@ fn a_door_that_stops_tells_of_a_renewal_that_was_under_way() {
     assert!(
         said.contains(r#""TTL":"600""#) || !said.contains(" 200 "),
         "{said}"
+    );
+}
+
+#[test]
+fn the_lease_that_a_door_grants_for_a_lock_has_a_grace() {
+    let cluster = cluster(1);
+    let door = Door::start(&cluster);
+    door.call("lock/lock", &json!({"name": base64("job")}));
+    let client = Client::connect(&cluster.endpoints().join(",")).unwrap();
+    let store = client.within(PATIENCE).session::<Kv>("etcd").unwrap();
+    let answer = store.read(&Attendance, QueryLevel::Linearizable).unwrap();
+    assert!(answer.value().unwrap().unwrap().due_ns.is_some());
+}
+
+/// The disk budget allows about one of these puts in a second.
+#[test]
+fn renewals_and_releases_overtake_the_puts_of_an_import() {
+    let mut cluster = cluster(1);
+    cluster.nodes[0].kill();
+    cluster.nodes[0].add_setting("disk.bandwidth=1MiB");
+    cluster.nodes[0].start();
+    let door = Door::start_with(&cluster, &cluster.endpoints(), &["--threads", "1"]);
+    door.call("lease/grant", &json!({"ID": 1, "TTL": 600}));
+    let lock = door.call("lock/lock", &json!({"name": base64("job"), "lease": 1}));
+    let put = json!({"key": base64("large"), "value": base64(vec![7; 900_000])}).to_string();
+    let puts = [(); 20].map(|()| door.send("kv/put", "", &put));
+    let version = || {
+        let found = door.call(
+            "kv/range",
+            &json!({"key": base64("large"), "keys_only": true}),
+        );
+        found["kvs"].get(0).map_or(0, |it| number(&it["version"]))
+    };
+    eventually("the import runs", || {
+        (version() > 0).then_some(()).ok_or(())
+    });
+    let renewed = door.post("lease/keepalive", "", r#"{"ID": 1}"#).result();
+    assert_eq!(renewed["TTL"], "600");
+    door.call("lock/unlock", &json!({"key": lock["key"]}));
+    door.call("lease/revoke", &json!({"ID": 1}));
+    assert!(
+        version() < puts.len() as u64 / 2,
+        "they waited for the import"
     );
 }

@@ -143,6 +143,7 @@ fn executor_config(config: &Config, shards: Vec<ShardPlacement>) -> ExecutorConf
     ExecutorConfig {
         driver: config.driver,
         disk_budget: DiskBudget::new(config.disk_iops, config.disk_bytes_per_second).map(Arc::new),
+        background_bytes_per_second: config.background_bytes_per_second,
         poll: Duration::from_micros(config.poll_us),
         ..ExecutorConfig::new(shards, config.listen)
     }

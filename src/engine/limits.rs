@@ -29,6 +29,7 @@
 //! hold.
 
 mod access;
+mod background;
 mod backup;
 mod disk;
 mod journal;
@@ -39,7 +40,8 @@ mod operators;
 mod stop;
 
 pub use self::{
-    access::*, backup::*, disk::*, journal::*, kept::*, memory::*, operators::*, stop::*,
+    access::*, background::*, backup::*, disk::*, journal::*, kept::*, memory::*, operators::*,
+    stop::*,
 };
 
 const KIB: usize = 1 << 10;
@@ -181,6 +183,9 @@ pub const UNFILLED_DIVISOR: u64 = 16;
 /// Test: `filling_stops_while_the_log_outruns_it`.
 pub const FILL_SUSPEND_SEGMENTS: usize = 8;
 
+/// Longest time for which the filling of a spare waits for the allowance for background I/O while other work on spares
+/// waits behind it. The rest of the file is then filled at once.
+pub const FILL_DELAY_NS_MAX: u64 = 4_000_000_000;
 /// Size of one unsynced write while a spare is filled with zeros. Larger writes would slow down the next durable write.
 pub const FILL_STEP_BYTES: usize = 128 * KIB;
 /// Period, in segment switches, after which a log removes the spares that it did not need during that period. The
@@ -193,23 +198,14 @@ pub const SPARES_REVIEW_SEGMENTS: usize = 8;
 /// passes freed space on to the device, which does nothing else meanwhile. Freeing a whole segment at once would
 /// therefore delay durable writes.
 pub const REMOVE_STEP_BYTES: u64 = 256 * KIB as u64;
-/// Factor that derives the pause between two steps of a segment's removal from [`FILL_PAUSE_MS`]:
-///
-/// * Normally the pause is `FILL_PAUSE_MS * REMOVE_PAUSE_FACTOR`, which frees 11 MB/s.
-/// * When space is needed urgently, the pause is `FILL_PAUSE_MS / REMOVE_PAUSE_FACTOR`, which frees 170 MB/s.
-///
+/// Usual pause between two steps of a segment's removal, which frees 11 MB/s.
+pub const REMOVE_PAUSE_MS: u64 = 24;
+/// When space is needed urgently, the pause of a removal is divided by this number, which frees 170 MB/s.
 /// Test: `spares_are_removed_slowly_unless_their_room_is_missed`.
-pub const REMOVE_PAUSE_FACTOR: u32 = 4;
-/// Surplus spares are removed at the urgent rate (see `REMOVE_PAUSE_FACTOR`) while they take more than
+pub const REMOVE_HURRY_FACTOR: u32 = 16;
+/// Surplus spares are removed at the urgent rate (see `REMOVE_HURRY_FACTOR`) while they take more than
 /// `1 / SURPLUS_DIVISOR` of the free disk space.
 pub const SURPLUS_DIVISOR: u64 = 16;
-/// Usual pause between two writes while a segment is filled with zeros. The resulting rate of about 20 MB/s does not
-/// disturb foreground writes.
-pub const FILL_PAUSE_MS: u64 = 6;
-const _: () = assert!(
-    FILL_STEP_BYTES as u64 * 1000 / FILL_PAUSE_MS <= 24_000_000,
-    "filling must not crowd out the foreground"
-);
 
 // Checkpoints.
 
@@ -447,22 +443,14 @@ const _: () = assert!(
     CATCH_UP_PIECES_MAX > 1,
     "one is read while another is stored"
 );
-/// Lower bound of the adaptive rate limit of catch-ups, for all catch-ups of a node together. The rate is low enough
-/// not to slow down a disk noticeably.
-/// Tests: `the_speed_is_independent_of_the_poll_interval`, `two_entries_are_sent_for_each_new_one`.
-pub const CATCH_UP_BYTES_PER_SECOND_MIN: u64 = 20_000_000;
-/// Upper bound of the adaptive rate limit of a shard's catch-ups. The limit rises while catch-ups do not slow down the
-/// log's writes.
-pub const CATCH_UP_BYTES_PER_SECOND_MAX: u64 = 1_000_000_000;
-/// A catch-up may send a burst to make up for this much lost time, because timers fire late and turns start late.
-pub const CATCH_UP_BURST_NS: u64 = 10_000_000;
-/// A catch-up ignores its rate limit when either of these has lasted this long:
-///
-/// * The group's commit index is stalled. The group probably needs the follower for a quorum.
-/// * The log has written nothing. There is then no foreground work that the catch-up could slow down.
-///
+/// A catch-up ignores the allowance for background I/O when the group's commit index has been stalled for this long.
+/// The group then probably needs the follower for a quorum.
 /// Test: `a_follower_without_which_nothing_is_committed_is_not_kept_waiting`.
-pub const CATCH_UP_IDLE_TIMEOUT_NS: u64 = 100_000_000;
+pub const CATCH_UP_STALL_NS: u64 = 100_000_000;
+/// A leader compares at this interval how much it has sent to a member that is behind with how much its log has grown.
+/// If the member has lost ground because of the disk budget, clients yield.
+/// Test: `clients_yield_until_a_follower_has_caught_up`.
+pub const CATCH_UP_SAMPLE_NS: u64 = 2_000_000_000;
 /// A catch-up starts for a follower that lacks more committed entries than this, even if those entries are still in
 /// memory.
 pub const CATCH_UP_START_ENTRIES: u64 = 16 * 1024;

@@ -65,6 +65,7 @@
 mod harness;
 
 mod addresses;
+mod background;
 mod backups;
 mod bootstraps;
 mod bundles;

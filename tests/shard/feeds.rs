@@ -3,7 +3,7 @@
 use crate::client::{Client, GROUP, Told, formed, formed_by, group, leader_of};
 use crate::world::{World, log_options};
 use margay_engine::codes::Code;
-use margay_engine::limits::{CATCH_UP_BYTES_PER_SECOND_MIN, LOADS_FOR_FOLLOWERS_MAX};
+use margay_engine::limits::{BACKGROUND_BYTES_PER_SECOND_MIN, LOADS_FOR_FOLLOWERS_MAX};
 use margay_types::{GroupId, Index, Rules};
 use margay_wire::admin::StatusRequest;
 
@@ -67,7 +67,7 @@ fn what_a_follower_lacks_is_sent_to_it_once() {
 
 /// How long `count` commands of 20 KiB take at the lowest speed of feeds.
 fn pace_ns(count: u64) -> u64 {
-    count * (20 << 10) * 1_000_000_000 / CATCH_UP_BYTES_PER_SECOND_MIN
+    count * (20 << 10) * 1_000_000_000 / BACKGROUND_BYTES_PER_SECOND_MIN
 }
 
 /// Clients keep writing to the same disks.

@@ -88,7 +88,7 @@ fn scattered_entries_are_copied_together_and_then_left_alone() {
 #[test]
 fn a_copy_that_waits_for_other_shards_goes_on_when_it_becomes_urgent() {
     let mut shelves = Shelves::new(1, 1);
-    shelves.world.node(0).disk.set_busy_shards(100_000);
+    shelves.world.node(0).disk.set_background_cap(200);
     for key in 0..40 {
         scatter(&mut shelves, key..key + 1);
         shelves.world.steps(50);

@@ -19,6 +19,7 @@ mod caller;
 mod changes;
 mod checking;
 mod client;
+mod congestion;
 mod damage;
 mod deadlines;
 mod deletions;

@@ -2,11 +2,11 @@
 
 use crate::client::{Client, GROUP, Session, Told, formed, leader_of};
 use crate::world::World;
-use margay_engine::limits::CATCH_UP_BYTES_PER_SECOND_MIN;
+use margay_engine::limits::BACKGROUND_BYTES_PER_SECOND_MIN;
 
 const LARGE: usize = 200 << 10;
 /// What feeds and streams may send in a tick.
-const TICK_BYTES: u64 = CATCH_UP_BYTES_PER_SECOND_MIN / 100;
+const TICK_BYTES: u64 = BACKGROUND_BYTES_PER_SECOND_MIN / 100;
 
 /// Clients write in every tick, so the log is never at rest.
 #[test]
@@ -44,6 +44,9 @@ fn a_stream_keeps_to_the_pace_while_clients_write() {
         client.count(world, session, (sequence, sequence), 0);
         world.step();
     };
+    // The writes of a virtual disk are never slowed, so the allowance would rise without a cap.
+    let disk = &world.nodes[leader].disk;
+    disk.set_background_cap(BACKGROUND_BYTES_PER_SECOND_MIN);
     (0..50).for_each(|_| write(&mut world));
     world.carried_bytes.clear();
     world.cuts.clear();

@@ -91,14 +91,17 @@ fn a_replica_that_no_log_knows_of_is_a_reason() {
     let mut world = formed(3, 0);
     let leader = leader_of(&mut world, GroupId::SYSTEM).unwrap();
     let place = (leader + 1) % 3;
-    let paths: Vec<PathBuf> = (1..4)
-        .map(|number| segment_path(&log_directory(Path::new("data"), 0), number))
-        .collect();
+    let log = log_directory(Path::new("data"), 0);
+    let segments = (1..4).map(|number| segment_path(&log, number));
+    let manifests = ["manifest.a", "manifest.b"].map(|name| log.join(name));
+    let paths: Vec<PathBuf> = segments.chain(manifests).collect();
     let copy = |world: &World| {
         let disk = &world.nodes[place].disk;
         let there = paths.iter().filter_map(|path| disk.bytes(path).ok());
         there.collect::<Vec<_>>()
     };
+    // The copy must have all three segments, so wait until the spare is filled.
+    world.steps(100);
     let older = copy(&world);
     crate::client::create(&mut world, leader, 1);
     world.until("it is born", |world| group(world, place, GROUP));

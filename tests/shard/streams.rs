@@ -524,7 +524,7 @@ fn a_stream_waits_for_other_shards_unless_the_quorum_waits_for_it() {
         stage.leave_behind();
         let (away, leader) = (stage.away, stage.leader());
         let (world, client) = (&mut stage.world, &mut stage.client);
-        world.node(leader).disk.set_busy_shards(127);
+        world.node(leader).disk.set_background_cap(160_000);
         for more in 1..=80 {
             client.count(
                 world,

@@ -33,7 +33,7 @@ pub(crate) fn options() -> LogOptions {
         write_interval_ns: 0,
         segments_max: 32,
         witness_idle: Duration::from_millis(5),
-        fill_pause: Duration::ZERO,
+        removal_pause: Duration::ZERO,
     }
 }
 

@@ -14,11 +14,12 @@ use margay_wire::admin::backup_times::{BackupFinished, BackupTimesRequest};
 use margay_wire::admin::diagnosis::DiagnosisRequest;
 use margay_wire::admin::security::SecurityRequest;
 use margay_wire::admin::{
-    AddressesSet, Bootstrap, ChainRequest, ChangeListRequest, ChangeRequest, Claim,
-    GroupAcknowledge, GroupSkip, GroupTransfer, IoRequest, KeyspaceCreate, KeyspaceCreateSpread,
-    KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest, KnownNodesRequest, MapRequest,
-    NodeChangeRequest, NodeInfoRequest, NodeReplace, ReplicaRecover, ReplicaReplace, Request,
-    SettingsRequest, SlotMapRequest, StatusRequest, TimingRequest, UpgradeRequest,
+    AddressesSet, BackgroundRequest, Bootstrap, ChainRequest, ChangeListRequest, ChangeRequest,
+    Claim, GroupAcknowledge, GroupSkip, GroupTransfer, IoRequest, KeyspaceCreate,
+    KeyspaceCreateSpread, KeyspaceDelete, KeyspaceDetailsRequest, KeyspaceListRequest,
+    KnownNodesRequest, MapRequest, NodeChangeRequest, NodeInfoRequest, NodeReplace, ReplicaRecover,
+    ReplicaReplace, Request, SettingsRequest, SlotMapRequest, StatusRequest, TimingRequest,
+    UpgradeRequest,
 };
 use margay_wire::admin::{
     GroupsCountOn, KeptRequest, LogsRequest, RecoveryPromise, RecoveryRestart, RecoveryStep,
@@ -93,6 +94,7 @@ questions! {
     AuditRequest: ACCESS, Reads;
     BackupTimesRequest: TRUST, Reads;
     CallersRequest: TRUST, Reads;
+    BackgroundRequest: TRUST, Reads;
     ChainRequest: FIRST, Reads;
     ChangeListRequest: MEMBERS, Reads;
     DiagnosisRequest: TRUST, Reads;

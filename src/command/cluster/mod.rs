@@ -15,6 +15,7 @@ mod client_failure;
 mod cluster_choice;
 mod full_nodes;
 
+mod background;
 mod connection_pool;
 mod group_number;
 mod groups;
@@ -50,6 +51,7 @@ mod timing;
 mod usage;
 mod warning;
 
+pub(crate) use background::BackgroundOverview;
 pub(crate) use backups::{backup_line, last_backups};
 pub(crate) use capacity_needs::CapacityNeeds;
 pub(crate) use client_failure::{call_failure, client_failure};

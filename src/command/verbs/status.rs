@@ -8,9 +8,11 @@
 
 use crate::cluster::services::mismatch_warnings;
 use crate::cluster::{
+    BackgroundOverview, IoOverview, KeyspaceUsage, NodeUsage, backup_line, last_backups,
+};
+use crate::cluster::{
     ClusterSnapshot, NodeOverview, Overview, SecurityOverview, TimingOverview, rows,
 };
-use crate::cluster::{IoOverview, KeyspaceUsage, NodeUsage, backup_line, last_backups};
 use crate::terminal::{Console, Globals, Outcome, WatchOutput, argument_value, columns, table};
 use clap::Args;
 use margay_engine::codes::{Code, Exit, Failure};
@@ -42,6 +44,7 @@ struct Report {
     keyspaces: Vec<KeyspaceUsage>,
     backups: Vec<LastBackup>,
     io: Vec<IoOverview>,
+    background: Vec<BackgroundOverview>,
 }
 
 impl Status {
@@ -106,6 +109,7 @@ fn ask_nodes(globals: &Globals) -> Result<(Report, ClusterSnapshot), Failure> {
         security: SecurityOverview::all(&snapshot, deadline.share(2)),
         backups: last_backups(&snapshot, deadline.share(2)),
         io: IoOverview::all(&snapshot, deadline.share(2)),
+        background: BackgroundOverview::all(&snapshot, deadline.share(2)),
     };
     let warnings = report.io.iter().flat_map(|it| it.warnings(&snapshot));
     let warnings = warnings.chain(mismatch_warnings(&snapshot, globals));
@@ -124,6 +128,7 @@ fn text(
         keyspaces,
         backups,
         io,
+        background,
     }: &Report,
 ) -> String {
     let header = [
@@ -135,6 +140,7 @@ fn text(
         groups_line(overview),
     ];
     lines.extend(usage.iter().map(NodeUsage::line));
+    lines.extend(background.iter().filter_map(BackgroundOverview::line));
     lines.extend(KeyspaceUsage::lines(keyspaces));
     lines.extend(IoOverview::lines(io, overview.nodes.len()));
     lines.extend(TimingOverview::lines(timing));

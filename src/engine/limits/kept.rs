@@ -45,8 +45,6 @@ pub const LAG_KEPT_DIVISOR: u64 = 4;
 /// use because of kept entries are larger than this allowance plus twice the size of those entries.
 /// Test: `one_old_entry_holds_no_other_segment`.
 pub const KEPT_ALLOWANCE_SEGMENTS: usize = 2;
-/// Usual pause between two pieces of a relocation, which gives about 25 MB/s. An urgent relocation does not pause.
-pub const RELOCATION_PAUSE_NS: u64 = 10_000_000;
 /// Time after which relocation retries a segment that it could not empty.
 pub const RELOCATION_RETRY_NS: u64 = 2_000_000_000;
 /// Before it copies, relocation may request checkpoints, which show the entries that are no longer kept and need no

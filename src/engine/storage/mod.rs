@@ -27,6 +27,7 @@
 //! * `batches` collects records into batches.
 //! * `memory` has the in-memory indexes and the cache.
 //! * `segments` creates, recycles and deletes segment files.
+//! * `background` limits the rate of the I/O for which no client waits.
 //! * `recovery` reads the log at startup, and `contents` defines the result that it passes to `log`.
 //!
 //! The storage layer keeps these invariants:
@@ -34,6 +35,7 @@
 //! * A batch is reported as durable only after all earlier batches are durable.
 //! * After a failed write of a batch, that log submits no further batch until the process restarts.
 
+mod background;
 mod batches;
 pub mod contents;
 mod device;
@@ -46,15 +48,16 @@ pub mod options;
 pub mod recovery;
 mod segments;
 
+pub(crate) use background::AllowanceLimit;
+pub use background::{BackgroundIo, BackgroundScheduler, IoClass, LogActivity, ShardAllowance};
 pub use batches::open_batch;
 pub use contents::LogContents;
-pub use device::background_io::BackgroundIo;
-pub use device::background_io::BackgroundIoTimelines;
 pub use device::block::{Block, Pool, Slice};
 pub use device::disk::{BlockingJob, ColdTask, Disk, FileAccess, OpenMode, WriteToken};
 pub use device::disk_budget::DiskBudget;
+pub(crate) use device::recent_count::LastCounted;
 #[cfg(test)]
-pub(crate) use device::test_disk::TestDisk;
+pub(crate) use device::test_disk::{TestDisk, run};
 pub use device::{block, disk};
 pub use error::StorageError;
 pub use format::names::SegmentName;

@@ -54,9 +54,8 @@ pub struct LogOptions {
     /// The shard does not measure that time, and always reports 10 ms. So a greater value disables the writes of an
     /// idle log, and all other values have the same effect.
     pub witness_idle: Duration,
-    /// The pause after each write while a spare is filled with zeros, unless the spare is needed urgently. It also
-    /// scales the pauses between the steps in which an unneeded segment is deleted.
-    pub fill_pause: Duration,
+    /// The pause between two steps in which an unneeded segment is deleted, unless its space is needed urgently.
+    pub removal_pause: Duration,
 }
 
 impl Default for LogOptions {
@@ -73,7 +72,7 @@ impl Default for LogOptions {
             reserves_checkpoints: false,
             segments_max: limits::SEGMENTS_MAX,
             witness_idle: Duration::from_millis(limits::WITNESS_IDLE_MS),
-            fill_pause: Duration::from_millis(limits::FILL_PAUSE_MS),
+            removal_pause: Duration::from_millis(limits::REMOVE_PAUSE_MS),
         }
     }
 }

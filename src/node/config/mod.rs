@@ -79,6 +79,8 @@ pub struct Config {
     pub disk_iops: Option<u64>,
     /// `disk.bandwidth`: the limit on the disk's bytes per second, if any.
     pub disk_bytes_per_second: Option<u64>,
+    /// `disk.background_bandwidth`: the cap on the rate of background I/O that is not urgent, if any.
+    pub background_bytes_per_second: Option<u64>,
     /// The keys and unparsed values of the tuning settings, such as `shards.*`, `io.*` and `log.*`. The node includes
     /// them in its reports.
     pub tuning: Vec<(String, String)>,
@@ -195,6 +197,7 @@ impl Config {
         let poll_us = layers.value(&setting::POLL, value::number, problems);
         let iops = layers.value(&setting::DISK_IOPS, value::iops, problems);
         let bandwidth = layers.value(&setting::DISK_BANDWIDTH, value::bandwidth, problems);
+        let background = layers.value(&setting::BACKGROUND_BANDWIDTH, value::bandwidth, problems);
         let write_interval_us = layers.value(&setting::WRITE_INTERVAL, value::number, problems);
         let driver = layers.value(&setting::IO_DRIVER, Driver::parse, problems);
         let direct_io = layers.value(&setting::IO_DIRECT, DirectIo::parse, problems);
@@ -222,6 +225,7 @@ impl Config {
             poll_us: poll_us?,
             disk_iops: iops?,
             disk_bytes_per_second: bandwidth?,
+            background_bytes_per_second: background?,
             tuning: tuning(layers),
             driver: driver?,
             direct_io: direct_io?,

@@ -189,6 +189,16 @@ pub(super) const DISK_BANDWIDTH: Setting = Setting {
     restart: Restart::Needed,
 };
 
+pub(super) const BACKGROUND_BANDWIDTH: Setting = Setting {
+    key: "disk.background_bandwidth",
+    default: Some(NONE),
+    range: Some(Range::Bytes(MEBIBYTE, MEBIBYTE << 20)),
+    unit: "bytes a second, or none",
+    description: "a cap on background work that is not urgent, such as checkpoints, backups and refills; set it on a \
+                  shared disk, or on a volume with burst credit",
+    restart: Restart::Needed,
+};
+
 pub(super) const WRITE_INTERVAL: Setting = Setting {
     key: "log.write_interval_us",
     default: Some("0"),
@@ -429,7 +439,7 @@ pub(super) const GATEWAY_OPTIONS: Setting = Setting {
 };
 
 /// All settings, in the order in which `margay config reference` lists them.
-pub const SETTINGS: [&Setting; 31] = [
+pub const SETTINGS: [&Setting; 32] = [
     &DATA,
     &LISTEN,
     &HTTP_LISTEN,
@@ -447,6 +457,7 @@ pub const SETTINGS: [&Setting; 31] = [
     &IO_DIRECT,
     &DISK_IOPS,
     &DISK_BANDWIDTH,
+    &BACKGROUND_BANDWIDTH,
     &IN_FLIGHT_WRITES,
     &WRITE_INTERVAL,
     &SEGMENT_BYTES,
@@ -464,7 +475,7 @@ pub const SETTINGS: [&Setting; 31] = [
 ];
 
 /// A deliberate limit on the number of settings, which keeps them few enough for an operator to know.
-const SETTINGS_MAX: usize = 31;
+const SETTINGS_MAX: usize = 32;
 
 const _: () = assert!(SETTINGS.len() <= SETTINGS_MAX);
 

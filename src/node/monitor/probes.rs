@@ -112,6 +112,7 @@ mod tests {
     /// whether the node is live, and the codes of its findings.
     fn verdict(change: fn(&mut ShardSample), missed_polls: u32) -> (bool, Vec<Code>) {
         let mut sample = ShardSample {
+            background: None,
             driver: margay_wire::admin::IoReport::default(),
             formation: Formation::Member {
                 cluster: ClusterId::new([1; 16]),

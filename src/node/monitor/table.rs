@@ -15,6 +15,7 @@ use margay_engine::limits::monitor::METRICS_KEYSPACES_MAX;
 use margay_engine::shard::{KeyspaceInventory, Latencies, ShardSample};
 use margay_wire::Refusal;
 use margay_wire::admin::Formation;
+use margay_wire::admin::{BackgroundLimit, BackgroundReport};
 use margay_wire::code::Code as Answer;
 use std::collections::BTreeMap;
 
@@ -181,6 +182,16 @@ metrics! {
         WRITTEN: Counter "log_written_bytes_total" [], "Log writes",
             "Bytes that were written to the logs.",
             |it| sum(it, |sample| sample.written_bytes);
+        ALLOWANCE: Gauge "background_allowance_bytes_per_second" [], "Allowance for background I/O",
+            "The rate that the node allows for background I/O that is not urgent.",
+            |it| background(it).map(|report| single(report.allowance_bytes_per_second))
+                .unwrap_or_default();
+        BACKGROUND: Counter "background_bytes_total" ["class"], "Background I/O",
+            "Bytes of background I/O, by class: urgent, catch-up, operator, checkpoint or maintenance.",
+            background_bytes;
+        BACKGROUND_LIMIT: Gauge "background_limit" ["limit"], "Limit of background I/O",
+            "1 for what limits background I/O now: no-work, device, clients, budget or cap.",
+            background_limits;
         LOG_SIZE: Gauge "log_size_bytes" [], "Size of the logs",
             "Size of the segments that are in use.",
             |it| sum(it, |sample| sample.log_bytes);
@@ -270,6 +281,24 @@ fn memory(snapshot: &Snapshot, value_of: fn(MemoryUse) -> u64) -> Series {
         .map(value_of)
         .map(single)
         .unwrap_or_default()
+}
+
+fn background(snapshot: &Snapshot) -> Option<&BackgroundReport> {
+    snapshot.shard_0_sample()?.background.as_ref()
+}
+
+fn background_bytes(snapshot: &Snapshot) -> Series {
+    let uses = background(snapshot).into_iter().flat_map(|it| &it.uses);
+    uses.map(|it| labelled(&it.class, it.total_bytes)).collect()
+}
+
+fn background_limits(snapshot: &Snapshot) -> Series {
+    let series = |report: &BackgroundReport| {
+        let limits = BackgroundLimit::ALL.iter();
+        let series = limits.map(|it| labelled(it.name(), u64::from(*it == report.limit)));
+        series.collect()
+    };
+    background(snapshot).map(series).unwrap_or_default()
 }
 
 fn count_shards(snapshot: &Snapshot, predicate: fn(&ShardView) -> bool) -> Series {

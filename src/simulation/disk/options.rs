@@ -17,6 +17,10 @@ pub struct DiskOptions {
     /// The longest time that an operation takes without a fault. If it exceeds `latency_min`, operations may complete
     /// out of order.
     pub latency_max: Duration,
+    /// The bandwidth of the device, which the node is not told. `None` if the size of an operation does not matter.
+    pub bytes_per_second: Option<u64>,
+    /// How far the device may run ahead of its bandwidth before it delays operations.
+    pub burst: Duration,
     /// Whether files use direct or buffered I/O. This matters when a write fails with an I/O error: with buffered I/O,
     /// its bytes can still be read until the next power cut.
     pub access: FileAccess,
@@ -33,6 +37,8 @@ impl Default for DiskOptions {
             capacity_bytes: 1 << 30,
             latency_min: Duration::ZERO,
             latency_max: Duration::ZERO,
+            bytes_per_second: None,
+            burst: Duration::ZERO,
             access: FileAccess::Direct,
             can_allocate: true,
         }

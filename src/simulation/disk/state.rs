@@ -14,8 +14,8 @@ use crate::disk::namespace::{FileId, Namespace};
 use crate::disk::options::DiskOptions;
 use crate::disk::tasks::Task;
 use margay_engine::limits::MemoryUse;
-use margay_engine::storage::DiskBudget;
 use margay_engine::storage::FileAccess;
+use margay_engine::storage::{BackgroundScheduler, DiskBudget};
 use margay_types::Random;
 use std::cell::RefCell;
 use std::future::Future;
@@ -48,9 +48,16 @@ pub(crate) struct DiskState {
     /// The number of writes so far. It also numbers the pending writes of the files.
     write_count: u64,
     pub(crate) written_bytes: u64,
-    /// The number of additional, simulated shards that are always busy. They slow down the background I/O of the real
-    /// shards, with which they share a rate limit.
-    pub(crate) busy_shards: u32,
+    /// The cap on background I/O that the node is configured with.
+    pub(crate) background_cap: Option<u64>,
+    /// The scheduler for the background I/O of the current process.
+    pub(crate) scheduler: Arc<BackgroundScheduler>,
+    /// Whether the current process has started a durable write. Until then it is recovering, and ignores the budget.
+    pub(crate) has_log_written: bool,
+    /// The node's clock minus the disk's clock, with wrapping arithmetic.
+    pub(crate) node_clock_offset_ns: u64,
+    /// The time until which the device is busy with earlier transfers. Only used if its bandwidth is limited.
+    busy_until: Duration,
     /// The limits on IOPS and bandwidth that the node is configured with.
     pub(crate) budget: Option<Arc<DiskBudget>>,
     /// The memory usage that is reported to the node, regardless of what it really uses.
@@ -79,7 +86,11 @@ impl DiskState {
             waiting: Vec::new(),
             write_count: 0,
             written_bytes: 0,
-            busy_shards: 0,
+            background_cap: None,
+            scheduler: Arc::default(),
+            has_log_written: false,
+            node_clock_offset_ns: 0,
+            busy_until: Duration::ZERO,
             budget: None,
             memory: None,
             random: Random::new(options.seed),
@@ -97,8 +108,29 @@ impl DiskState {
             waiting: Vec::new(),
             random: self.random.clone(),
             budget: self.budget.clone(),
+            scheduler: self.new_scheduler(),
             ..*self
         }
+    }
+
+    /// Returns a scheduler for background I/O with the configured limits, as a new process creates it.
+    pub(crate) fn new_scheduler(&self) -> Arc<BackgroundScheduler> {
+        Arc::new(BackgroundScheduler::new(
+            self.budget.as_deref(),
+            self.background_cap,
+        ))
+    }
+
+    /// Queues a transfer of `bytes` in the device, and returns how much longer that makes its operation. A device with
+    /// burst credit transfers `burst` worth of its bandwidth without any delay, like a throttled volume.
+    pub(crate) fn transfer_time(&mut self, bytes: usize) -> Duration {
+        let Some(bytes_per_second) = self.options.bytes_per_second else {
+            return Duration::ZERO;
+        };
+        let transfer = Duration::from_nanos(bytes as u64 * 1_000_000_000 / bytes_per_second);
+        self.busy_until = self.busy_until.max(self.now) + transfer;
+        self.busy_until
+            .saturating_sub(self.now + self.options.burst)
     }
 
     /// Counts the start of an operation, and returns its planned fault. Fails if the process with `process_epoch` has

@@ -26,10 +26,9 @@ use crate::disk::options::DiskOptions;
 use crate::disk::state::{DiskState, DiskTimer, power_off_error, to_usize};
 use crate::disk::tasks::{Task, Tasks, WakeFlag};
 use margay_engine::limits::MemoryUse;
-use margay_engine::storage::BackgroundIo;
-use margay_engine::storage::DiskBudget;
 use margay_engine::storage::block::{Block, Slice};
 use margay_engine::storage::disk::{ColdTask, Disk, FileAccess, OpenMode, WriteToken};
+use margay_engine::storage::{BackgroundIo, DiskBudget, ShardAllowance};
 use margay_types::ShardId;
 use std::cell::RefCell;
 use std::future::Future;
@@ -54,6 +53,7 @@ pub struct VirtualDisk {
     /// The number of the process that this handle belongs to.
     process_epoch: u64,
     shard: ShardId,
+    allowance: Rc<ShardAllowance>,
 }
 
 impl VirtualDisk {
@@ -67,6 +67,7 @@ impl VirtualDisk {
         let process_epoch = state.process_epoch;
         let tasks = Rc::new(RefCell::new(Tasks::new(state.options.seed ^ process_epoch)));
         Self {
+            allowance: ShardAllowance::new(Arc::clone(&state.scheduler)),
             state: Rc::new(RefCell::new(state)),
             tasks,
             process_epoch,
@@ -79,6 +80,7 @@ impl VirtualDisk {
     pub fn for_shard(&self, shard: ShardId) -> Self {
         Self {
             shard,
+            allowance: ShardAllowance::new(Arc::clone(&self.state.borrow().scheduler)),
             ..self.clone()
         }
     }
@@ -88,12 +90,25 @@ impl VirtualDisk {
         self.state.borrow_mut().plan = plan;
     }
 
-    /// Simulates `count` more shards that do background I/O all the time.
-    ///
-    /// The shards of a node limit the rate of such I/O by pausing, and their pauses wait in one shared queue. Each
-    /// pause of a real shard then waits behind `count` pauses of the same length.
-    pub fn set_busy_shards(&self, count: u32) {
-        self.state.borrow_mut().busy_shards = count;
+    /// Caps the node's background I/O, as the setting `disk.background_bandwidth` would. To the real shards, a low cap
+    /// looks like many other shards that use the allowance all the time.
+    pub fn set_background_cap(&self, bytes_per_second: u64) {
+        let mut state = self.state.borrow_mut();
+        state.background_cap = Some(bytes_per_second);
+        state.scheduler.set_cap(Some(bytes_per_second));
+    }
+
+    /// Tells the disk what the node's clock shows now. The disk budget runs on that clock, which differs from the
+    /// disk's.
+    pub fn set_node_clock(&self, node_ns: u64) {
+        let offset_ns = node_ns.wrapping_sub(self.now_ns());
+        self.state.borrow_mut().node_clock_offset_ns = offset_ns;
+    }
+
+    /// Sets the bandwidth of the device, and its burst credit (see `DiskOptions`). The node is not told.
+    pub fn set_speed(&self, bytes_per_second: Option<u64>, burst: Duration) {
+        let options = &mut self.state.borrow_mut().options;
+        (options.bytes_per_second, options.burst) = (bytes_per_second, burst);
     }
 
     /// Returns the number of operations that the current process has started.
@@ -151,6 +166,7 @@ impl VirtualDisk {
         self.tasks.borrow_mut().clear();
         let mut state = self.state.borrow_mut();
         end(&mut state);
+        (state.scheduler, state.has_log_written) = (state.new_scheduler(), false);
         let tasks = Rc::new(RefCell::new(Tasks::new(
             state.options.seed ^ state.process_epoch,
         )));
@@ -159,6 +175,7 @@ impl VirtualDisk {
             tasks,
             process_epoch: state.process_epoch,
             shard: self.shard,
+            allowance: ShardAllowance::new(Arc::clone(&state.scheduler)),
         }
     }
 
@@ -294,8 +311,11 @@ impl VirtualDisk {
 
     /// Sets the limits on the disk's IOPS and bandwidth, as the settings `disk.iops` and `disk.bandwidth` would. Call
     /// this before the node starts, because a shard configures the rate limit of its log writes only once.
-    pub fn set_limits(&self, iops: Option<u64>, bytes_per_second: Option<u64>) {
-        self.state.borrow_mut().budget = DiskBudget::new(iops, bytes_per_second).map(Arc::new);
+    pub fn set_limits(&mut self, iops: Option<u64>, bytes_per_second: Option<u64>) {
+        let mut state = self.state.borrow_mut();
+        state.budget = DiskBudget::new(iops, bytes_per_second).map(Arc::new);
+        state.scheduler = state.new_scheduler();
+        self.allowance = ShardAllowance::new(Arc::clone(&state.scheduler));
     }
 
     fn corrupt(&self, path: &Path, change: impl FnOnce(&mut FileContents)) -> io::Result<()> {
@@ -319,6 +339,34 @@ impl VirtualDisk {
             Some(Fault::Full) => Err(io::ErrorKind::StorageFull.into()),
             other => Ok(other),
         }
+    }
+
+    /// Waits until the node's disk budget allows a read or write of `bytes` that is not a log write, as a real disk
+    /// does.
+    async fn wait_for_budget(&self, bytes: usize) {
+        let budget = self.budget();
+        if let Some(budget) = budget.filter(|_| self.state.borrow().has_log_written) {
+            let pause = async |it: Duration| drop(self.pause(it).await);
+            let node_ns = || {
+                self.now_ns()
+                    .wrapping_add(self.state.borrow().node_clock_offset_ns)
+            };
+            budget.admit(bytes as u64, node_ns, pause).await;
+        }
+    }
+
+    /// Works like `run_operation` for a read of `bytes`, which also waits for the budget and for a limited device.
+    async fn run_read(&self, bytes: usize) -> io::Result<Option<Fault>> {
+        self.wait_for_budget(bytes).await;
+        let transfer_time = self.state.borrow_mut().transfer_time(bytes);
+        if !transfer_time.is_zero() {
+            self.pause(transfer_time).await?;
+        }
+        self.run_operation().await
+    }
+
+    fn now_ns(&self) -> u64 {
+        u64::try_from(self.now().as_nanos()).expect("a run is far shorter than centuries")
     }
 
     /// Waits until the virtual time `due`. Fails if the power is off by then, or if this handle's process has ended.
@@ -356,8 +404,9 @@ impl Disk for VirtualDisk {
         let Ok(fault) = state.begin_write_operation(self.process_epoch) else {
             return;
         };
+        state.has_log_written = true;
         let outcome = state.start_write(file.0, offset_bytes, &bytes, fault);
-        let due = state.due(fault);
+        let due = state.due(fault) + state.transfer_time(bytes.len());
         if !state.is_power_off {
             state.in_flight.push(InFlightWrite {
                 shard: self.shard,
@@ -406,7 +455,7 @@ impl Disk for VirtualDisk {
         offset_bytes: u64,
         mut buffer: Block,
     ) -> (io::Result<usize>, Block) {
-        if let Err(error) = self.run_operation().await {
+        if let Err(error) = self.run_read(buffer.written_bytes()).await {
             return (Err(error), buffer);
         }
         let state = self.state.borrow();
@@ -420,11 +469,12 @@ impl Disk for VirtualDisk {
         offset_bytes: u64,
         bytes: Slice,
     ) -> io::Result<usize> {
+        self.wait_for_budget(bytes.len()).await;
         let (due, outcome) = {
             let mut state = self.state.borrow_mut();
             let fault = state.begin_write_operation(self.process_epoch)?;
             (
-                state.due(fault),
+                state.due(fault) + state.transfer_time(bytes.len()),
                 state.start_write(file.0, offset_bytes, &bytes, fault),
             )
         };
@@ -493,9 +543,8 @@ impl Disk for VirtualDisk {
         self.state.borrow().budget.clone()
     }
 
-    /// Returns how long a pause of background I/O waits behind the pauses of the busy shards (see `set_busy_shards`).
-    fn book_pause(&self, _: BackgroundIo, pause: Duration) -> Duration {
-        pause * self.state.borrow().busy_shards
+    fn background(&self) -> BackgroundIo {
+        self.allowance.at(self.now_ns())
     }
 
     fn spawn(&self, task: ColdTask) {

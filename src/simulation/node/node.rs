@@ -144,7 +144,7 @@ pub fn log_options() -> LogOptions {
         write_interval_ns: 0,
         segments_max: 64,
         witness_idle: Duration::from_millis(5),
-        fill_pause: Duration::from_millis(1),
+        removal_pause: Duration::from_millis(4),
     }
 }
 
@@ -355,8 +355,9 @@ impl Node {
             .advance(Duration::from_nanos(now_ns).max(self.disk.now()));
         let fast_ns = now_ns / 1_000_000 * self.clock_fast_ppm;
         let slow_ns = now_ns / 1_000 * self.clock_slow_ppm / 1_000;
-        self.clock
-            .set(now_ns + fast_ns - slow_ns + self.clock_ahead_ns);
+        let node_ns = now_ns + fast_ns - slow_ns + self.clock_ahead_ns;
+        self.clock.set(node_ns);
+        self.disk.set_node_clock(node_ns);
         self.disk.turn();
         self.finish_boot(registry)?;
         if self.disk.is_crashed() {

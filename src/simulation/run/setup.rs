@@ -23,6 +23,7 @@ use crate::users::client::Client;
 use crate::users::operator::Operator;
 use crate::users::workload::WorkloadOptions;
 use crate::world::world::{ScheduledAction, World};
+use margay_engine::limits::BACKGROUND_BYTES_PER_SECOND_MIN;
 use margay_types::{Random, Rules};
 use margay_wire::genesis::{Genesis, GenesisNode};
 use std::time::Duration;
@@ -37,26 +38,31 @@ const FLIP_INTERVAL_NS: u64 = 1_500 * MS;
 const MEMORY_FAULT_INTERVAL_NS: u64 = 1_200 * MS;
 /// The maximum size of the filler bytes in a command, in runs whose log segments must fill up.
 const LARGE_FILLER_BYTES_MAX: u64 = 16_000;
-/// The number of additional shards that `Trial::BusyShards` simulates, all of which compete for background I/O.
-/// Together with one real shard, they stand for a node with 32 cores.
-const BUSY_SHARDS: u32 = 31;
+/// The cap on background I/O with which `Trial::BusyShards` simulates a node with 32 cores, all of which compete for
+/// the lowest allowance.
+const BUSY_SHARDS_CAP: u64 = BACKGROUND_BYTES_PER_SECOND_MIN / 32;
 
 /// Applies the node settings that the trials require. For `Trial::Paced`, it draws each disk's limits on IOPS and
-/// bandwidth, and the interval between log writes.
+/// bandwidth, and the interval between log writes. It also draws the real speed of each device, which the node is not
+/// told: fast, slow, or throttled after a burst.
 fn apply_trials(nodes: &mut [Node], options: &RunOptions) {
     let mut random = Random::new(options.seed ^ 0x7061_6365);
+    let mut speeds = Random::new(options.seed ^ 0x7370_6565);
     for node in nodes {
         node.log_options.reserves_checkpoints = options.trials.has(Trial::Reserve);
         if options.trials.has(Trial::Principals) {
             node.use_principals();
         }
         if options.trials.has(Trial::BusyShards) {
-            node.disk.set_busy_shards(BUSY_SHARDS);
+            node.disk.set_background_cap(BUSY_SHARDS_CAP);
         }
         if options.trials.has(Trial::Paced) {
             let mut draw = |least: u64| random.chance(2, 3).then(|| least << random.below(6));
             node.disk.set_limits(draw(200), draw(16 << 20));
             node.log_options.write_interval_ns = draw(250_000).unwrap_or(0);
+            let bytes_per_second = speeds.chance(2, 3).then(|| 16 << 20 << speeds.below(4));
+            let burst = Duration::from_millis(100 * speeds.below(2));
+            node.disk.set_speed(bytes_per_second, burst);
         }
     }
 }

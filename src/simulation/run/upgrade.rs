@@ -48,7 +48,11 @@ pub fn count_stale_replicas_after_upgrade(seed: u64) -> Result<Option<usize>, St
             let is_raised = answer.machines.iter().any(|it| it.in_force.is_some());
             if is_raised && answer.groups_behind == 0 {
                 let world = world.borrow();
-                let behind = world.nodes[0].replicas().filter(|replica| {
+                // A machine that has stopped applies nothing, so the node does not wait for it to be raised.
+                let running = world.nodes[0]
+                    .replicas()
+                    .filter(|it| it.host.stopped().is_none());
+                let behind = running.filter(|replica| {
                     world.offered.iter().any(|it| it.0 == replica.group)
                         && replica.host.rules() < Rules::NEWEST
                 });

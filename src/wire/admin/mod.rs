@@ -14,6 +14,7 @@
 pub mod access;
 mod address;
 pub mod audit;
+mod background;
 pub mod backup;
 pub mod backup_times;
 mod ballots;
@@ -56,6 +57,7 @@ mod upgrade;
 mod usage;
 
 pub use address::is_elsewhere;
+pub use background::{BackgroundLimit, BackgroundReport, BackgroundRequest, BackgroundUse};
 pub use ballots::{
     GroupsCountOn, LastGroup, RecoveryAction, RecoveryAnswer, RecoveryPromise, RecoveryRestart,
     RecoveryStep, Run, Survivor,

@@ -11,6 +11,7 @@ use super::access::{
     AccessChange, AccessChanged, AccessListRequest, AccessTable, Callers, CallersRequest,
 };
 use super::audit::{AuditPage, AuditRequest};
+use super::background::{BackgroundReport, BackgroundRequest};
 use super::backup::{
     BackupAnswer, BackupStep, HoldAnswer, HoldStep, KeyspaceRestore, KeyspaceRestored,
     RestoreStage, RestoreStep,
@@ -214,6 +215,7 @@ requests! {
     Tuning(TuningRequest) = Usage -> TuningReport, for Cluster;
     Services(ServicesRequest) = Diagnosis -> Services, for Cluster;
     ServiceState(ServiceStateRequest) = Diagnosis -> ServiceState, for Cluster;
+    Background(BackgroundRequest) = Timing -> BackgroundReport, for Cluster;
     #[cfg(test)]
     Example(Example) = Example -> bool, for Group;
 }

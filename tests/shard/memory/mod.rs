@@ -601,7 +601,7 @@ fn commands_that_take_far_more_than_their_size_come_one_at_a_time_when_memory_is
         stage.set_all(percent);
         let other = stage.client.open_many(&mut stage.world, 2)[1];
         stage.client.swarm(&mut stage.world, stage.session, 50_000);
-        let second = stage.client.swarm(&mut stage.world, other, 1);
+        let second = stage.client.swarm(&mut stage.world, other, 2_000);
         let told = stage.client.wait(&mut stage.world, second);
         assert_eq!(
             matches!(told, Told::Refused(Refusal::Overloaded { .. })),

@@ -56,7 +56,7 @@ fn commands_under_way_cannot_take_the_reserve() {
         stage.world.steps(ticks(SHRINK_TICKS));
         let other = stage.client.open_many(&mut stage.world, 2)[1];
         stage.client.swarm(&mut stage.world, stage.session, 50_000);
-        let second = stage.client.swarm(&mut stage.world, other, 1);
+        let second = stage.client.swarm(&mut stage.world, other, 2_000);
         let told = stage.client.wait(&mut stage.world, second);
         let is_overloaded = matches!(told, Told::Refused(Refusal::Overloaded { .. }));
         assert_eq!(is_overloaded, is_refused, "{told:?}");

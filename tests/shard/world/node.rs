@@ -31,7 +31,7 @@ pub(crate) fn log_options() -> LogOptions {
         write_interval_ns: 0,
         segments_max: 24,
         witness_idle: Duration::from_millis(5),
-        fill_pause: Duration::ZERO,
+        removal_pause: Duration::ZERO,
     }
 }
 
@@ -246,18 +246,17 @@ impl Node {
         if !std::mem::take(&mut self.is_stopped_in_turn) {
             self.clock.0.set(now_ns + self.ahead_ns);
         }
-        self.disk
-            .advance(Duration::from_nanos(now_ns).max(self.disk.now()));
+        let now = Duration::from_nanos(now_ns).max(self.disk.now());
+        self.disk.advance(now);
+        self.disk.set_node_clock(now_ns + self.ahead_ns);
         let mut is_first = true;
         while is_first || !self.is_slow {
             if !self.holds_tasks {
                 self.disk.turn();
             }
             self.held.extend(self.disk.take_completions());
-            let returned = match self.holds_writes {
-                true => Vec::new(),
-                false => std::mem::take(&mut self.held),
-            };
+            let returned = (!self.holds_writes).then(|| std::mem::take(&mut self.held));
+            let returned = returned.unwrap_or_default();
             // Each part of an entry that pauses takes a tick.
             let is_paused = shard.replicas().any(|it| it.host.is_paused());
             if !is_first && returned.is_empty() && (is_paused || !shard.has_pending_work()) {

@@ -230,6 +230,9 @@ impl GroupRestore<'_, '_> {
         let deadline = self.nodes.globals.deadline();
         let step = RestoreStep::new(self.group, self.source.hash, action);
         let is_end = matches!(step.action, RestoreAction::End(_));
+        // A node refuses a chunk until its allowance for background I/O permits it. Each retry sends the chunk again,
+        // so the pause grows.
+        let mut pause = SHORT_PAUSE;
         loop {
             let reason = match self.nodes.ask(node, &step) {
                 Ok(RestoreStage::Empty) if is_end => {
@@ -248,7 +251,8 @@ impl GroupRestore<'_, '_> {
                     if error.refusal().is_some_and(Refusal::is_transient)
                         && deadline.left().is_some() =>
                 {
-                    self.pacer.wait(SHORT_PAUSE)?;
+                    self.pacer.wait(pause)?;
+                    pause = (pause * 3 / 2).min(20 * SHORT_PAUSE);
                     continue;
                 }
                 Err(error) => error.to_string(),

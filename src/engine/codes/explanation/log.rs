@@ -256,7 +256,8 @@ pub(super) const MEMBER_BEHIND: Explanation = Explanation {
               or replays the log, as after each start: its replica votes and stores, but serves no client yet.",
     danger: "Until it has caught up, it cannot replace another member. In a cluster of three, do not stop another \
              node before that: commands would have to wait for this one.",
-    done: "The leader sends the missing entries, at a pace that leaves room for clients.",
+    done: "The leader sends the missing entries, at a pace that leaves room for clients. If clients use so much of \
+           `disk.bandwidth` that the node keeps falling behind, the leader slows them until it has caught up.",
     remedy: "Wait until it has caught up before you restart another node; `margay health --wait` does that. If it \
              does not catch up, check its disk and the load. If it cannot use the state, make sure that all nodes run \
              the same version of Margay.",

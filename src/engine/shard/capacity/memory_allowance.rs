@@ -11,9 +11,14 @@ use crate::limits::{MEMORY_FULL_PERCENT, MEMORY_LOW_PERCENT, MemoryUse, SLOWED_B
 /// `MEMORY_LOW_PERCENT`, where `margay health` warns. The minimum shrinks if the usage would come close to
 /// `MEMORY_FULL_PERCENT`.
 const MINIMUM_DIVISOR: u64 = 25;
-/// The estimated memory that a command takes in addition to its payload. To change a frozen state, the command must
-/// copy the surrounding data too.
-const COPIED_BYTES_PER_COMMAND: u64 = 4 << 10;
+/// The estimated memory that it takes to change one item of a frozen state, because the surrounding data must be copied
+/// too.
+const COPIED_BYTES_PER_ITEM: u64 = 4 << 10;
+/// The most that one command is charged, however many items its machine reports. The next command has to wait for this
+/// cost, and must not wait longer than clients usually do.
+const COST_BYTES_MAX: u64 = 2 * SLOWED_BYTES_PER_SECOND;
+/// The most that one command pays for exempt commands.
+const REPAID_NS_MAX: u64 = 500_000_000;
 /// A slowed group may accept this much time's worth of commands in one burst.
 const BURST_NS: u64 = 100_000_000;
 
@@ -28,6 +33,27 @@ pub(crate) enum CheckpointPace {
     Slowed,
 }
 
+/// Describes a command for the rate limit of a slowed group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StateChange {
+    /// The estimated memory that applying the command takes while a checkpoint is written.
+    bytes: u64,
+    /// Whether the command must be admitted in any case, such as a batch of lease renewals.
+    is_exempt: bool,
+}
+
+impl StateChange {
+    /// Describes a command of `command_bytes` that changes so many separate `items` of the state.
+    pub(crate) fn new(command_bytes: usize, items: usize, is_exempt: bool) -> Self {
+        let copied_bytes = (items.max(1) as u64).saturating_mul(COPIED_BYTES_PER_ITEM);
+        let bytes = copied_bytes.saturating_add(command_bytes as u64);
+        Self {
+            bytes: bytes.min(COST_BYTES_MAX),
+            is_exempt,
+        }
+    }
+}
+
 /// The memory that one checkpoint was granted when it began.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryAllowance {
@@ -38,6 +64,8 @@ pub(crate) struct MemoryAllowance {
     /// The virtual clock of a slowed group's rate limit. Each accepted command advances it by the time that the command
     /// takes at `SLOWED_BYTES_PER_SECOND`. Commands are refused while it is more than `BURST_NS` ahead of real time.
     rate_clock_ns: u64,
+    /// The cost of exempt commands that has not been added to `rate_clock_ns` yet.
+    exempt_cost_ns: u64,
 }
 
 impl MemoryAllowance {
@@ -51,6 +79,7 @@ impl MemoryAllowance {
             used_at_start_bytes: usage.used_bytes,
             bytes: share_below(MEMORY_LOW_PERCENT).max(minimum_bytes),
             rate_clock_ns: 0,
+            exempt_cost_ns: 0,
         }
     }
 
@@ -68,12 +97,20 @@ impl MemoryAllowance {
     }
 
     /// Returns whether the rate limit of a slowed group allows this command, and counts the command if so.
-    pub(crate) fn try_admit(&mut self, payload_bytes: u64, now_ns: u64) -> bool {
+    ///
+    /// The other commands pay for the exempt ones, but with at most half of the rate. Otherwise steady renewals would
+    /// block all other commands, although renewing the same lease again copies nothing more.
+    pub(crate) fn try_admit(&mut self, change: StateChange, now_ns: u64) -> bool {
+        let cost_ns = change.bytes * 1_000_000_000 / SLOWED_BYTES_PER_SECOND;
+        if change.is_exempt {
+            self.exempt_cost_ns = self.exempt_cost_ns.saturating_add(cost_ns);
+            return true;
+        }
         let is_admitted = self.rate_clock_ns <= now_ns + BURST_NS;
         if is_admitted {
-            let cost_ns = (payload_bytes + COPIED_BYTES_PER_COMMAND) * 1_000_000_000
-                / SLOWED_BYTES_PER_SECOND;
-            self.rate_clock_ns = self.rate_clock_ns.max(now_ns) + cost_ns;
+            let repaid_ns = self.exempt_cost_ns.min(cost_ns).min(REPAID_NS_MAX);
+            self.exempt_cost_ns -= repaid_ns;
+            self.rate_clock_ns = self.rate_clock_ns.max(now_ns) + cost_ns + repaid_ns;
         }
         is_admitted
     }
@@ -101,10 +138,33 @@ mod tests {
         }
     }
 
+    /// Offers `change` in each millisecond, and a batch of 512 renewals at the given interval. Returns how many changes
+    /// are admitted in a second.
+    fn admitted_per_second(bytes: usize, items: usize, renewals_every_ms: Option<u64>) -> usize {
+        let mut allowance = MemoryAllowance::new(MemoryUse::new(0, 0));
+        let admitted = (0..100_000).filter(|ms: &u64| {
+            let now_ns = ms * 1_000_000;
+            if renewals_every_ms.is_some_and(|it| ms.is_multiple_of(it)) {
+                assert!(allowance.try_admit(StateChange::new(0, 512, true), now_ns));
+            }
+            allowance.try_admit(StateChange::new(bytes, items, false), now_ns)
+        });
+        admitted.count() / 100
+    }
+
     #[test]
     fn a_slowed_group_still_accepts_some_commands() {
-        let mut allowance = MemoryAllowance::new(MemoryUse::new(0, 0));
-        let growth = (0..10_000).filter(|ms| allowance.try_admit(12 << 10, ms * 1_000_000));
-        assert_eq!(growth.count() / 10, 64);
+        assert_eq!(admitted_per_second(12 << 10, 1, None), 64);
+    }
+
+    #[test]
+    fn each_item_of_a_command_counts() {
+        assert_eq!(admitted_per_second(0, 64, None), 4);
+    }
+
+    #[test]
+    fn renewals_always_pass_and_take_up_to_half_of_the_rate() {
+        let rates = [10_000, 10].map(|it| admitted_per_second(12 << 10, 1, Some(it)));
+        assert_eq!(rates, [51, 32]);
     }
 }

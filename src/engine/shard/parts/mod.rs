@@ -13,6 +13,8 @@
 //! | `inventory` | the groups that exist or were deleted |
 //! | `versions` | the versions that groups should be upgraded to |
 //! | `steps` | the deferred work of membership changes |
+//! | `background_report` | what operators see of background I/O |
+//! | `client_writes` | the latency of the log writes for which clients wait |
 //! | `write_pacer` | the rate limit for log writes |
 //! | `meters` | the counters and histograms for metrics |
 //! | `stage_sampler` | the time that commands spend in each stage |
@@ -23,6 +25,8 @@
 //! Invariant: each module keeps only its own state. None of them uses a type of the higher layers.
 
 pub(crate) mod alarms;
+pub(crate) mod background_report;
+pub(crate) mod client_writes;
 pub(crate) mod error;
 pub(crate) mod facts;
 pub(crate) mod inventory;

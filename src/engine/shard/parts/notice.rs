@@ -82,6 +82,17 @@ impl Notice {
         }
     }
 
+    /// Reports that this node has begun to slow its clients, so that the group's member on `node` can catch up.
+    pub(crate) fn of_yielding(group: GroupId, node: NodeId) -> Self {
+        Self {
+            code: Code::MemberBehind,
+            group: Some(group),
+            text: format!(
+                "clients are slowed until node {node} has caught up, because they use up the disk budget"
+            ),
+        }
+    }
+
     /// Reports that a replica rebuilds (*repacks*) its state in memory, because the node's memory is fragmented.
     pub(crate) fn of_repacking(group: GroupId) -> Self {
         Self {

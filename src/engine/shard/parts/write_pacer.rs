@@ -8,8 +8,8 @@
 //!
 //! Pacing must not disturb elections. Votes and the first entry of a term are therefore never held back, and no hold is
 //! longer than `hold_ns_max`, which the caller passes in. If the budget would require a longer hold, the log writes
-//! anyway and *overdraws* the budget. While the budget is overdrawn, a leader that already has requests in flight
-//! refuses further commands.
+//! anyway and *overdraws* the budget. Leaders then refuse commands, until the budget has caught up (see
+//! `congestion`).
 
 use crate::limits::WRITE_UNIT_BYTES;
 use crate::storage::{DiskBudget, ReadyBatches, Sequence};
@@ -48,7 +48,6 @@ pub(crate) struct WritePacer {
     /// The newest batch that was ready at some moment, and the time of that moment. This batch and all earlier ones
     /// share one deadline, `hold_ns_max` later. Otherwise each batch in a queue could add a full hold of its own.
     queued: (Sequence, u64),
-    overdrawn_until_ns: u64,
 }
 
 impl WritePacer {
@@ -85,9 +84,9 @@ impl WritePacer {
         self.budget.as_ref().map_or(0, |it| it.debt_ns(now_ns))
     }
 
-    /// Returns whether the pending disk work would take longer than `hold_ns_max` at the rate of the budget.
-    pub(crate) fn is_overdrawn(&self, now_ns: u64) -> bool {
-        now_ns < self.overdrawn_until_ns
+    #[inline]
+    pub(crate) fn budget(&self) -> Option<&DiskBudget> {
+        self.budget.as_deref()
     }
 
     /// Returns whether enough time has passed since the last write for the log to count as idle. That time is four
@@ -111,10 +110,6 @@ impl WritePacer {
         hold_ns_max: u64,
         now_ns: u64,
     ) -> WriteDecision {
-        if let Some(budget) = &self.budget {
-            let needed_ns = budget.drain_time_ns(ready.bytes, now_ns);
-            self.overdrawn_until_ns = now_ns + needed_ns.saturating_sub(hold_ns_max);
-        }
         if self.queued.0 <= self.submitted {
             self.queued = (ready.newest, now_ns);
         }
@@ -171,7 +166,6 @@ mod tests {
 
     fn decide_at(pacer: &mut WritePacer, newest: u64, is_full: bool, ms: u64) -> WriteDecision {
         let ready = ReadyBatches {
-            bytes: 100,
             is_full,
             newest: Sequence(newest),
         };
@@ -212,6 +206,6 @@ mod tests {
             assert_eq!(decide_at(pacer, 9, true, 100), WriteDecision::Write);
             pacer.on_submitted(Sequence(batch), 2 << 20, 100 * MS);
         }
-        assert!(pacer.is_overdrawn(900 * MS) && !pacer.is_overdrawn(1_100 * MS));
+        assert_eq!(pacer.expected_ns(100 * MS), 1_000 * MS);
     }
 }

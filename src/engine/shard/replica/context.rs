@@ -8,6 +8,7 @@
 //! identity and the format number of its data.
 
 use crate::shard::parts::alarms::Alarms;
+use crate::shard::parts::client_writes::ClientWrites;
 use crate::shard::parts::error::ShardError;
 use crate::shard::parts::facts::NodeFacts;
 use crate::shard::parts::inventory::GroupInventory;
@@ -63,6 +64,8 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) log: Log<S::Disk>,
     /// Decides when the log submits its next write.
     pub(super) write_pacer: WritePacer,
+    /// Measures the log's writes for the scheduler of background I/O.
+    pub(super) client_writes: ClientWrites,
     /// The queue of outgoing frames for clients, peers and other shards.
     pub(crate) outbox: ShardOutbox<S::Outbox>,
     /// The source of time.
@@ -114,7 +117,7 @@ pub(crate) struct ShardContext<S: Environment> {
     pub(crate) format: ManifestFormat,
     /// The types of state machine that this binary contains.
     pub(crate) registry: Registry,
-    /// Decides when followers that are far behind receive entries.
+    /// The transfers to members that are behind which wait for the allowance for background I/O.
     pub(super) catch_up_pacer: CatchUpPacer,
     /// A buffer for the effects that one call of the Raft core returns. Empty between calls.
     pub(super) effects: Vec<Effect>,
@@ -156,6 +159,7 @@ impl<S: Environment> ShardContext<S> {
             cluster: manifest.cluster,
             node: manifest.node,
             write_pacer: WritePacer::new(log.disk().budget(), log.options().write_interval_ns),
+            client_writes: ClientWrites::default(),
             log,
             outbox: ShardOutbox::new(outbox, facts.shard),
             clock,

@@ -1,8 +1,7 @@
 //! Submits the log's writes to the disk, at the pace that the node's settings allow.
 //!
 //! The records of all Raft groups of a shard are collected in one *open batch*. If the settings limit the rate of
-//! writes, `write_pacer` may hold that batch back for a short time. "The pacer" in this file means `write_pacer`. The
-//! context's field `catch_up_pacer` is something else: it paces replicas that catch up.
+//! writes, `write_pacer` may hold that batch back for a short time. "The pacer" in this file means `write_pacer`.
 
 use crate::limits::{TICK_NS, WRITE_HOLD_NS_MAX};
 use crate::shard::parts::write_pacer::WriteDecision;
@@ -22,7 +21,7 @@ impl<S: Environment> ShardContext<S> {
             self.submit_paced();
         }
         if let Some(newest) = self.log.newest_submitted() {
-            self.catch_up_pacer.on_write_submitted(newest, self.now_ns);
+            self.client_writes.on_submitted(newest, self.now_ns);
             self.meters.on_write_submitted(newest, self.now_ns);
         }
     }
@@ -89,7 +88,7 @@ impl<S: Environment> ShardContext<S> {
 
     /// Returns the longest time for which the pacer may hold a batch back. It is at most a third of the shortest
     /// election timeout.
-    fn hold_ns_max(&self) -> u64 {
+    pub(super) fn hold_ns_max(&self) -> u64 {
         let election_ticks = self.timing.options().election_ticks_min.number();
         WRITE_HOLD_NS_MAX.min(u64::from(election_ticks) * TICK_NS / 3)
     }

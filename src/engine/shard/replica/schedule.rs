@@ -8,7 +8,7 @@ use crate::shard::parts::{Clock, Environment};
 use crate::shard::replica::pressure::memory;
 use crate::shard::replica::pressure::space::SpaceStatus;
 use crate::shard::replica::{ColdResult, Group, Groups, ShardContext, catch_up, quiescence};
-use crate::storage::Sequence;
+use crate::storage::{Disk, Sequence};
 use margay_types::GroupId;
 
 /// Called when a read of log entries from disk has finished. Each such read occupies one of a limited number of
@@ -87,6 +87,7 @@ pub(crate) fn flush_groups<S: Environment>(groups: &mut Groups, context: &mut Sh
 /// 4. Schedules a retry of blocked queries.
 /// 5. Handles the sessions and the machine timers that are due.
 /// 6. Lets an idle log write a record that marks its earlier writes as durable.
+/// 7. Reports the log's activity to the scheduler for background I/O.
 pub(crate) fn tick<S: Environment>(
     groups: &mut Groups,
     context: &mut ShardContext<S>,
@@ -110,6 +111,10 @@ pub(crate) fn tick<S: Environment>(
         }
     }
     context.write_if_idle();
+    let activity = context
+        .client_writes
+        .take_activity(context.log.written_bytes(), context.now_ns);
+    context.log.disk().background().report_activity(activity);
 }
 
 /// Sends messages and applies entries before the end of the turn, if many groups are waiting to do so. Returns whether
@@ -169,11 +174,12 @@ impl<S: Environment> ShardContext<S> {
         None
     }
 
-    /// Called when a write of the log has completed. Updates the metrics, and the pacer that limits how fast lagging
-    /// followers are sent entries. Returns the sequence number of the last durable batch.
+    /// Called when a write of the log has completed. Updates the metrics, and the measurements by which background I/O
+    /// is paced. Returns the sequence number of the last durable batch.
     pub(crate) fn on_write_completed(&mut self) -> Sequence {
         let durable = self.log.durable();
-        self.catch_up_pacer.on_write_completed(durable, self.now_ns);
+        self.client_writes.on_durable(durable, self.now_ns);
+        self.workers.on_durable(durable);
         self.meters.on_write_completed(durable, self.now_ns);
         durable
     }

@@ -15,7 +15,7 @@
 //! Disks may use direct I/O, so all offsets, lengths and buffers of reads and writes are aligned to `WRITE_UNIT_BYTES`.
 
 use crate::limits::{MEMORY_EXHAUSTED_PERCENT, MemoryUse};
-use crate::storage::device::background_io::BackgroundIo;
+use crate::storage::background::{BackgroundIo, IoClass};
 use crate::storage::device::block::{Block, Slice};
 use crate::storage::device::disk_budget::DiskBudget;
 use margay_types::GroupId;
@@ -139,8 +139,7 @@ pub trait Disk: Clone + 'static {
         bytes
     }
 
-    /// Sleeps for `duration`. Background tasks sleep between their I/O operations, so that the disk has time for the
-    /// log's writes.
+    /// Sleeps for `duration`.
     ///
     /// # Errors
     /// Fails if the shard is stopping. The calling task must then end, and must not retry.
@@ -151,53 +150,33 @@ pub trait Disk: Clone + 'static {
         None
     }
 
-    /// Returns how long background work should pause after an I/O of `bytes`. The pause is computed from the disk
-    /// budget if there is one, and is `default_pause` otherwise.
-    fn background_io_pause(&self, bytes: usize, default_pause: Duration) -> Duration {
-        self.budget().map_or(default_pause, |it| {
-            it.background_io_pause(bytes as u64, default_pause)
-        })
+    /// Returns this shard's access to the node's allowance for background I/O, at the current time. The default has no
+    /// limit.
+    fn background(&self) -> BackgroundIo {
+        BackgroundIo::default()
     }
 
-    /// *Books* a pause of background work: appends it to the queue of pauses for this kind of I/O, which all shards of
-    /// the node share. The pauses in one queue do not overlap, which limits the combined rate of the shards. Returns
-    /// the time until this pause begins.
-    ///
-    /// The default returns zero, which suits a disk that no other shard uses.
-    fn book_pause(&self, _io_kind: BackgroundIo, _pause: Duration) -> Duration {
-        Duration::ZERO
-    }
-
-    /// Books a pause of background work, and sleeps until that pause has ended.
+    /// Waits until the allowance for background I/O permits a piece of `bytes`, and charges that piece. The wait ends
+    /// early once `is_urgent` returns `true`.
     ///
     /// # Errors
     /// Fails if the shard is stopping, like [`Self::pause`].
-    fn pace(&self, io_kind: BackgroundIo, pause: Duration) -> impl Future<Output = io::Result<()>> {
-        self.pause(pause + self.book_pause(io_kind, pause))
-    }
-
-    /// Books a pause of background work, and sleeps until that pause begins. The caller must then sleep for `pause`
-    /// itself.
-    ///
-    /// With many shards, the wait can be long. It ends early if `is_urgent` returns `true`, which is checked at
-    /// intervals of `pause`. Nothing is booked if the work is urgent from the start.
-    fn wait_for_booked_pause(
+    fn pace(
         &self,
-        io_kind: BackgroundIo,
-        pause: Duration,
+        class: IoClass,
+        bytes: usize,
         is_urgent: impl Fn() -> bool,
-    ) -> impl Future<Output = ()> {
+    ) -> impl Future<Output = io::Result<()>> {
         async move {
-            let mut remaining = if is_urgent() || pause.is_zero() {
-                Duration::ZERO
-            } else {
-                self.book_pause(io_kind, pause)
-            };
-            while !remaining.is_zero()
-                && !is_urgent()
-                && self.pause(remaining.min(pause)).await.is_ok()
-            {
-                remaining = remaining.saturating_sub(pause);
+            loop {
+                let background = self.background();
+                match background.try_begin(class, is_urgent()) {
+                    Ok(charged) => {
+                        background.charge(charged, bytes);
+                        return Ok(());
+                    }
+                    Err(delay) => self.pause(delay).await?,
+                }
             }
         }
     }

@@ -12,22 +12,33 @@
 //!   A log that has to wait collects a larger batch of records meanwhile.
 //! * **Other reads and writes** may use two thirds of the budget, or all of it while the logs are idle. They are booked
 //!   in small pieces, so that a log write does not wait for the whole of a large read.
-//! * **Background I/O** is the part of those other reads and writes that is not urgent. It is limited further, to half
-//!   of the bandwidth and a quarter of the IOPS. It gets less while the bandwidth has debt.
+//! * **Urgent checkpoints** pass through the logs, and may use two thirds of the budget.
 //!
-//! If both limits are set, the kinds of background I/O draw on one common share, except for the removal of files. If
-//! only one limit is set, each kind gets such a share of its own.
+//! Background I/O that is not urgent is limited further, by the scheduler in `background`.
+//!
+//! A member that is behind needs old entries to be read from disk. If clients use most of the budget, those reads are
+//! slower than the log grows, and the member never catches up. The clients must then *yield*: their commands get only a
+//! fraction of the budget.
 
-use super::background_io::Timeline;
-use crate::limits::{DISK_BUDGET_PERCENT, DISK_BURST_NS, DISK_DEBT_NS_MAX, DISK_OPERATION_BYTES};
+use super::recent_count::RecentCount;
+use super::timeline::Timeline;
+use crate::limits::{
+    DISK_BUDGET_PERCENT, DISK_BURST_NS, DISK_DEBT_NS_MAX, DISK_OPERATION_BYTES,
+    YIELDING_BUDGET_DIVISOR,
+};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// The greatest factor by which a busy disk lengthens the pauses of background I/O.
-const BACKGROUND_SLOWDOWN_MAX: u64 = 5;
-
 /// The logs count as idle once none of them has booked a write for this long. Other I/O may then use the whole budget.
 const IDLE_NS: u64 = 20_000_000;
+
+/// The rates that a budget allows. The default has no limits.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::storage) struct BudgetRates {
+    pub(in crate::storage) bytes_per_second: Option<u64>,
+    /// The time that one operation costs; zero if there is no IOPS limit.
+    pub(in crate::storage) operation_ns: u64,
+}
 
 /// The IOPS and bandwidth limits of a node's disk, and the time that is booked against them.
 #[derive(Debug, Default)]
@@ -42,10 +53,14 @@ pub struct DiskBudget {
     bytes: Timeline,
     /// Spaces out the reads and writes that are not log writes, to keep them within their share of the budget.
     non_log_io: Timeline,
-    /// The booked pauses of background I/O.
-    background_io: Timeline,
-    /// The debt on the bandwidth limit, as of the start of the most recent I/O.
-    bandwidth_debt_ns: AtomicU64,
+    /// Spaces out the chunks of the urgent checkpoints of all shards.
+    urgent_chunks: Timeline,
+    /// The time until which clients must yield to a member that is behind.
+    yield_until_ns: AtomicU64,
+    /// The commands that were admitted while clients yield, each at a multiple of its cost.
+    yielding_commands: Timeline,
+    /// The Raft groups of all shards that have recently met a long backlog.
+    congested_groups: RecentCount,
     /// The time from which the logs count as idle, unless a log books another write before then.
     idle_from_ns: AtomicU64,
 }
@@ -60,6 +75,13 @@ impl DiskBudget {
             mebibyte_ns: bytes_per_second.map_or(0, |it| (scaled_second_ns << 20).div_ceil(it)),
             ..Self::default()
         })
+    }
+
+    pub(in crate::storage) fn rates(&self) -> BudgetRates {
+        BudgetRates {
+            bytes_per_second: (1_000_000_000_u64 << 20).checked_div(self.mebibyte_ns),
+            operation_ns: self.operation_ns,
+        }
     }
 
     /// Returns the time that an I/O of `bytes` costs under the IOPS limit. A large I/O counts as several operations.
@@ -94,10 +116,7 @@ impl DiskBudget {
         let booked_ns = u64::from(is_booked) * self.operation_ns;
         self.operations
             .book(self.iops_time_ns(bytes).saturating_sub(booked_ns), now_ns);
-        self.bandwidth_debt_ns.store(
-            self.bytes.book(self.bandwidth_time_ns(bytes), now_ns),
-            Relaxed,
-        );
+        self.bytes.book(self.bandwidth_time_ns(bytes), now_ns);
         self.operations.truncate_at(now_ns + DISK_DEBT_NS_MAX);
         self.bytes.truncate_at(now_ns + DISK_DEBT_NS_MAX);
     }
@@ -109,16 +128,50 @@ impl DiskBudget {
             .max(self.bytes.remaining_ns(now_ns))
     }
 
-    /// Returns how long the disk needs to work off its debt and then do a log write of `bytes`. If this time is too
-    /// long, a Raft leader that already has commands in flight refuses new commands.
+    /// Returns the *backlog*: how long the disk needs to work off its debt and then do a log write of `bytes`. While
+    /// clients yield, it is at least the time that their earlier commands take at the reduced rate. If the backlog is
+    /// too long, leaders refuse commands.
     ///
     /// The IOPS limit is ignored for a write of at most `DISK_OPERATION_BYTES`. Such a write is one operation however
     /// many commands it holds, so refusing commands would not save any IOPS.
-    pub(crate) fn drain_time_ns(&self, bytes: u64, now_ns: u64) -> u64 {
-        match bytes > DISK_OPERATION_BYTES {
+    pub(crate) fn backlog_ns(&self, bytes: u64, now_ns: u64) -> u64 {
+        let drain_ns = match bytes > DISK_OPERATION_BYTES {
             true => self.debt_ns(now_ns) + self.cost_ns(bytes),
             false => self.bytes.remaining_ns(now_ns) + self.bandwidth_time_ns(bytes),
+        };
+        drain_ns.max(self.yielding_commands.remaining_ns(now_ns))
+    }
+
+    /// Returns the time that a command of `bytes` takes from the clients' part of the budget. The command shares its
+    /// write with others, so it costs only a fraction of an operation.
+    pub(crate) fn command_cost_ns(&self, bytes: u64, now_ns: u64) -> u64 {
+        let by_iops_ns = bytes * self.operation_ns / DISK_OPERATION_BYTES;
+        let cost_ns = self.bandwidth_time_ns(bytes).max(by_iops_ns);
+        match self.are_clients_yielding(now_ns) {
+            true => YIELDING_BUDGET_DIVISOR * cost_ns,
+            false => cost_ns,
         }
+    }
+
+    /// Records that a leader has admitted a command of `bytes`.
+    pub(crate) fn on_command(&self, bytes: u64, now_ns: u64) {
+        if self.are_clients_yielding(now_ns) {
+            self.yielding_commands
+                .book(self.command_cost_ns(bytes, now_ns), now_ns);
+        }
+    }
+
+    pub(crate) const fn congested_groups(&self) -> &RecentCount {
+        &self.congested_groups
+    }
+
+    /// Makes the clients of all groups that this node leads yield until `until_ns`.
+    pub(crate) fn make_clients_yield(&self, until_ns: u64) {
+        self.yield_until_ns.fetch_max(until_ns, Relaxed);
+    }
+
+    pub(crate) fn are_clients_yielding(&self, now_ns: u64) -> bool {
+        now_ns < self.yield_until_ns.load(Relaxed)
     }
 
     /// Waits until the budget allows a read or write of `bytes`, and books its cost. This is for I/O other than log
@@ -154,33 +207,11 @@ impl DiskBudget {
         self.cost_ns(bytes) * 3 / 2
     }
 
-    /// Returns how long to pause after a background I/O of `bytes`. The pause grows with the debt on the bandwidth.
-    ///
-    /// `default_pause` is the pause that would apply without a budget. If only one limit is set, the result is at least
-    /// `default_pause`.
-    pub(crate) fn background_io_pause(&self, bytes: u64, default_pause: Duration) -> Duration {
-        let interval_ns = (4 * self.iops_time_ns(bytes)).max(2 * self.bandwidth_time_ns(bytes));
-        let backoff_ns = BACKGROUND_SLOWDOWN_MAX * self.bandwidth_debt_ns.load(Relaxed);
-        let pause = Duration::from_nanos(
-            backoff_ns.clamp(interval_ns, BACKGROUND_SLOWDOWN_MAX * interval_ns),
-        );
-        if self.has_both_limits() {
-            pause
-        } else {
-            pause.max(default_pause)
-        }
-    }
-
-    /// Returns whether both the IOPS limit and the bandwidth limit are set. Only then may background I/O run faster
-    /// than it would without a budget.
-    pub const fn has_both_limits(&self) -> bool {
-        self.operation_ns > 0 && self.mebibyte_ns > 0
-    }
-
-    /// Books a pause of background I/O on a single timeline, which is shared by all shards and by the different kinds
-    /// of background I/O. Returns the nanoseconds until the pause begins.
-    pub fn book_background_io(&self, pause_ns: u64, now_ns: u64) -> u64 {
-        self.background_io.book(pause_ns, now_ns)
+    /// Books a chunk of `bytes` of an urgent checkpoint, behind those of the other shards. Returns the nanoseconds
+    /// until the checkpoint may write its next chunk.
+    pub(crate) fn book_urgent_chunk(&self, bytes: u64, now_ns: u64) -> u64 {
+        let pause_ns = self.urgent_pause_ns(bytes);
+        self.urgent_chunks.book(pause_ns, now_ns) + pause_ns
     }
 }
 
@@ -217,11 +248,11 @@ mod tests {
     }
 
     #[test]
-    fn the_drain_time_of_a_small_write_ignores_iops_debt() {
+    fn the_backlog_of_a_small_write_ignores_iops_debt() {
         let budget = budget();
         (0..500).for_each(|_| budget.charge(4096, false, 0));
         assert_eq!(
-            [4096, 1 << 20].map(|it| budget.drain_time_ns(it, 0) / 100_000_000),
+            [4096, 1 << 20].map(|it| budget.backlog_ns(it, 0) / 100_000_000),
             [0, 5]
         );
     }
@@ -235,26 +266,22 @@ mod tests {
     }
 
     #[test]
-    fn background_io_yields_to_the_logs_and_does_not_starve() {
-        let (budget, default_pause) = (budget(), Duration::from_secs(1));
-        assert_eq!(
-            budget
-                .background_io_pause(1 << 20, default_pause)
-                .as_millis(),
-            22
-        );
-        writes_per_second(&budget, 8, 2 << 20);
-        assert_eq!(
-            budget
-                .background_io_pause(1 << 20, default_pause)
-                .as_millis(),
-            111
-        );
-        let one_limit = DiskBudget::new(Some(1_000), None).unwrap();
-        assert_eq!(
-            one_limit.background_io_pause(1 << 20, default_pause),
-            default_pause
-        );
+    fn urgent_checkpoints_of_all_shards_share_two_thirds_of_the_budget() {
+        let budget = budget();
+        let waits_ms = [0; 3].map(|_| budget.book_urgent_chunk(6 << 20, 0) / 1_000_000);
+        assert_eq!(waits_ms, [100, 200, 300]);
+    }
+
+    #[test]
+    fn commands_count_five_times_while_clients_yield() {
+        let budget = budget();
+        let backlog_ms_after_command = |now_ns| {
+            budget.on_command(9 << 20, now_ns);
+            budget.backlog_ns(0, now_ns) / 1_000_000
+        };
+        assert_eq!(backlog_ms_after_command(0), 0);
+        budget.make_clients_yield(SECOND_NS);
+        assert_eq!([0, SECOND_NS].map(backlog_ms_after_command), [500, 0]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! The `async` file operations complete at once. A write started with `write_durable` waits in a queue until the test
 //! calls `perform_write`. This disk cannot crash; crashes are tested with the simulator's disk.
 
-use crate::storage::device::background_io::BackgroundIo;
+use crate::storage::background::{BackgroundIo, BackgroundScheduler, ShardAllowance};
 use crate::storage::device::block::{Block, Slice};
 use crate::storage::device::disk::{BlockingJob, ColdTask, Disk, OpenMode, WriteToken};
 use crate::storage::device::disk_budget::DiskBudget;
@@ -49,11 +49,8 @@ pub(crate) struct TestDisk {
     pub(crate) refuses_removals: Rc<Cell<bool>>,
     /// The total duration of all pauses.
     pub(crate) total_paused: Rc<Cell<Duration>>,
-    /// For this kind of background I/O, `book_pause` returns a wait of 31 pauses, as if 31 other shards had booked
-    /// first.
-    pub(crate) contended_kind: Rc<Cell<Option<BackgroundIo>>>,
-    /// The number of pauses that were booked for the kind of I/O in `contended_kind`.
-    pub(crate) bookings: Rc<Cell<usize>>,
+    /// Limits background I/O. Its clock is `total_paused`.
+    allowance: Option<Rc<ShardAllowance>>,
     /// If set, `spawn_blocking` starts a real thread, and each `pause` returns `Pending` once.
     pub(crate) is_concurrent: bool,
     pub(crate) budget: Option<Arc<DiskBudget>>,
@@ -68,6 +65,15 @@ impl TestDisk {
         let disk = Self::default();
         disk.free_space.set(u64::MAX);
         disk
+    }
+
+    /// Creates a disk whose background I/O is capped at this rate.
+    pub(crate) fn with_background_cap(bytes_per_second: u64) -> Self {
+        let scheduler = BackgroundScheduler::new(None, Some(bytes_per_second));
+        Self {
+            allowance: Some(ShardAllowance::new(Arc::new(scheduler))),
+            ..Self::new()
+        }
     }
 
     /// Performs the oldest queued durable write, and returns it.
@@ -256,11 +262,10 @@ impl Disk for TestDisk {
         self.budget.clone()
     }
 
-    fn book_pause(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
-        let is_contended = self.contended_kind.get() == Some(io_kind);
-        self.bookings
-            .update(|count| count + usize::from(is_contended));
-        31 * pause * u32::from(is_contended)
+    fn background(&self) -> BackgroundIo {
+        let now_ns = u64::try_from(self.total_paused.get().as_nanos()).unwrap();
+        let allowance = self.allowance.as_ref();
+        allowance.map_or_else(BackgroundIo::default, |it| it.at(now_ns))
     }
 
     async fn pause(&self, duration: Duration) -> io::Result<()> {

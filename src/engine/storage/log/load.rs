@@ -77,12 +77,12 @@ impl<F: Clone> CoalescedRead<F> {
     async fn load<D: Disk<File = F>>(
         &self,
         disk: &D,
-        read_cache: Option<&ItemReadCache>,
+        read_cache: &ItemReadCache,
         request: LoadRequest,
         loaded: &mut LoadedEntries,
     ) -> Result<bool, StorageError> {
-        let read_cache = read_cache.filter(|_| self.items.len() == 1);
-        let whole = match read_cache.and_then(|it| it.take(&self.items[0])) {
+        let is_single = self.items.len() == 1;
+        let whole = match is_single.then(|| read_cache.take(&self.items[0])).flatten() {
             Some(read) => Ok(read),
             None => self.span.read(disk).await,
         };
@@ -103,10 +103,10 @@ impl<F: Clone> CoalescedRead<F> {
             let bytes = block.bytes().get(start..start + item.length as usize);
             let picker = RecordPicker::for_request(request, &part);
             if !picker.append_wanted(item, bytes.unwrap_or_default(), loaded)? {
-                if let (Some(read_cache), Ok(read)) = (read_cache, whole)
+                if let Ok((block, _)) = whole
                     && loaded.last < item.last
                 {
-                    read_cache.insert(*item, read);
+                    read_cache.insert(*item, (block, start));
                 }
                 return Ok(false);
             }
@@ -221,8 +221,7 @@ impl<D: Disk> Log<D> {
             bytes_max,
         };
         let disk = self.disk.clone();
-        // Caching partly consumed reads is worth the memory only if the disk has an I/O budget (configured limits).
-        let read_cache = disk.budget().map(|_| self.read_cache.clone());
+        let read_cache = self.read_cache.clone();
         async move {
             let mut loaded = LoadedEntries {
                 bytes: Vec::new(),
@@ -230,7 +229,7 @@ impl<D: Disk> Log<D> {
             };
             for coalesced in &reads {
                 if !coalesced
-                    .load(&disk, read_cache.as_ref(), request, &mut loaded)
+                    .load(&disk, &read_cache, request, &mut loaded)
                     .await?
                 {
                     break;
@@ -350,11 +349,13 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Combines neighbouring items into reads.
+    /// Combines neighbouring items into reads. An item that is in the read cache stays alone, because it needs no read.
     fn plan_reads(&self, items: impl Iterator<Item = IndexItem>) -> Vec<CoalescedRead<D::File>> {
         let mut reads: Vec<CoalescedRead<D::File>> = Vec::new();
         for item in items {
-            let last = reads.last_mut();
+            let last = reads
+                .last_mut()
+                .filter(|it| !self.read_cache.contains(&it.items[0]));
             if !last.is_some_and(|last| last.try_extend(item)) {
                 let span = self.span(item.segment, item.offset, item.length);
                 reads.push(CoalescedRead::new(span, item));

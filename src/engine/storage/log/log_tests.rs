@@ -585,9 +585,8 @@ fn neighbouring_batches_are_read_at_once() {
 }
 
 #[test]
-fn on_a_disk_with_limits_a_batch_is_read_once_for_all_its_pieces() {
-    let mut disk = TestDisk::new();
-    disk.budget = crate::storage::DiskBudget::new(Some(500), None).map(Into::into);
+fn a_batch_is_read_once_for_all_its_pieces() {
+    let disk = TestDisk::new();
     let mut log = with_groups(&disk, options());
     let indexes = [1, 2, 3, 4].map(|it| append(&mut log, GROUP, &[it; 100]));
     settle(&mut log, &disk);
@@ -598,6 +597,23 @@ fn on_a_disk_with_limits_a_batch_is_read_once_for_all_its_pieces() {
             index
         );
     }
+    assert_eq!(disk.read_count.get() - before, 1);
+}
+
+/// The first piece ends in the middle of the second batch.
+#[test]
+fn the_rest_of_a_combined_read_is_not_read_again() {
+    let disk = TestDisk::new();
+    let mut log = with_groups(&disk, options());
+    let [first, .., last] = [true, false, false, true].map(|ends_batch| {
+        let index = append(&mut log, GROUP, &[7; 1_000]);
+        ends_batch.then(|| settle(&mut log, &disk));
+        index
+    });
+    let before = disk.read_count.get();
+    let piece = run(log.load(GROUP, first, last, 2_500)).unwrap();
+    let rest = run(log.load(GROUP, piece.last.next(), last, 2_500)).unwrap();
+    assert_eq!((piece.last, rest.last), (first.next(), last));
     assert_eq!(disk.read_count.get() - before, 1);
 }
 

@@ -117,8 +117,6 @@ pub(super) struct PendingBatch {
 /// A summary of the batches that have not been submitted yet, for the shard to decide when to write them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadyBatches {
-    /// The total size of the records in these batches.
-    pub(crate) bytes: u64,
     /// Whether at least one of these batches is full.
     pub(crate) is_full: bool,
     pub(crate) newest: Sequence,
@@ -304,16 +302,16 @@ impl<D: Disk> Log<D> {
     pub(crate) fn ready_batches(&self) -> Option<ReadyBatches> {
         let is_full = !self.full.is_empty();
         let is_ready = is_full || (self.open.is_some() && !self.must_wait_for_spare());
-        let bytes = self
-            .full
-            .iter()
-            .chain(&self.open)
-            .map(|it| it.batch.records_bytes() as u64);
         (is_ready && self.commit.has_free_slot()).then(|| ReadyBatches {
-            bytes: bytes.sum(),
             is_full,
             newest: self.newest(),
         })
+    }
+
+    /// Returns the size of the records that have been appended, and whose write has not begun.
+    pub(crate) fn unwritten_bytes(&self) -> u64 {
+        let batches = self.full.iter().chain(&self.open);
+        batches.map(|it| it.batch.records_bytes() as u64).sum()
     }
 
     /// Returns the size of the records in the open batch, if its write is delayed. The write is delayed if no write

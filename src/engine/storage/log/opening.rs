@@ -127,7 +127,11 @@ impl<D: Disk> Log<D> {
         let wanted = options.spares + limits::RESERVE_SEGMENTS;
         let ready = contents.spares.clone();
         let state = SpareState::new(entries, ready, wanted, options.segments_max);
-        let settings = (contents.log_id, contents.segment_bytes, options.fill_pause);
+        let settings = (
+            contents.log_id,
+            contents.segment_bytes,
+            options.removal_pause,
+        );
         let directory = contents.directory.clone();
         Spares::new(
             disk.clone(),

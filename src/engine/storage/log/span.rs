@@ -10,8 +10,8 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// The maximum number of reads in an `ItemReadCache`. Beyond this, the oldest read is dropped.
-const CACHED_READS_MAX: usize = 4;
+/// The maximum total size of the reads in an `ItemReadCache`. Beyond this, the oldest reads are dropped.
+const CACHED_BYTES_MAX: usize = 8 << 20;
 
 /// A byte range of a segment. `_pin` prevents the segment's file from being reused while the span exists.
 #[derive(Clone)]
@@ -74,16 +74,30 @@ type AlignedRead = (Block, usize);
 pub(in crate::storage) struct ItemReadCache(Rc<RefCell<VecDeque<(IndexItem, AlignedRead)>>>);
 
 impl ItemReadCache {
+    pub(super) fn contains(&self, item: &IndexItem) -> bool {
+        self.position(item).is_some()
+    }
+
     pub(super) fn take(&self, item: &IndexItem) -> Option<AlignedRead> {
+        let position = self.position(item)?;
+        self.0.borrow_mut().remove(position).map(|it| it.1)
+    }
+
+    fn position(&self, item: &IndexItem) -> Option<usize> {
         let key = |it: &IndexItem| (it.sequence, it.segment, it.offset, it.length);
-        let mut reads = self.0.borrow_mut();
-        let at = reads.iter().position(|it| key(&it.0) == key(item))?;
-        reads.remove(at).map(|it| it.1)
+        self.0
+            .borrow()
+            .iter()
+            .position(|it| key(&it.0) == key(item))
     }
 
     pub(super) fn insert(&self, item: IndexItem, read: AlignedRead) {
         let mut reads = self.0.borrow_mut();
-        reads.truncate(CACHED_READS_MAX - 1);
         reads.push_front((item, read));
+        let mut total_bytes = 0;
+        reads.retain(|(_, (block, _))| {
+            total_bytes += block.written_bytes();
+            total_bytes <= CACHED_BYTES_MAX
+        });
     }
 }

@@ -16,7 +16,7 @@
 //! the file.
 
 use crate::limits;
-use crate::storage::device::background_io::BackgroundIo;
+use crate::storage::background::IoClass;
 use crate::storage::device::block::Block;
 use crate::storage::device::disk::{Disk, OpenMode};
 use crate::storage::error::StorageError;
@@ -27,15 +27,14 @@ use crate::storage::manifest::{ManifestFiles, ManifestKind};
 use crate::storage::options::LogOptions;
 use std::io;
 use std::path::Path;
-use std::time::Duration;
 
 /// How filling continues after a piece has been written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FillPace {
     /// The next piece is written without a pause.
     AtOnce,
-    /// The next piece is written after this pause.
-    After(Duration),
+    /// The next piece is written when the allowance for background I/O permits it.
+    Paced,
     /// Filling ends early. The rest of the file is only allocated, and also reads as zeros.
     Stop,
 }
@@ -54,7 +53,7 @@ pub(crate) async fn fill<D: Disk>(
     let (file, is_allocated) = allocate(disk, path, size_bytes).await?;
     let pace = || match pace() {
         FillPace::Stop if !is_allocated => FillPace::AtOnce,
-        pace @ (FillPace::AtOnce | FillPace::After(_) | FillPace::Stop) => pace,
+        pace @ (FillPace::AtOnce | FillPace::Paced | FillPace::Stop) => pace,
     };
     write_zeros(disk, &file, size_bytes, pace).await?;
     Ok(file)
@@ -85,10 +84,6 @@ async fn allocate<D: Disk>(disk: &D, path: &Path, size_bytes: u64) -> io::Result
 
 /// Writes zeros to a segment file in small pieces, and syncs it. `pace` is called after each piece, and may end the
 /// filling early.
-///
-/// The logs of a node share one schedule for their pauses, which limits their combined rate. So before each pause, this
-/// also waits until the pauses that were booked earlier are over. That wait ends early if `pace` stops asking for a
-/// pause.
 pub(crate) async fn write_zeros<D: Disk>(
     disk: &D,
     file: &D::File,
@@ -108,16 +103,11 @@ pub(crate) async fn write_zeros<D: Disk>(
             return Err(io::ErrorKind::StorageFull.into());
         }
         offset += length as u64;
-        match pace() {
-            FillPace::AtOnce => {}
-            FillPace::After(pause) => {
-                let is_urgent = || !matches!(pace(), FillPace::After(_));
-                disk.wait_for_booked_pause(BackgroundIo::Filling, pause, is_urgent)
-                    .await;
-                disk.pause(pause).await?;
-            }
-            FillPace::Stop => break,
+        if pace() == FillPace::Stop {
+            break;
         }
+        let is_urgent = || pace() != FillPace::Paced;
+        disk.pace(IoClass::Maintenance, length, is_urgent).await?;
     }
     disk.sync(file).await.map_err(quota_as_full)
 }

@@ -265,6 +265,11 @@ impl<F: Clone> SpareState<F> {
         self.is_manifest_stale || self.can_recycle() || self.must_create()
     }
 
+    /// Returns whether the manifest or a segment waits for the spares' task, apart from the creation of spares.
+    pub(super) fn has_work_besides_filling(&self) -> bool {
+        self.is_manifest_stale || self.can_recycle() || self.is_space_needed
+    }
+
     pub(super) fn has_work(&self) -> bool {
         self.has_urgent_work()
             || self.surplus_count() > 0

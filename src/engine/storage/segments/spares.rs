@@ -41,7 +41,6 @@
 
 use crate::limits;
 use crate::storage::contents::SpareSegment;
-use crate::storage::device::background_io::BackgroundIo;
 use crate::storage::device::disk::{Disk, OpenMode};
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::{LogManifest, SegmentEntry};
@@ -63,9 +62,8 @@ pub(crate) struct Spares<D: Disk> {
     directory: PathBuf,
     log_id: u32,
     segment_bytes: u64,
-    /// The default pause between two writes of zeros. The pause between the pieces of a file's removal is derived from
-    /// it.
-    pause: Duration,
+    /// The usual pause between two pieces of a file's removal.
+    removal_pause: Duration,
     state: Rc<RefCell<SpareState<D::File>>>,
     /// The log's manifest. `None` while the task runs, because the task takes it.
     manifest: Rc<RefCell<Option<ManifestFiles<D>>>>,
@@ -88,7 +86,7 @@ impl<D: Disk> Spares<D> {
         disk: D,
         directory: PathBuf,
         manifest: ManifestFiles<D>,
-        (log_id, segment_bytes, pause): (u32, u64, Duration),
+        (log_id, segment_bytes, removal_pause): (u32, u64, Duration),
         state: SpareState<D::File>,
     ) -> Self {
         let state = Rc::new(RefCell::new(state));
@@ -98,7 +96,7 @@ impl<D: Disk> Spares<D> {
             directory,
             log_id,
             segment_bytes,
-            pause,
+            removal_pause,
             state,
             manifest,
         }
@@ -177,8 +175,13 @@ impl<D: Disk> Spares<D> {
         self.state.borrow_mut().entries.insert(name.number, entry);
         self.write_manifest(manifest).await?;
         if was_unfilled {
-            let filled =
-                write_zeros(&self.disk, &file, self.segment_bytes, || self.fill_pace()).await;
+            let filled = write_zeros(
+                &self.disk,
+                &file,
+                self.segment_bytes,
+                self.fill_pace_from_now(),
+            )
+            .await;
             match filled {
                 // A full disk is not an error here. The segment's space is already allocated, so it can be used
                 // unfilled, although writes to it are slower.
@@ -247,12 +250,12 @@ impl<D: Disk> Spares<D> {
                 state.is_disk_full || surplus::is_space_needed(surplus_bytes, free_bytes);
             state.is_space_needed || state.trimmer.is_quiet_after_deletions()
         };
-        let pause = surplus::removal_pause(self.pause, is_expedited);
+        let pause = match is_expedited {
+            true => self.removal_pause / limits::REMOVE_HURRY_FACTOR,
+            false => self.removal_pause,
+        };
         let is_urgent = || is_expedited || self.state.borrow().has_urgent_work();
-        // The shards (the node's per-core threads) share one pace for background I/O, so wait for this log's turn.
-        self.disk
-            .wait_for_booked_pause(BackgroundIo::Removal, pause, is_urgent)
-            .await;
+        surplus::wait_for_turn(&self.disk, pause, is_urgent).await;
         if surplus.shrink(&self.disk, self.segment_bytes, pause).await {
             self.state.borrow_mut().shrinking = Some(surplus);
         } else if surplus.remove(&self.disk, &self.directory).await.is_err() {
@@ -270,7 +273,13 @@ impl<D: Disk> Spares<D> {
         manifest: &mut ManifestFiles<D>,
     ) -> Result<(), StorageError> {
         let path = segment_path(&self.directory, number);
-        let filled = fill(&self.disk, &path, self.segment_bytes, || self.fill_pace()).await;
+        let filled = fill(
+            &self.disk,
+            &path,
+            self.segment_bytes,
+            self.fill_pace_from_now(),
+        )
+        .await;
         let file = match filled {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
@@ -300,21 +309,32 @@ impl<D: Disk> Spares<D> {
         Ok(())
     }
 
+    /// Returns the `fill_pace` for a filling that begins now. One task does all work on spares, so a filling that waits
+    /// for the allowance holds up the recycling of segments. It may do so only for `FILL_DELAY_NS_MAX`.
+    fn fill_pace_from_now(&self) -> impl Fn() -> FillPace {
+        let due_ns = self.disk.background().now_ns() + limits::FILL_DELAY_NS_MAX;
+        move || {
+            let is_overdue = self.disk.background().now_ns() > due_ns
+                && self.state.borrow().has_work_besides_filling();
+            match self.fill_pace() {
+                FillPace::Paced if is_overdue => FillPace::AtOnce,
+                pace @ (FillPace::Paced | FillPace::AtOnce | FillPace::Stop) => pace,
+            }
+        }
+    }
+
     /// Decides how filling continues after a piece:
     ///
     /// * Filling stops if the log has recently used segments faster than they were filled (`short_fills_left` is
     ///   nonzero).
-    /// * Otherwise it pauses if the log has a spare besides the one that is reserved for emergencies.
+    /// * Otherwise it waits for the allowance if the log has a spare besides the one that is reserved for emergencies.
     /// * Otherwise it continues at once. That slows the log's writes down, but running out of spares would stop them.
     fn fill_pace(&self) -> FillPace {
         let state = self.state.borrow();
         if state.short_fills_left > 0 {
             FillPace::Stop
         } else if state.ready_count() > limits::RESERVE_SEGMENTS {
-            FillPace::After(
-                self.disk
-                    .background_io_pause(limits::FILL_STEP_BYTES, self.pause),
-            )
+            FillPace::Paced
         } else {
             FillPace::AtOnce
         }

@@ -142,7 +142,7 @@ fn filling_stops_while_the_log_outruns_it() {
         assert_eq!(spares.fill_pace(), FillPace::Stop);
         spares.state().borrow_mut().on_segment_used_up();
     }
-    assert_eq!(spares.fill_pace(), FillPace::After(Duration::ZERO));
+    assert_eq!(spares.fill_pace(), FillPace::Paced);
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn after_a_burst(disk: &TestDisk) -> Spares<TestDisk> {
     let ready = spares.state().borrow().ready.iter().cloned().collect();
     let state = SpareState::new(listed(disk), ready, 1, 16);
     spares.state().replace(state);
-    spares.pause = Duration::from_millis(8);
+    spares.removal_pause = Duration::from_millis(32);
     disk.free_space.set(u64::MAX);
     spares
 }
@@ -291,7 +291,7 @@ fn a_busy_log_gives_back_once_what_deleted_groups_filled() {
 /// Four spares, of which two were not needed for long. The task has not begun to remove them.
 fn with_surplus(disk: &TestDisk) -> Spares<TestDisk> {
     let mut spares = spares(disk, 4, 2);
-    spares.pause = Duration::from_millis(8);
+    spares.removal_pause = Duration::from_millis(32);
     // Four pieces each. The files are shorter, which does not matter to a removal.
     spares.segment_bytes = 4 * limits::REMOVE_STEP_BYTES;
     spares.state().borrow_mut().review_surplus = 2;
@@ -324,45 +324,29 @@ fn spares_are_removed_slowly_unless_their_room_is_missed() {
 }
 
 #[test]
-fn a_removal_shares_the_budget_of_the_node_unless_it_is_hurried() {
-    let disk = TestDisk::new();
+fn a_removal_waits_for_those_of_other_shards_unless_it_is_hurried() {
+    let disk = TestDisk::with_background_cap(1 << 20);
     let spares = with_surplus(&disk);
-    disk.contended_kind.set(Some(BackgroundIo::Removal));
+    disk.background()
+        .book_removal(Duration::from_millis(4 * 2 + 320));
     disk.free_space.set(31 * spares.segment_bytes);
     spares.wake();
     disk.run_tasks();
-    assert_eq!(disk.total_paused.get().as_millis(), 4 * 2 + 4 * 32 * 32);
+    assert_eq!(disk.total_paused.get().as_millis(), 4 * 2 + 320 + 4 * 32);
 }
 
 #[test]
-fn filling_shares_the_budget_of_the_node() {
-    let [alone, shared] = [None, Some(BackgroundIo::Filling)].map(|io_kind| {
-        let disk = TestDisk::new();
-        disk.contended_kind.set(io_kind);
-        let (own, pace) = (disk.clone(), || FillPace::After(Duration::from_millis(1)));
-        disk.spawn(Box::pin(async move {
-            fill(&own, "spare".as_ref(), 1 << 20, pace).await.unwrap();
-        }));
-        disk.run_tasks();
-        disk.total_paused.get()
-    });
-    assert!(!alone.is_zero() && shared == 32 * alone);
-}
-
-#[test]
-fn filling_that_becomes_urgent_waits_for_no_other_shard() {
-    let (disk, pause) = (TestDisk::new(), Duration::from_millis(1));
-    disk.contended_kind.set(Some(BackgroundIo::Filling));
-    let own = disk.clone();
-    disk.spawn(Box::pin(async move {
-        let pace = || match own.total_paused.get() < 3 * pause {
-            true => FillPace::After(pause),
+fn filling_waits_for_the_allowance_until_it_becomes_urgent() {
+    let paused_ms = [u64::MAX, 300].map(|urgent_after_ms| {
+        let disk = TestDisk::with_background_cap(1 << 20);
+        let pace = || match disk.total_paused.get() < Duration::from_millis(urgent_after_ms) {
+            true => FillPace::Paced,
             false => FillPace::AtOnce,
         };
-        fill(&own, "spare".as_ref(), 1 << 20, pace).await.unwrap();
-    }));
-    disk.run_tasks();
-    assert_eq!(disk.total_paused.get(), 4 * pause);
+        run(fill(&disk, "spare".as_ref(), 2 << 20, pace)).unwrap();
+        disk.total_paused.get().as_millis() / 100
+    });
+    assert_eq!(paused_ms, [17, 3]);
 }
 
 #[test]

@@ -10,9 +10,7 @@
 //! files alone. If a crash undoes the first hole, the file still has its header and is not removed. It stays until a
 //! new segment with the same number replaces it.
 
-use crate::limits::{
-    REMOVE_PAUSE_FACTOR, REMOVE_STEP_BYTES, SEGMENT_HEADER_BYTES, SURPLUS_DIVISOR,
-};
+use crate::limits::{REMOVE_STEP_BYTES, SEGMENT_HEADER_BYTES, SURPLUS_DIVISOR};
 use crate::storage::device::block::{Block, is_all_zeros};
 use crate::storage::device::disk::{Disk, OpenMode};
 use crate::storage::format::segment::{segment_number, segment_path};
@@ -35,12 +33,18 @@ pub(crate) fn is_space_needed(surplus_bytes: u64, free_bytes: u64) -> bool {
     surplus_bytes > free_bytes / SURPLUS_DIVISOR
 }
 
-/// Returns the pause after each removed piece. `fill_pause` is the pause between two writes when a new segment is
-/// filled with zeros. The result is longer than `fill_pause`, or shorter if `is_expedited`.
-pub(crate) fn removal_pause(fill_pause: Duration, is_expedited: bool) -> Duration {
-    match is_expedited {
-        true => fill_pause / REMOVE_PAUSE_FACTOR,
-        false => fill_pause * REMOVE_PAUSE_FACTOR,
+/// Waits until the pauses that other shards have booked for their removals are over, and books `pause`. The shards
+/// of a node thus remove files no faster together than one shard does alone. The caller must sleep for `pause` itself.
+///
+/// With many shards, the wait can be long. It ends early if `is_urgent` returns `true`, which is checked at intervals
+/// of `pause`. Nothing is booked if the removal is urgent from the start.
+pub(crate) async fn wait_for_turn(disk: &impl Disk, pause: Duration, is_urgent: impl Fn() -> bool) {
+    if is_urgent() || pause.is_zero() {
+        return;
+    }
+    let mut remaining = disk.background().book_removal(pause);
+    while !remaining.is_zero() && !is_urgent() && disk.pause(remaining.min(pause)).await.is_ok() {
+        remaining = remaining.saturating_sub(pause);
     }
 }
 

@@ -10,15 +10,15 @@
 
 use super::blocking_threads::{Job, JobAnswer};
 use super::io::{ColdIo, OperationResult};
-use crate::runtime::clock::{BootClock, nanoseconds};
+use crate::runtime::clock::BootClock;
 use crate::runtime::host::{allocator, memory};
 use crate::runtime::kernel::operation::{Descriptor, Operation};
 use crate::runtime::kernel::ring::OperationOutput;
 use margay_engine::limits::MemoryUse;
 use margay_engine::shard::Clock;
 use margay_engine::storage::{
-    BackgroundIo, BackgroundIoTimelines, Block, BlockingJob, ColdTask, Disk, DiskBudget,
-    FileAccess, OpenMode, Slice, WriteToken,
+    BackgroundIo, BackgroundScheduler, Block, BlockingJob, ColdTask, Disk, DiskBudget, FileAccess,
+    OpenMode, ShardAllowance, Slice, WriteToken,
 };
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -42,9 +42,8 @@ pub(crate) type QueuedWrite = (WriteToken, Operation);
 pub struct RingDisk {
     io: Rc<ColdIo>,
     writes: Rc<RefCell<VecDeque<QueuedWrite>>>,
-    /// The schedule on which the node's shards take turns at background I/O (see `book_pause`). `None` if the node has
-    /// only one shard.
-    background_pacing: Option<Arc<BackgroundIoTimelines>>,
+    /// This shard's part of the node's allowance for background I/O.
+    allowance: Rc<ShardAllowance>,
     /// The configured IOPS and bandwidth limits of the disk, if any.
     budget: Option<Arc<DiskBudget>>,
     /// Whether the log has queued its first durable write. Before that, reads and writes ignore `budget`, so that
@@ -57,14 +56,14 @@ impl RingDisk {
     /// Creates a disk whose cold operations are submitted through `io`.
     pub(crate) fn new(
         io: Rc<ColdIo>,
-        background_pacing: Option<Arc<BackgroundIoTimelines>>,
+        scheduler: Arc<BackgroundScheduler>,
         budget: Option<Arc<DiskBudget>>,
         access: FileAccess,
     ) -> Self {
         Self {
             io,
             writes: Rc::default(),
-            background_pacing,
+            allowance: ShardAllowance::new(scheduler),
             budget,
             has_log_written: Rc::default(),
             access,
@@ -282,26 +281,8 @@ impl Disk for RingDisk {
         self.budget.clone()
     }
 
-    /// Reserves a time slot of length `pause` on a schedule that the node's shards share. `io_kind` selects the
-    /// schedule. Returns the time until the slot begins.
-    ///
-    /// Background tasks pause between their I/O operations. The slots of one schedule do not overlap, so the schedule
-    /// limits the combined rate of the shards.
-    fn book_pause(&self, io_kind: BackgroundIo, pause: Duration) -> Duration {
-        // If the disk has both an IOPS limit and a bandwidth limit, use the schedule of `budget`. File removals are an
-        // exception, because they transfer no bytes.
-        if let Some(budget) = self
-            .budget
-            .as_ref()
-            .filter(|it| it.has_both_limits() && io_kind != BackgroundIo::Removal)
-        {
-            return Duration::from_nanos(
-                budget.book_background_io(nanoseconds(pause), BootClock.now_ns()),
-            );
-        }
-        let book =
-            |it: &BackgroundIoTimelines| it.book(io_kind, nanoseconds(pause), BootClock.now_ns());
-        Duration::from_nanos(self.background_pacing.as_deref().map_or(0, book))
+    fn background(&self) -> BackgroundIo {
+        self.allowance.at(BootClock.now_ns())
     }
 
     fn spawn(&self, task: ColdTask) {

@@ -36,7 +36,7 @@ use crate::runtime::sockets::outbox::{BacklogLimits, RingOutbox, SendQueues};
 use crate::runtime::sockets::tls::TlsContext;
 use margay_engine::codes::Code;
 use margay_engine::shard::Clock;
-use margay_engine::storage::{BackgroundIoTimelines, DiskBudget, FileAccess};
+use margay_engine::storage::{BackgroundScheduler, DiskBudget, FileAccess};
 use margay_types::ShardId;
 use std::any::Any;
 use std::cell::RefCell;
@@ -64,6 +64,8 @@ pub struct ExecutorConfig {
     pub writes_in_flight: usize,
     /// The IOPS and bandwidth limits of the disk, or `None` if it has no configured limits.
     pub disk_budget: Option<Arc<DiskBudget>>,
+    /// The cap on the rate of background I/O that is not urgent, if any.
+    pub background_bytes_per_second: Option<u64>,
     /// How long a shard busy-polls after its last work, before it sleeps.
     pub poll: Duration,
     /// The number and size of each shard's receive buffers.
@@ -102,6 +104,7 @@ impl ExecutorConfig {
             access: FileAccess::Direct,
             writes_in_flight: margay_engine::limits::WRITES_IN_FLIGHT,
             disk_budget: None,
+            background_bytes_per_second: None,
             poll: Duration::ZERO,
             receive_buffers: ReceiveBufferSizes::DEFAULT,
             clients_max: crate::runtime::limits::CLIENTS_MAX,
@@ -162,8 +165,8 @@ struct ShardLaunch<C> {
     shard: ShardId,
     address: SocketAddr,
     listener: OwnedFd,
-    /// The schedule that limits the combined background I/O of all shards. `None` if there is only one shard.
-    pacing: Option<Arc<BackgroundIoTimelines>>,
+    /// The scheduler for the background I/O of all shards.
+    scheduler: Arc<BackgroundScheduler>,
     mailbox: Mailbox<MailboxMessage<C>>,
     blocking_threads: BlockingThreads<MailboxMessage<C>>,
 }
@@ -211,7 +214,10 @@ impl<C: Core + 'static> Executor<C> {
             shutdown,
         };
         let mut launches = Vec::new();
-        let pacing = (config.shards.len() > 1).then(Arc::default);
+        let scheduler = Arc::new(BackgroundScheduler::new(
+            config.disk_budget.as_deref(),
+            config.background_bytes_per_second,
+        ));
         for number in 0..u16::try_from(config.shards.len()).expect("shards are cores") {
             let start = ShardLaunch {
                 config: config.clone(),
@@ -220,7 +226,7 @@ impl<C: Core + 'static> Executor<C> {
                 listener: listener
                     .try_clone()
                     .map_err(kernel_error("share the port"))?,
-                pacing: pacing.clone(),
+                scheduler: Arc::clone(&scheduler),
                 mailbox: Mailbox::new(MAILBOX_MESSAGES_MAX)
                     .map_err(kernel_error("make a mailbox"))?,
                 blocking_threads: blocking_threads.clone(),
@@ -379,8 +385,8 @@ impl<C: Core + 'static> ShardLaunch<C> {
         let counters = shards.counters_of(self.shard);
         let io = ColdIo::new();
         let _tasks = SpawnedTasksGuard(Rc::clone(&io));
-        let (pacing, budget) = (self.pacing.clone(), self.config.disk_budget.clone());
-        let disk = RingDisk::new(Rc::clone(&io), pacing, budget, self.config.access);
+        let (scheduler, budget) = (Arc::clone(&self.scheduler), self.config.disk_budget.clone());
+        let disk = RingDisk::new(Rc::clone(&io), scheduler, budget, self.config.access);
         let outgoing = SendQueues::new(BacklogLimits {
             client_bytes_max: self.config.client_backlog_bytes_max,
             clients_bytes_max: self.config.total_backlog_bytes_max,

@@ -185,13 +185,14 @@ fn another_core_accepts_while_the_first_hangs() {
 
 #[test]
 fn the_disks_of_all_cores_have_one_budget() {
-    use margay_engine::storage::{BackgroundIo, Disk};
+    use margay_engine::storage::{Disk, IoClass};
     let (tell, told) = channel();
     let executor = Executor::<Echo>::start(two_shards(), None, move |seams| {
-        let wait = seams
-            .disk
-            .book_pause(BackgroundIo::Filling, Duration::from_hours(1));
-        tell.send(wait > Duration::from_mins(30)).unwrap();
+        // The first core books the allowance for minutes.
+        let background = seams.disk.background();
+        background.charge(IoClass::Maintenance, 1 << 34);
+        tell.send(background.delay(IoClass::Maintenance).is_some())
+            .unwrap();
         std::future::ready(Err(RuntimeError::PortInUse {
             address: seams.address,
         }))

@@ -141,6 +141,7 @@ fn role_for_operator<'a, S: Environment>(
         | Operation::Security(_)
         | Operation::Timing(_)
         | Operation::Io(_)
+        | Operation::Background(_)
         | Operation::Tuning(_)
         | Operation::Services(_)
         | Operation::Logs(_)

@@ -5,15 +5,15 @@
 //! a catch-up splits the range into small *pieces*, and repeats these steps until all are sent or too many are in
 //! flight:
 //!
-//! 1. Obtain a permit, usually from the shard's *pacer*, which limits the speed of catch-ups.
+//! 1. Obtain a permit, usually from the node's allowance for background I/O.
 //! 2. If the piece is not in memory, wait for a *read slot*, and read the piece from disk. The slots limit the
 //!    concurrent reads of a shard.
 //! 3. Send the piece.
 //!
 //! As the follower acknowledges pieces, the core requests later entries. Those requests are merged into the catch-up.
 //!
-//! The module `follower` chooses the next piece, `pacer` decides when it may be sent, and `rate` adapts the pacer's
-//! speed.
+//! The module `follower` chooses the next piece, `pacer` decides when it may be sent, and `lag_watch` notices a
+//! follower that the disk budget keeps from catching up.
 //!
 //! Invariants:
 //!
@@ -22,19 +22,22 @@
 //! * A catch-up waits for one disk read at a time.
 
 mod follower;
+mod lag_watch;
 mod pacer;
-mod rate;
 
-use crate::limits::{CATCH_UP_END_ENTRIES, CATCH_UP_PIECE_BYTES, CATCH_UP_START_ENTRIES};
-use crate::shard::parts::Environment;
+use crate::limits::{
+    CATCH_UP_END_ENTRIES, CATCH_UP_PIECE_BYTES, CATCH_UP_SAMPLE_NS, CATCH_UP_START_ENTRIES,
+};
+use crate::shard::parts::{Environment, Notice};
 use crate::shard::replica::cold::LoadPurpose;
 use crate::shard::replica::{ColdResult, Group, Groups, Leader, ShardContext};
-use crate::storage::{Disk, EntryLookup, LoadedEntries, SpaceLevel};
+use crate::storage::{Disk, EntryLookup, IoClass, LoadedEntries, SpaceLevel};
 use follower::CatchUp;
-use margay_raft::{AppendEntries, Position};
+use margay_raft::{AppendEntries, Position, Replica};
 use margay_types::{Index, ReplicaNumber};
 use pacer::{LogGrowth, SendPermit};
 
+pub(crate) use lag_watch::LagWatch;
 pub(crate) use pacer::{CatchUpId, CatchUpPacer};
 
 /// The catch-ups of one leader, at most one for each follower.
@@ -46,6 +49,37 @@ impl CatchUps {
     pub(crate) fn end(&mut self, to: ReplicaNumber) {
         self.0.retain(|catch_up| catch_up.to != to);
     }
+}
+
+/// Returns the class of background I/O in which `leader` sends old entries or a checkpoint to the member `to`.
+///
+/// A member that is not a voter is normally the target of a move, which an operator waits for. But if a voter is silent
+/// or fenced, the new member probably replaces it, and restores the group's tolerance of failures.
+pub(crate) fn io_class_for(leader: &Replica, to: ReplicaNumber) -> IoClass {
+    let configuration = leader.configuration();
+    let mut voters = leader
+        .progress()
+        .filter(|it| configuration.is_voter(it.number));
+    let lacks_voter = voters.any(|it| it.is_fenced || it.silent >= leader.election_timeout());
+    match configuration.is_voter(to) || lacks_voter {
+        true => IoClass::CatchUp,
+        false => IoClass::Operator,
+    }
+}
+
+/// Accounts for `bytes` of the leader's state that `receiver` has appended to its log. The receiver does not wait for
+/// the allowance, because only the leader knows whether the transfer is urgent.
+pub(crate) fn charge_received<S: Environment>(
+    context: &mut ShardContext<S>,
+    receiver: &Replica,
+    bytes: usize,
+) {
+    let class = match receiver.configuration().is_voter(receiver.number()) {
+        true => IoClass::CatchUp,
+        false => IoClass::Operator,
+    };
+    context.client_writes.on_background_appended(bytes);
+    context.log.disk().background().charge_unpaced(class, bytes);
 }
 
 impl Group {
@@ -184,29 +218,49 @@ impl Leader<'_> {
     ) -> bool {
         let (id, now_ns) = (self.catch_up_id(to), context.now_ns);
         let bypass_permit = self.update_growth(now_ns, to);
+        let class = io_class_for(&self.replica, to);
         let catch_up = self.catch_up_of(to).expect("it has more to send");
-        if catch_up.permit.is_none() {
-            // Pacing is skipped while the log is short of space (any level above `SpaceLevel::Free`), because entries
-            // can be freed once the follower has them. It is also skipped while the log is idle.
-            context
-                .catch_up_pacer
-                .track_log_activity(context.log.durable(), now_ns);
-            let is_unpaced = bypass_permit == Some(SendPermit::Unpaced)
-                || context.log.space_level() > SpaceLevel::Free
-                || context.catch_up_pacer.is_idle(now_ns);
-            catch_up.permit = if is_unpaced {
-                Some(SendPermit::Unpaced)
-            } else if context.catch_up_pacer.try_take(now_ns) {
-                Some(SendPermit::Paced)
-            } else {
-                bypass_permit
-            };
+        if catch_up.permit.is_some() {
+            return true;
         }
-        catch_up.is_waiting = catch_up.permit.is_none();
-        if catch_up.is_waiting {
-            context.queue_catch_up(id);
+        let background = context.log.disk().background();
+        let Some(delay) = background.delay(class) else {
+            background.prepay(class, CATCH_UP_PIECE_BYTES);
+            catch_up.permit = Some(SendPermit::Paced(class));
+            return true;
+        };
+        // The piece is urgent while the log is short of space, because entries can be freed once the follower has them.
+        let needs_space = context.log.space_level() > SpaceLevel::Free;
+        catch_up.permit = needs_space.then_some(SendPermit::Unpaced).or(bypass_permit);
+        if catch_up.permit.is_some() {
+            return true;
         }
-        !catch_up.is_waiting
+        catch_up.is_waiting = true;
+        self.state.lag_watch.on_waiting(to, now_ns);
+        context.queue_catch_up(id, class, delay);
+        false
+    }
+
+    /// Records that `bytes` of old entries or of a checkpoint were sent to the member `to`. Makes clients yield if the
+    /// disk budget keeps a voter, or its replacement, from catching up.
+    pub(crate) fn watch_lag<S: Environment>(
+        &mut self,
+        context: &mut ShardContext<S>,
+        to: ReplicaNumber,
+        bytes: usize,
+    ) {
+        if self.state.lag_watch.on_sent(to, bytes, context.now_ns)
+            && let Some(budget) = context.write_pacer.budget()
+            && io_class_for(&self.replica, to) == IoClass::CatchUp
+            && context.log.disk().background().is_limited_by_budget()
+        {
+            let is_new = !budget.are_clients_yielding(context.now_ns);
+            // The next sample renews this in time, unless the member has caught up or is gone.
+            budget.make_clients_yield(context.now_ns + 3 * CATCH_UP_SAMPLE_NS / 2);
+            if is_new && let Some(node) = self.routing().node_of(to) {
+                context.notices.push(Notice::of_yielding(self.id(), node));
+            }
+        }
     }
 
     /// Updates the catch-up's record of how the log has grown. Returns a permit if the next piece may bypass the pacer.
@@ -231,14 +285,20 @@ impl Leader<'_> {
         last: Index,
         bytes: usize,
     ) {
-        context.catch_up_pacer.on_piece_sent();
+        self.watch_lag(context, to, bytes);
+        let background = context.log.disk().background();
         match (self.replica.term_at(last), self.catch_up_of(to)) {
             (Some(term), Some(catch_up)) => {
                 let entries = last.number() - catch_up.remaining.previous.index.number();
                 match catch_up.permit.take() {
-                    Some(SendPermit::Paced) => context.on_paced_piece(bytes),
-                    Some(SendPermit::KeepUp) => catch_up.growth.on_sent(entries),
-                    Some(SendPermit::Unpaced) | None => {}
+                    Some(SendPermit::Paced(class)) => {
+                        background.settle(class, CATCH_UP_PIECE_BYTES, bytes);
+                    }
+                    Some(SendPermit::KeepUp) => {
+                        background.charge_unpaced(IoClass::CatchUp, bytes);
+                        catch_up.growth.on_sent(entries);
+                    }
+                    Some(SendPermit::Unpaced) | None => background.charge(IoClass::Urgent, bytes),
                 }
                 catch_up.on_sent(Position { term, index: last });
             }
@@ -257,6 +317,7 @@ impl Leader<'_> {
     ) {
         let (group, id) = (self.id(), self.catch_up_id(to));
         let replica = self.replica.number();
+        self.state.lag_watch.on_waiting(to, context.now_ns);
         let catch_up = self
             .catch_up_of(to)
             .expect("a piece is read for a catch-up");
@@ -364,16 +425,18 @@ pub(crate) fn assign_read_slots<S: Environment>(
     }
 }
 
-/// Called when the pacer's timer fires. Resumes as many waiting catch-ups as the current speed allows, and sets the
-/// timer again for the others.
+/// Called when the pacer's timer fires. Resumes as many waiting catch-ups as the allowance permits, and sets the timer
+/// again for the others.
 pub(crate) fn on_catch_ups_due<S: Environment>(groups: &mut Groups, context: &mut ShardContext<S>) {
-    let now_ns = context.now_ns;
-    context.catch_up_pacer.is_timer_set = false;
-    while context.catch_up_pacer.is_due(now_ns)
-        && let Some(catch_up) = context.catch_up_pacer.waiting.pop_front()
-    {
+    let background = context.log.disk().background();
+    loop {
+        match context.catch_up_pacer.take_due(&background) {
+            Ok(catch_up) => resume_catch_up(groups, context, catch_up),
+            Err(Some(delay)) => break context.wake_after(delay, ColdResult::CatchUpsDue),
+            Err(None) => return,
+        }
+    }
+    for catch_up in context.catch_up_pacer.take_for_review(context.now_ns) {
         resume_catch_up(groups, context, catch_up);
     }
-    let pause = context.catch_up_pacer.next_delay(now_ns);
-    context.set_timer(pause);
 }

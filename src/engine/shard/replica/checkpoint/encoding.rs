@@ -15,36 +15,13 @@
 //! 2. When the trial has ended, the encoder thread sends the result as `EncodedPiece::End`.
 //! 3. If the trial has passed, the shard writes a record that completes the checkpoint.
 //!
-//! A *piece* (`EncodedPiece`) is one message to the shard: a chunk, the final result, or a notice of cancellation.
+//! A *piece* (`EncodedPiece`) is one message to the shard: a chunk, the final result, or a notice of cancellation. The
+//! module `delivery` paces these messages.
 
 use crate::limits::CHECKPOINT_CHUNK_BYTES;
-use crate::shard::parts::Environment;
-use crate::shard::replica::checkpoint::worker_limit::CHUNK_PAUSE;
-use crate::shard::replica::cold::ColdInbox;
-use crate::shard::replica::{ColdResult, ShardContext};
-use crate::storage::{BackgroundIo, Disk};
-use crossbeam::channel::{self, Receiver, Sender, TryRecvError};
+use crossbeam::channel::{self, Receiver, Sender};
 use margay_machine::{DecodeError, FrozenHost, Host, HostError, Registry, Sink, Stream, guard};
-use margay_types::{GroupId, ReplicaNumber};
-use std::cell::Cell;
-use std::rc::Rc;
-use std::time::Duration;
-use std::{fmt, io, thread};
-
-/// The minimum pause between two `EncodedPiece`s from an encoder thread, even if the checkpoint is urgent.
-const URGENT_PAUSE: Duration = Duration::from_millis(1);
-
-/// The flags by which the shard controls the task that delivers the pieces of a checkpoint.
-#[derive(Debug, Default)]
-pub(super) struct FlowControl {
-    /// Whether the latest piece has yet to be written to the log. The task delivers no further piece while this is set.
-    pub(super) is_piece_pending: Cell<bool>,
-    /// Whether the pieces must be delivered faster, for example because the group's log grows quickly, disk space or
-    /// memory is short, or another group waits for the encoder.
-    pub(super) is_urgent: Cell<bool>,
-    /// Whether the checkpoint was cancelled.
-    pub(super) is_cancelled: Cell<bool>,
-}
+use std::{fmt, thread};
 
 /// The capacity of each of the encoder's two output queues: one to the log, and one to the trial. The encoder blocks
 /// while either queue is full.
@@ -60,6 +37,16 @@ pub(crate) enum EncodedPiece {
     /// The encoding was cancelled, through no fault of the state machine. The machine keeps running, and can take a
     /// checkpoint later.
     Cancelled,
+}
+
+impl EncodedPiece {
+    /// Returns the size of the chunk, or 0 if this piece is not a chunk.
+    pub(super) fn chunk_bytes(&self) -> usize {
+        match self {
+            Self::Bytes(chunk) => chunk.len(),
+            Self::End(_) | Self::Cancelled => 0,
+        }
+    }
 }
 
 /// A frozen state that is to be encoded.
@@ -135,7 +122,7 @@ impl EncodeJob {
     }
 
     /// Creates the queue for the pieces of an encoder that runs on its own thread.
-    fn piece_channel() -> (Sender<EncodedPiece>, Receiver<EncodedPiece>) {
+    pub(super) fn piece_channel() -> (Sender<EncodedPiece>, Receiver<EncodedPiece>) {
         channel::bounded(PIECES_WAITING_MAX)
     }
 
@@ -146,7 +133,7 @@ impl EncodeJob {
     /// The state first gets a cheap trial, `Host::try_checkpoint`, which needs no second copy of the state in memory.
     /// That trial may reject a valid checkpoint. So after a rejection, the state is encoded again for a full trial with
     /// `restore`.
-    fn run_on_thread(self, pieces: &Sender<EncodedPiece>) {
+    pub(super) fn run_on_thread(self, pieces: &Sender<EncodedPiece>) {
         let outcome = match self.encode(Some(pieces), Host::try_checkpoint) {
             Err(EncodeFailure::Decoding(_)) => self.encode(None, restore),
             outcome => outcome,
@@ -265,102 +252,14 @@ impl Sink for ChunkSink<'_> {
     }
 }
 
-/// Returns a task that encodes a state on a separate thread, and delivers the pieces to the shard one at a time.
-pub(super) fn deliver<S: Environment>(
-    context: &ShardContext<S>,
-    group: GroupId,
-    replica: ReplicaNumber,
-    job: EncodeJob,
-    flow: Rc<FlowControl>,
-) -> impl Future<Output = ()> + use<S> {
-    let (disk, inbox, encoders) = (
-        context.log.disk().clone(),
-        context.cold.clone(),
-        context.workers.encoders.clone(),
-    );
-    async move {
-        // These calls fail if the shard is stopping, in which case the checkpoint is no longer needed.
-        if encoders.acquire(&disk).await.is_ok() {
-            let _ = deliver_pieces(&disk, &inbox, group, replica, job, flow).await;
-            encoders.release();
-        }
-    }
-}
-
-/// Starts the encoder thread, and passes its pieces to `inbox` with pauses between them. The pauses leave the disk to
-/// other work, and are shorter if the checkpoint is urgent.
-async fn deliver_pieces<D: Disk>(
-    disk: &D,
-    inbox: &ColdInbox<D>,
-    group: GroupId,
-    replica: ReplicaNumber,
-    job: EncodeJob,
-    flow: Rc<FlowControl>,
-) -> io::Result<()> {
-    let (sender, receiver) = EncodeJob::piece_channel();
-    let work = Box::new(move || job.run_on_thread(&sender));
-    if disk.spawn_blocking(work).await.is_err() {
-        let piece = EncodedPiece::Cancelled;
-        inbox.push(ColdResult::Encoded {
-            group,
-            replica,
-            piece,
-        });
-        return Ok(());
-    }
-    let urgent_ns = disk
-        .budget()
-        .map_or(0, |it| it.urgent_pause_ns(CHECKPOINT_CHUNK_BYTES as u64));
-    let urgent_pause = URGENT_PAUSE.max(Duration::from_nanos(urgent_ns));
-    loop {
-        let pause = match flow.is_urgent.get() {
-            true => urgent_pause,
-            false => disk
-                .background_io_pause(CHECKPOINT_CHUNK_BYTES, CHUNK_PAUSE)
-                .max(urgent_pause),
-        };
-        let piece = if flow.is_cancelled.get() {
-            EncodedPiece::Cancelled
-        } else if flow.is_piece_pending.get() {
-            disk.pause(pause).await?;
-            continue;
-        } else {
-            match receiver.try_recv() {
-                Ok(piece) => piece,
-                Err(TryRecvError::Empty) => {
-                    disk.pause(pause).await?;
-                    continue;
-                }
-                Err(TryRecvError::Disconnected) => EncodedPiece::Cancelled,
-            }
-        };
-        let is_last = !matches!(piece, EncodedPiece::Bytes(_));
-        flow.is_piece_pending.set(true);
-        inbox.push(ColdResult::Encoded {
-            group,
-            replica,
-            piece,
-        });
-        if is_last {
-            return Ok(());
-        }
-        disk.wait_for_booked_pause(BackgroundIo::Checkpoint, pause, || flow.is_urgent.get())
-            .await;
-        disk.pause(pause).await?;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::TestDisk;
     use margay_machine::{
         Answers, Apply, Commit, Context, Index, Input, Limits, LogTime, Machine, Never, Residual,
         Term, operations, shared,
     };
     use serde::{Deserialize, Serialize};
-    use std::pin::pin;
-    use std::task::{self, Waker};
 
     /// Writes a field that it does not read, so decoding fails: the format has no field names.
     #[derive(Clone, Serialize, Deserialize)]
@@ -565,28 +464,6 @@ mod tests {
     #[test]
     fn a_large_state_is_not_encoded_inline() {
         assert!(job("good").run_inline(64 << 10).is_none());
-    }
-
-    #[test]
-    fn each_piece_waits_for_the_io_budget_unless_urgent() {
-        for is_urgent in [false, true] {
-            let mut disk = TestDisk::new();
-            disk.is_concurrent = true;
-            disk.contended_kind.set(Some(BackgroundIo::Checkpoint));
-            let (inbox, flow) = (ColdInbox::default(), Rc::<FlowControl>::default());
-            flow.is_urgent.set(is_urgent);
-            let (group, replica) = (GroupId::new(1), ReplicaNumber::new(1));
-            let (work, shared) = (job("good"), Rc::clone(&flow));
-            let mut delivery = pin!(deliver_pieces(&disk, &inbox, group, replica, work, shared));
-            let (mut context, mut pieces) = (task::Context::from_waker(Waker::noop()), 0);
-            while delivery.as_mut().poll(&mut context).is_pending() {
-                pieces += usize::from(inbox.take().is_some());
-                flow.is_piece_pending.set(false);
-                thread::yield_now();
-            }
-            assert!(pieces > 10, "{pieces} pieces");
-            assert_eq!(disk.bookings.get(), if is_urgent { 0 } else { pieces });
-        }
     }
 
     #[test]

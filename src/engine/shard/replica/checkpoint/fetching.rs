@@ -13,6 +13,7 @@
 
 use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, STREAM_REPEAT_NS, STREAM_TIMEOUT_NS};
 use crate::shard::parts::Environment;
+use crate::shard::replica::catch_up::charge_received;
 use crate::shard::replica::checkpoint::incoming_stream::{ReceiveStage, StreamSource};
 use crate::shard::replica::cleaning::{StepTiming, id_of};
 use crate::shard::replica::{Group, ShardContext};
@@ -238,6 +239,8 @@ impl Group {
         let written = context.log.write_relocated(group, &entries, reason);
         let count = *written.as_ref().unwrap_or(&0);
         context.fail_on_error(written);
+        let bytes = entries.iter().take(count).map(|it| it.bytes().len()).sum();
+        charge_received(context, &self.replica, bytes);
         if count > 0 {
             fetch.pass.on_received();
             fetch.progress_ns = now_ns;

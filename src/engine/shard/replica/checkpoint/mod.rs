@@ -13,7 +13,7 @@
 //!
 //! | Task                                  | Modules                                                              |
 //! |---------------------------------------|----------------------------------------------------------------------|
-//! | Take a checkpoint, release entries    | `requests`, `writing`, `encoding`, `release`                         |
+//! | Take a checkpoint, release entries    | `requests`, `writing`, `encoding`, `delivery`, `release`             |
 //! | Send a stream                         | `sending`, `outgoing_stream`                                         |
 //! | Receive a stream                      | `receiving`, `incoming_stream`, `decoding`, `fetching`, `installing` |
 //! | Make a backup                         | `holds`, `pins`, `digest`, `reading`                                 |
@@ -31,6 +31,7 @@
 
 mod builds;
 mod decoding;
+mod delivery;
 mod digest;
 mod encoding;
 mod fetching;
@@ -55,11 +56,14 @@ use crate::limits::{
 };
 use crate::shard::parts::Environment;
 use crate::shard::replica::{Group, Leader, ShardContext, Task};
+use crate::storage::Sequence;
 use incoming_stream::IncomingStream;
 use margay_machine::LiveSet;
 use margay_raft::Round;
 use margay_types::Index;
 use outgoing_stream::{OutgoingStream, StreamBackoffs};
+use std::cell::Cell;
+use std::rc::Rc;
 use worker_limit::WorkerLimit;
 use writing::CheckpointWrite;
 
@@ -165,12 +169,23 @@ pub(crate) struct OutgoingStreams {
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointWorkers {
     encoders: WorkerLimit,
+    /// How many of the checkpoints that wait for an encoder are for backups.
+    waiting_for_backup: Rc<Cell<usize>>,
     decoders: WorkerLimit,
     /// The number of the incoming stream that began most recently.
     last_stream: StreamNumber,
     /// The total size of the chunks that this shard has written for its own checkpoints. Backups use it as a sign of
     /// progress.
     written_bytes: u64,
+    /// The last durable batch of the log, for the tasks that deliver chunks.
+    durable: Rc<Cell<Sequence>>,
+}
+
+impl CheckpointWorkers {
+    /// Called when all batches of the log up to `durable` are durable.
+    pub(super) fn on_durable(&self, durable: Sequence) {
+        self.durable.set(durable);
+    }
 }
 
 /// The periodic checkpoint work of a group. It advances streams, releases entries that a checkpoint has replaced, and

@@ -31,8 +31,6 @@ pub(super) struct OutgoingStream {
     requested_end: u32,
     /// Whether a chunk is being read from disk, or the stream is waiting for the rate limiter or for a free read slot.
     pub(super) is_waiting: bool,
-    /// Whether the chunk that is being read counts against the rate limit for catch-up traffic.
-    pub(super) is_paced: bool,
     /// Whether the member has accepted the offer, by requesting a chunk.
     pub(super) is_accepted: bool,
     /// The time at which the leader first pinned a checkpoint for this member. A stream that replaces this stream with
@@ -98,7 +96,6 @@ impl OutgoingStream {
             next_chunk: 0,
             requested_end: 0,
             is_waiting: false,
-            is_paced: false,
             is_accepted: false,
             begun_ns: now_ns,
             offered_ns: None,
@@ -168,8 +165,14 @@ impl OutgoingStream {
     /// Returns about how many bytes of the checkpoint were sent, or `None` once the member has installed it.
     pub(super) fn sent_bytes(&self) -> Option<u64> {
         let pointer = &self.checkpoint.as_ref()?.pointer;
-        let chunk_bytes = pointer.stream_bytes / u64::from(pointer.chunk_count.max(1));
-        Some(chunk_bytes * u64::from(self.next_chunk.min(pointer.chunk_count)))
+        Some(self.chunk_bytes() * u64::from(self.next_chunk.min(pointer.chunk_count)))
+    }
+
+    /// Returns the average size of the checkpoint's chunks.
+    pub(super) fn chunk_bytes(&self) -> u64 {
+        self.checkpoint.as_ref().map_or(0, |it| {
+            it.pointer.stream_bytes / u64::from(it.pointer.chunk_count.max(1))
+        })
     }
 
     /// Records that chunk `number` was sent.

@@ -14,11 +14,15 @@ use crate::shard::replica::cleaning::id_of;
 use crate::shard::replica::cold::BackupRead;
 use crate::shard::replica::{ColdResult, Group, ShardContext};
 use crate::shard::stored::checkpoint_format::CheckpointHeader;
-use crate::storage::{Disk, EntryId, Sequence};
+use crate::storage::{Disk, EntryId, IoClass, Sequence};
 use margay_types::{Index, OperationId};
 use margay_wire::admin::backup::{BackupAnswer, BackupStep, Blob, HoldAnswer, HoldStep};
 use margay_wire::client::ResponseHead;
 use margay_wire::refusal::Refusal;
+
+/// The longest time that a piece waits for the allowance for background I/O. The backup gives up on a request after
+/// five seconds.
+const PIECE_DELAY_NS_MAX: u64 = 2_000_000_000;
 
 /// The state of the disk reads for one pin.
 #[derive(Debug, Default)]
@@ -113,7 +117,19 @@ fn begin_read<S: Environment>(
     let (inbox, log) = (context.cold.clone(), &context.log);
     let pin = context.pins.get_mut(key).ok_or(NOT_READY)?;
     let pinned = pin.readable(log.durable()).ok_or(NOT_READY)?;
-    let deliver = move |read| inbox.push(ColdResult::BackupRead { key, to, read });
+    let disk = log.disk().clone();
+    // The piece is paced after the read, when its size is known. The backup asks for one piece at a time.
+    let deliver = async move |bytes: usize, read: BackupRead| {
+        let due_ns = disk.background().now_ns() + PIECE_DELAY_NS_MAX;
+        let is_overdue = || disk.background().now_ns() >= due_ns;
+        if disk
+            .pace(IoClass::Operator, bytes, is_overdue)
+            .await
+            .is_ok()
+        {
+            inbox.push(ColdResult::BackupRead { key, to, read });
+        }
+    };
     match piece {
         BackupPiece::Chunk(number) if number >= pinned.checkpoint.pointer.chunk_count => {
             return Err(Refusal::BadRequest);
@@ -121,7 +137,9 @@ fn begin_read<S: Environment>(
         BackupPiece::Chunk(number) => {
             let load = log.load_pinned(&pinned.checkpoint, number);
             log.disk().spawn(Box::pin(async move {
-                deliver(BackupRead::Chunk(number, load.await))
+                let chunk = load.await;
+                let bytes = chunk.as_ref().map_or(0, Vec::len);
+                deliver(bytes, BackupRead::Chunk(number, chunk)).await;
             }));
         }
         BackupPiece::Entries(operation, index) => {
@@ -136,9 +154,11 @@ fn begin_read<S: Environment>(
                 is_first || bytes <= log.kept_piece_bytes()
             });
             let load = log.load_kept(key.0, &fitting.map(id_of).collect::<Vec<_>>());
-            log.disk().spawn(Box::pin(
-                async move { deliver(BackupRead::Entries(load.await)) },
-            ));
+            log.disk().spawn(Box::pin(async move {
+                let entries = load.await;
+                let bytes = entries.as_ref().map_or(0, |it| it.bytes.len());
+                deliver(bytes, BackupRead::Entries(entries)).await;
+            }));
         }
     }
     pin.reader.is_reading = true;

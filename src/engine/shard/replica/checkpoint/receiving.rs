@@ -13,6 +13,7 @@ use crate::limits::{
     CHECKPOINT_CHUNK_BYTES, STREAM_NO_SPACE_TIMEOUT_NS, UNLOADED_FOR_REFILL_BYTES,
 };
 use crate::shard::parts::{Environment, Notice};
+use crate::shard::replica::catch_up::charge_received;
 use crate::shard::replica::checkpoint::decoding::{DecodeFailure, DecodedState};
 use crate::shard::replica::checkpoint::fetching::EntryFetch;
 use crate::shard::replica::checkpoint::incoming_stream::{
@@ -279,6 +280,9 @@ impl Group {
             Ok(batch) => batch,
             Err(error) => return context.fail_on_error::<()>(Err(error)),
         };
+        if incoming.source == StreamSource::Leader {
+            charge_received(context, &self.replica, bytes.len());
+        }
         if incoming.on_stored(bytes, batch, now_ns) {
             self.ask_for_chunks(context);
         } else {

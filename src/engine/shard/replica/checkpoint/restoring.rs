@@ -21,7 +21,7 @@ use crate::shard::replica::checkpoint::incoming_stream::{
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::stored::checkpoint_format;
 use crate::storage::record::{self, RecordView};
-use crate::storage::{RelocationReason, SpaceLevel};
+use crate::storage::{Disk, IoClass, RelocationReason, SpaceLevel};
 use margay_raft::{EntryKind, Position};
 use margay_types::{Index, Rules};
 use margay_wire::admin::backup::{RestoreAction, RestoreStage, RestoreStep};
@@ -31,6 +31,22 @@ use margay_wire::refusal::Refusal;
 const NOT_READY: Refusal = Refusal::NotReady {
     retry_after_ms: NOT_READY_RETRY_MS,
 };
+
+/// Asks the operator to retry if the allowance for background I/O does not permit another piece of a restore now.
+fn require_allowance<S: Environment>(context: &ShardContext<S>) -> Result<(), Refusal> {
+    let delay = context.log.disk().background().delay(IoClass::Operator);
+    delay.map_or(Ok(()), |_| Err(NOT_READY))
+}
+
+/// Accounts for `bytes` of a restore that were appended to the log.
+fn charge_restored<S: Environment>(context: &mut ShardContext<S>, bytes: usize) {
+    context.client_writes.on_background_appended(bytes);
+    context
+        .log
+        .disk()
+        .background()
+        .charge(IoClass::Operator, bytes);
+}
 
 impl Group {
     /// Handles one request of a restore, and returns the replica's stage afterwards. A request that does not match the
@@ -57,9 +73,12 @@ impl Group {
                 self.begin_restore(context, Position { term, index }, chunks, bytes)?;
             }
             RestoreAction::Chunk(number, chunk) if stage == RestoreStage::WantsChunk(number) => {
+                require_allowance(context)?;
                 self.store_restored_chunk(context, chunk.bytes())?;
+                charge_restored(context, chunk.bytes().len());
             }
             RestoreAction::Entries(records) if stage == RestoreStage::WantsEntries => {
+                require_allowance(context)?;
                 let stored = self.store_restored_entries(context, records.bytes());
                 if stored == Err(Refusal::BadRequest) {
                     // Start over, because a retry might fail in the same way. The entries were checked against a list
@@ -67,6 +86,7 @@ impl Group {
                     self.drop_incoming(context);
                 }
                 stored?;
+                charge_restored(context, records.bytes().len());
             }
             RestoreAction::End(hash)
                 if matches!(stage, RestoreStage::Reading | RestoreStage::WantsEntries) =>

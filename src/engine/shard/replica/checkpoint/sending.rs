@@ -5,11 +5,11 @@
 //! *pins* the checkpoint, which prevents the log from freeing it. It also retains the entries after the checkpoint, so
 //! that the member can catch up afterwards.
 //!
-//! The *pacer* is a rate limiter that keeps catch-up traffic from taking too much disk bandwidth. It covers both the
-//! chunks and the entries that are read for followers that are far behind.
+//! Unless the stream is urgent, each chunk waits for the node's allowance for background I/O.
 
 use crate::limits::STATE_CONFIRMATION_TIMEOUT_NS;
 use crate::shard::parts::Environment;
+use crate::shard::replica::catch_up::io_class_for;
 use crate::shard::replica::checkpoint::outgoing_stream::OutgoingStream;
 use crate::shard::replica::checkpoint::release::Lag;
 use crate::shard::replica::cold::LoadPurpose;
@@ -285,7 +285,9 @@ impl Leader<'_> {
         let is_urgent = context.log.space_level() > SpaceLevel::Free
             || self.lag(context) > Lag::Normal
             || lacks_replicating_quorum(&self.replica);
-        let Some(stream) = self.stream_to(to).filter(|_| is_reachable) else {
+        let class = io_class_for(&self.replica, to);
+        let mut streams = self.state.streams.outgoing.iter_mut();
+        let Some(stream) = streams.find(|it| it.to == to && is_reachable) else {
             return;
         };
         let Some(number) = stream.next_chunk() else {
@@ -294,21 +296,19 @@ impl Leader<'_> {
         let Some(checkpoint) = &stream.checkpoint else {
             return;
         };
-        let now_ns = context.now_ns;
-        context
-            .catch_up_pacer
-            .track_log_activity(context.log.durable(), now_ns);
-        let is_unpaced = is_urgent || context.catch_up_pacer.is_idle(now_ns);
         stream.is_waiting = true;
-        stream.is_paced = !is_unpaced;
-        if !is_unpaced && !context.catch_up_pacer.try_take(now_ns) {
-            context.queue_catch_up(id);
-            return;
-        }
+        self.state.lag_watch.on_waiting(to, context.now_ns);
+        let background = context.log.disk().background();
+        let charged = match background.try_begin(class, is_urgent) {
+            Ok(charged) => charged,
+            Err(delay) => return context.queue_catch_up(id, class, delay),
+        };
         if !context.loads.try_begin_for_follower() {
             context.loads.queue_catch_up(id);
             return;
         }
+        let chunk_bytes = usize::try_from(stream.chunk_bytes()).expect("a chunk fits into memory");
+        background.charge(charged, chunk_bytes);
         let (load, last) = (context.log.load_pinned(checkpoint, number), stream.at.index);
         let (inbox, replica) = (context.cold.clone(), self.replica.number());
         context.log.disk().spawn(Box::pin(async move {
@@ -338,10 +338,7 @@ impl Leader<'_> {
         let at = stream.at;
         if loaded.last == at.index && stream.next_chunk() == Some(number) {
             stream.on_sent(number);
-            context.catch_up_pacer.on_piece_sent();
-            if stream.is_paced {
-                context.on_paced_piece(loaded.bytes.len());
-            }
+            self.watch_lag(context, to, loaded.bytes.len());
             let bytes = &loaded.bytes;
             self.routing()
                 .send_stream(context, to, at, StreamSays::Chunk { number, bytes });

@@ -9,9 +9,8 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The default pause between writing two chunks of a checkpoint that is not urgent. It limits the checkpoint to about
-/// 40 MB/s, to leave disk bandwidth for client requests. `WorkerLimit::acquire` reuses it as a polling interval.
-pub(super) const CHUNK_PAUSE: Duration = Duration::from_millis(6);
+/// The interval at which a waiting worker checks whether it may run.
+const POLL_INTERVAL: Duration = Duration::from_millis(6);
 
 /// The maximum number of workers that run at once under one `WorkerLimit`.
 const WORKERS_MAX: usize = 1;
@@ -30,7 +29,7 @@ impl WorkerLimit {
             // Scale the pause with the number of waiters, so that together they poll as often as a single waiter would.
             let (_, waiting) = self.0.get();
             let waiting = u32::try_from(waiting).unwrap_or(u32::MAX);
-            disk.pause(CHUNK_PAUSE.saturating_mul(waiting)).await?;
+            disk.pause(POLL_INTERVAL.saturating_mul(waiting)).await?;
         }
         let (running, waiting) = self.0.get();
         self.0.set((running + 1, waiting - 1));
@@ -42,7 +41,8 @@ impl WorkerLimit {
         self.0.set((running - 1, waiting));
     }
 
-    pub(super) fn has_waiters(&self) -> bool {
-        self.0.get().1 > 0
+    /// Returns the number of workers that wait in `acquire`.
+    pub(super) fn waiting(&self) -> usize {
+        self.0.get().1
     }
 }

@@ -16,19 +16,20 @@
 //! * A replica that is still writing or receiving a checkpoint skips the new one.
 //! * A replica that cannot wait for such an entry, for example because its log is full, takes a checkpoint by itself.
 //!
-//! A large state is written slowly, to leave disk bandwidth for other groups. Writing speeds up if, for example, the
-//! group's log grows quickly, so that the checkpoint completes before the next one is due.
+//! A large state is written at the rate that the disk can spare (see `delivery`). The checkpoint becomes urgent if, for
+//! example, the group's log grows quickly, so that it completes before the next one is due.
 
 use crate::limits::{CHECKPOINT_CHUNK_BYTES, CHECKPOINT_TRIGGER_BYTES};
 use crate::shard::parts::Environment;
+use crate::shard::replica::checkpoint::delivery::{FlowControl, deliver};
 use crate::shard::replica::checkpoint::digest::Digest;
-use crate::shard::replica::checkpoint::encoding::{EncodeJob, EncodedPiece, FlowControl, deliver};
+use crate::shard::replica::checkpoint::encoding::{EncodeJob, EncodedPiece};
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::stored::checkpoint_format;
 use crate::storage::payload::{
     CHUNK_HEADER_BYTES, CheckpointPointer, ChunkHeader, POINTER_BYTES, TailAction,
 };
-use crate::storage::{Disk, SpaceLevel, record};
+use crate::storage::{Disk, IoClass, SpaceLevel, record};
 use margay_machine::{LiveSet, StopReason};
 use margay_raft::Position;
 use margay_types::{Index, Rules};
@@ -166,7 +167,7 @@ impl Group {
             let history = self.machine.applied_configuration.1.history.clone();
             Digest::new(at, history, job.preamble.len())
         });
-        let flow = Rc::new(FlowControl::default());
+        let flow = Rc::new(FlowControl::new(digest.is_some()));
         let mut writing = CheckpointWrite {
             at,
             effect_chain: self.machine.host.chain(),
@@ -192,7 +193,13 @@ impl Group {
             false => job.run_inline(u64::MAX),
         };
         match encoded {
-            Some(pieces) => writing.pieces = pieces.into(),
+            Some(pieces) => {
+                // A state that is encoded at once is small, so it does not wait for the allowance.
+                let bytes = pieces.iter().map(EncodedPiece::chunk_bytes).sum();
+                let background = context.log.disk().background();
+                background.charge_unpaced(IoClass::Checkpoint, bytes);
+                writing.pieces = pieces.into();
+            }
             None => {
                 let (group, replica) = (self.id(), self.replica.number());
                 let task = deliver::<S>(context, group, replica, job, flow);
@@ -245,10 +252,24 @@ impl Group {
         context.log.discard_unfinished(self.id());
     }
 
-    /// Schedules the group to write the next piece of its checkpoint, if a piece is queued.
+    /// Decides anew whether the group's checkpoint is urgent, and schedules the group to write the next piece if one is
+    /// queued. Called after each chunk, and periodically, because a checkpoint may wait long for the allowance.
     pub(super) fn schedule_next_piece<S: Environment>(&mut self, context: &mut ShardContext<S>) {
-        let writing = self.checkpoints.writing.as_ref();
-        if writing.is_some_and(|writing| !writing.pieces.is_empty()) {
+        let Some(writing) = &self.checkpoints.writing else {
+            return;
+        };
+        let is_log_outpacing = self.machine.triggers.appended_bytes * 2 > writing.stream_bytes;
+        let needs_space = context.log.space_level() > SpaceLevel::Free
+            || context.log.has_damaged_segments()
+            || context.memory.must_hurry(self.id());
+        // A checkpoint that waits for the encoder may be urgent, so it hurries this one. But a backup queues the
+        // checkpoints of all its groups at once, and those must not outrun the allowance unless memory is short.
+        let encoders = &context.workers.encoders;
+        let holds_up_others = encoders.waiting() > context.workers.waiting_for_backup.get()
+            || (encoders.waiting() > 0 && context.memory.must_hurry_any());
+        let is_urgent = is_log_outpacing || needs_space || holds_up_others;
+        writing.flow.is_urgent.set(is_urgent);
+        if !writing.pieces.is_empty() {
             self.schedule_apply(context);
         }
     }
@@ -360,14 +381,8 @@ impl Group {
                     digest.add(&chunk);
                 }
                 context.workers.written_bytes += chunk.len() as u64;
-                let is_log_outpacing =
-                    self.machine.triggers.appended_bytes * 2 > writing.stream_bytes;
-                let needs_space = context.log.space_level() > SpaceLevel::Free
-                    || context.log.has_damaged_segments()
-                    || context.memory.must_hurry(group);
-                let is_urgent =
-                    is_log_outpacing || needs_space || context.workers.encoders.has_waiters();
-                writing.flow.is_urgent.set(is_urgent);
+                writing.flow.on_chunk_appended(context.log.newest());
+                context.client_writes.on_background_appended(chunk.len());
                 context.fail_on_error(written);
                 self.schedule_next_piece(context);
             }

@@ -4,13 +4,17 @@
 //! it receives a checkpoint that refers to them, or when its own copies are damaged. The requests wait in a bounded
 //! queue, and the shard runs a limited number of disk reads for them at a time.
 
-use crate::limits::{KEPT_IDS_MAX, KEPT_READS_MAX, KEPT_REQUESTS_WAITING_MAX, LAG_SEGMENTS_MIN};
+use crate::limits::{
+    KEPT_IDS_MAX, KEPT_READS_MAX, KEPT_REPAIR_TIMEOUT_NS, KEPT_REQUESTS_WAITING_MAX,
+    LAG_SEGMENTS_MIN,
+};
 use crate::shard::parts::{Environment, PeerId};
+use crate::shard::replica::catch_up::io_class_for;
 use crate::shard::replica::checkpoint::lacks_replicating_quorum;
 use crate::shard::replica::cleaning::StepTiming;
 use crate::shard::replica::cold::CleaningResult;
 use crate::shard::replica::{Group, Groups, ShardContext};
-use crate::storage::{EntryId, LoadedKeptEntries, SpaceLevel};
+use crate::storage::{Disk, EntryId, LoadedKeptEntries, SpaceLevel};
 use margay_types::ReplicaNumber;
 use margay_wire::peer::{self, Envelope, KeptSays, Repack};
 use std::collections::VecDeque;
@@ -18,9 +22,9 @@ use std::collections::VecDeque;
 /// The requests for kept entries that other members have sent to this shard (the event loop of one core).
 #[derive(Debug, Default)]
 pub(super) struct KeptRequests {
-    /// The requests whose reads have not started. Each consists of the address for the response, and the requested
-    /// entries.
-    waiting: VecDeque<((PeerId, Envelope), Vec<EntryId>)>,
+    /// The requests whose reads have not started. Each consists of the address for the response, the requested
+    /// entries, and the time of its arrival.
+    waiting: VecDeque<((PeerId, Envelope), Vec<EntryId>, u64)>,
     /// The number of disk reads in flight.
     reads_in_flight: usize,
 }
@@ -89,7 +93,7 @@ pub(crate) fn on_kept_message<S: Environment>(
                 .cleaner
                 .requests
                 .waiting
-                .push_back((to, ids.collect()));
+                .push_back((to, ids.collect(), context.now_ns));
             context.schedule_cleaning(StepTiming::Now);
         }
         // A request that finds the queue full is dropped. The member will repeat it.
@@ -98,35 +102,39 @@ pub(crate) fn on_kept_message<S: Environment>(
     None
 }
 
-/// Starts the disk reads for queued requests, and returns when to call this again. The reads normally count against the
-/// rate limit for sending entries to followers that are far behind.
+/// Starts the disk reads for queued requests, and returns when to call this again. The reads normally wait for the
+/// allowance for background I/O.
 pub(super) fn step_kept_requests<S: Environment>(
     groups: &Groups,
     context: &mut ShardContext<S>,
 ) -> StepTiming {
     while context.cleaner.requests.reads_in_flight < KEPT_READS_MAX
-        && let Some((to, ids)) = context.cleaner.requests.waiting.pop_front()
+        && let Some((to, ids, arrived_ns)) = context.cleaner.requests.waiting.pop_front()
     {
-        let (group, log, now_ns) = (to.1.group, &context.log, context.now_ns);
+        let (group, log) = (to.1.group, &context.log);
         let Some(local_group) = groups.get(&group) else {
             continue;
         };
-        // A request is urgent, and bypasses the rate limit, in three cases. The first two matter because the log after
+        // A request is urgent, and bypasses the allowance, in four cases. The first two matter because the log after
         // a checkpoint is retained, and grows, while a member is fetching the kept entries of that checkpoint.
         // * The log is short of space.
         // * The group already retains many log files for members that lag behind.
         // * Too few voters can acknowledge entries, for example because one must first receive a checkpoint.
+        // * The request has waited so long that a member which repairs an entry would soon count that entry as lost.
         let is_urgent = log.space_level() > SpaceLevel::Free
             || log.segments_for_laggards(group) > LAG_SEGMENTS_MIN
-            || lacks_replicating_quorum(&local_group.replica);
-        context
-            .catch_up_pacer
-            .track_log_activity(log.durable(), now_ns);
-        let is_paced = !is_urgent && !context.catch_up_pacer.is_idle(now_ns);
-        if is_paced && !context.catch_up_pacer.try_take(now_ns) {
-            context.cleaner.requests.waiting.push_front((to, ids));
+            || lacks_replicating_quorum(&local_group.replica)
+            || context.now_ns - arrived_ns > KEPT_REPAIR_TIMEOUT_NS / 4;
+        let background = log.disk().background();
+        let class = io_class_for(&local_group.replica, to.1.to);
+        let Ok(charged) = background.try_begin(class, is_urgent) else {
+            context
+                .cleaner
+                .requests
+                .waiting
+                .push_front((to, ids, arrived_ns));
             return StepTiming::Soon;
-        }
+        };
         let (mut found, mut bytes) = (Vec::new(), 0);
         for id in ids
             .into_iter()
@@ -144,10 +152,7 @@ pub(super) fn step_kept_requests<S: Environment>(
             }
         }
         let load = log.load_kept(group, &found);
-        context.catch_up_pacer.on_piece_sent();
-        if is_paced {
-            context.on_paced_piece(bytes);
-        }
+        background.charge(charged, bytes);
         context.cleaner.requests.reads_in_flight += 1;
         context.spawn_cleaning(async move { Some(CleaningResult::ToSend(to, load.await.ok()?)) });
     }

@@ -10,8 +10,8 @@
 //! save copying.
 
 use crate::limits::{
-    RELOCATION_CHECKPOINT_PAUSE_NS, RELOCATION_CHECKPOINT_WAIT_NS, RELOCATION_PAUSE_NS,
-    RELOCATION_RETRY_NS, RELOCATION_SLOTS_PER_STEP,
+    RELOCATION_CHECKPOINT_PAUSE_NS, RELOCATION_CHECKPOINT_WAIT_NS, RELOCATION_RETRY_NS,
+    RELOCATION_SLOTS_PER_STEP,
 };
 use crate::shard::parts::Environment;
 use crate::shard::replica::cleaning::StepTiming;
@@ -19,7 +19,7 @@ use crate::shard::replica::cold::CleaningResult;
 use crate::shard::replica::{Groups, ShardContext};
 use crate::storage::record::{self, RecordView};
 use crate::storage::{
-    BackgroundIo, EntryId, LoadedKeptEntries, RelocationReason, RelocationSource, SegmentName,
+    Disk, EntryId, IoClass, LoadedKeptEntries, RelocationReason, RelocationSource, SegmentName,
     SpaceLevel,
 };
 use margay_types::GroupId;
@@ -37,8 +37,6 @@ pub(super) struct Relocator {
     /// Whether a source was just emptied. If so, the next source is chosen as soon as the log has confirmed that the
     /// copies are durable.
     wants_next_source: bool,
-    /// The earliest time of the next read, unless the source is urgent.
-    next_read_ns: u64,
     /// Recent sources, each with the time until which it is not chosen again. The delay matters if a segment could not
     /// be emptied, for example because it has damaged entries or the log had no space for the copies.
     skipped_until: BTreeMap<SegmentName, u64>,
@@ -152,14 +150,15 @@ pub(super) fn step_relocation<S: Environment>(
         }
         choose_source(groups, context);
     }
-    let (log, now_ns) = (&context.log, context.now_ns);
+    let log = &context.log;
     let relocator = &mut context.cleaner.relocator;
     let Some(source) = relocator.source.as_mut().filter(|_| !relocator.is_reading) else {
         return StepTiming::Never;
     };
-    if now_ns < relocator.next_read_ns && !source.is_urgent {
+    let background = log.disk().background();
+    let Ok(charged) = background.try_begin(IoClass::Checkpoint, source.is_urgent) else {
         return StepTiming::Soon;
-    }
+    };
     let piece_bytes = log.kept_piece_bytes();
     log.search_source(source, RELOCATION_SLOTS_PER_STEP, |group, id, bytes| {
         relocator.found.entry(group).or_default().push(id);
@@ -169,6 +168,8 @@ pub(super) fn step_relocation<S: Environment>(
     if relocator.found_bytes < piece_bytes && !source.is_exhausted() {
         return StepTiming::Soon;
     }
+    // Each byte counts twice, because it is both read and written.
+    background.charge(charged, 2 * relocator.found_bytes);
     (relocator.found_bytes, relocator.is_reading) = (0, true);
     let found = std::mem::take(&mut relocator.found).into_iter();
     let found = found.filter(|(id, _)| log.last_kept(*id).is_some());
@@ -196,8 +197,6 @@ pub(super) fn on_source_read<S: Environment>(
     let Some(source) = context.cleaner.relocator.source else {
         return;
     };
-    // Each byte counts twice, because it is both read and written.
-    let moved_bytes = loaded.iter().map(|it| 2 * it.1.bytes.len()).sum();
     let mut has_space = true;
     for (id, loaded) in loaded {
         context.mark_damaged_segments(&loaded.damaged);
@@ -215,13 +214,10 @@ pub(super) fn on_source_read<S: Environment>(
                 .write_relocated(id, &entries, RelocationReason::Freeing(source.name));
         has_space &= written.as_ref().is_ok_and(|count| *count == entries.len());
         context.fail_on_error(written);
+        let copied_bytes = entries.iter().map(|it| it.bytes().len()).sum();
+        context.client_writes.on_background_appended(copied_bytes);
     }
-    let pause_ns = match source.is_urgent {
-        true => 0,
-        false => context.book_pause_ns(BackgroundIo::Relocation, moved_bytes, RELOCATION_PAUSE_NS),
-    };
     let (relocator, now_ns) = (&mut context.cleaner.relocator, context.now_ns);
-    relocator.next_read_ns = now_ns + pause_ns;
     if source.is_exhausted() || !has_space {
         (relocator.source, relocator.wants_next_source) = (None, has_space);
         relocator

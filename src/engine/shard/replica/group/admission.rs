@@ -8,11 +8,12 @@
 //!   1  disk and memory have free space                            NoSpace
 //!   2  few enough commands and bytes are in flight                Overloaded
 //!   3  the oldest command in flight is recent                     Overloaded
-//!   4  the output will fit into the caches of session and group   WindowFull, Overloaded
+//!   4  the disk budget has no long backlog                        Overloaded
+//!   5  the output will fit into the caches of session and group   WindowFull, Overloaded
 //! ```
 //!
-//! The third check keeps the queue from growing when the disk or the CPU is slow. The fourth is needed because outputs
-//! stay cached until their clients acknowledge them.
+//! The third check keeps the queue from growing when the disk or the CPU is slow. The last is needed because outputs
+//! stay cached until their clients acknowledge them. The module `congestion` lets some commands pass checks 2 to 4.
 //!
 //! The shard's log has two thresholds of space usage. Above the *soft mark*, commands that need more space are refused.
 //! Above the *hard mark*, the other commands of clients are refused too.
@@ -20,12 +21,17 @@
 //! `Overloaded` tells the client when to retry. This delay grows as more commands are refused, so that retries cannot
 //! take up all of the leader's time.
 
-use crate::limits::{NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_AGE_MS_MAX, PROPOSALS_MAX};
+use crate::limits::{
+    DISK_BACKLOG_NS_MAX, NO_SPACE_RETRY_MS, OVERLOADED_RETRY_MS, PROPOSAL_AGE_MS_MAX,
+    PROPOSALS_MAX, UPKEEP_COMMAND_BYTES_MAX,
+};
 use crate::shard::capacity::disk;
+use crate::shard::capacity::memory_allowance::StateChange;
 use crate::shard::parts::Environment;
 use crate::shard::parts::requests::waiters::Waiters;
+use crate::shard::replica::group::congestion::UpkeepKind;
 use crate::shard::replica::{Leader, ShardContext};
-use crate::storage::{SpaceLevel, record};
+use crate::storage::{DiskBudget, SpaceLevel, record};
 use margay_machine::{CheckedCommand, CommandView, Shortage};
 use margay_types::{GroupId, SessionId};
 use margay_wire::refusal::Refusal;
@@ -46,6 +52,11 @@ fn is_queue_full(
 /// A session's cached outputs count as small while they take at most the session's cache limit divided by this number.
 /// Part of the group's cache is reserved for such sessions.
 const SMALL_CACHE_DIVISOR: u64 = 64;
+
+/// A shard does not see the unwritten records of the other shards. If each of many congested shards filled the whole
+/// permitted backlog, the node would exceed its budget. So a shard counts its unwritten records once for every so many
+/// congested shards.
+const SHARDS_PER_BACKLOG: u64 = 4;
 
 impl Leader<'_> {
     /// Checks that the leader has the disk space, memory and queue capacity for one more command from a client. Also
@@ -68,27 +79,103 @@ impl Leader<'_> {
             self.state
                 .cleanup_budget
                 .on_deletion(context.log.segment_bytes());
-        } else if context.memory.is_slowed(self.id())
-            && !self.may_pass_shortage(context, command)
-            && !context
-                .memory
-                .admit_slowed(self.id(), payload_bytes, context.now_ns)
-        {
+        } else if context.memory.is_slowed(self.id()) && !self.admit_slowed(context, command) {
             return Err(self.refuse_overloaded(context.now_ns));
         }
         let age_ns_max = || context.timing.extended_ms(PROPOSAL_AGE_MS_MAX) * 1_000_000;
         let sizes = (payload_bytes, context.memory.in_flight_bytes_max());
-        // `is_overdrawn` means that the disk has too much pending work. Other groups may cause that load, so it is a
-        // reason to refuse only if this group has commands in flight.
-        if is_queue_full(&self.state.waiters, sizes, context.now_ns, age_ns_max)
-            || (context.write_pacer.is_overdrawn(context.now_ns) && self.state.waiters.bytes() > 0)
+        let is_congested = is_queue_full(&self.state.waiters, sizes, context.now_ns, age_ns_max)
+            || (context.write_pacer.budget())
+                .is_some_and(|it| !self.fits_budget(context, it, payload_bytes));
+        if (is_congested && !self.admit_upkeep(context, command, payload_bytes))
             || self.admit_entry(context, payload_bytes).is_err()
         {
             return Err(self
                 .no_space_refusal(context)
                 .unwrap_or_else(|| self.refuse_overloaded(context.now_ns)));
         }
+        if let Some(budget) = context.write_pacer.budget() {
+            let bytes = record::record_bytes(payload_bytes) as u64;
+            budget.on_command(bytes, context.now_ns);
+            self.state.lag_watch.on_admitted(bytes);
+        }
         Ok(())
+    }
+
+    /// Charges a command to the rate limit of a slowed group, and returns whether it may be admitted. A command that
+    /// may pass a shortage is always admitted.
+    #[cold]
+    fn admit_slowed<S: Environment>(
+        &self,
+        context: &mut ShardContext<S>,
+        command: &CommandView<'_>,
+    ) -> bool {
+        let items = self
+            .machine
+            .host
+            .changed_items(command.operation, command.bytes);
+        let is_exempt = self.may_pass_shortage(context, command);
+        let change = StateChange::new(command.bytes.len(), items, is_exempt);
+        context
+            .memory
+            .admit_slowed(self.id(), change, context.now_ns)
+    }
+
+    /// Returns whether the disk budget has room for a command. It has if its backlog is short, or if the group is
+    /// within its share.
+    #[inline(never)]
+    fn fits_budget<S: Environment>(
+        &mut self,
+        context: &ShardContext<S>,
+        budget: &DiskBudget,
+        payload_bytes: usize,
+    ) -> bool {
+        let now_ns = context.now_ns;
+        let congested_shards =
+            (budget.congested_groups().get(now_ns)).clamp(1, context.facts.shard_count.into());
+        let weight = congested_shards.div_ceil(SHARDS_PER_BACKLOG);
+        let backlog_ns = budget.backlog_ns(weight * context.log.unwritten_bytes(), now_ns);
+        let bytes = record::record_bytes(payload_bytes) as u64;
+        backlog_ns <= context.hold_ns_max()
+            || (backlog_ns <= DISK_BACKLOG_NS_MAX
+                && self.state.passes.try_share(budget, bytes, now_ns))
+    }
+
+    /// Returns whether a congested leader admits `command` through its reserve for upkeep. A command counts as upkeep
+    /// if it is small, and would also pass a shortage of space.
+    #[cold]
+    fn admit_upkeep<S: Environment>(
+        &mut self,
+        context: &ShardContext<S>,
+        command: &CommandView<'_>,
+        payload_bytes: usize,
+    ) -> bool {
+        // If full disks hold the group up, the command would only wait, and its client would not learn why.
+        if payload_bytes > UPKEEP_COMMAND_BYTES_MAX
+            || self.no_space_refusal(context).is_some()
+            || !self.may_pass_shortage(context, command)
+        {
+            return false;
+        }
+        // A short command may take much memory when it is applied, and must then respect the limit on bytes in flight.
+        let free_bytes =
+            (context.memory.in_flight_bytes_max()).saturating_sub(self.state.waiters.bytes());
+        let checked = self.machine.host.check_with_growth(command);
+        if !checked
+            .is_ok_and(|(_, growth_bytes)| growth_bytes <= free_bytes.max(UPKEEP_COMMAND_BYTES_MAX))
+        {
+            return false;
+        }
+        let kind = match self.machine.host.grows_state(command.operation) {
+            true => UpkeepKind::ThisTime,
+            false => UpkeepKind::Always,
+        };
+        self.state.passes.try_reserve(
+            context.write_pacer.budget(),
+            (kind, record::record_bytes(payload_bytes) as u64),
+            (self.machine.host.applied_index(), self.tail.last.next()),
+            context.now_ns,
+        )
     }
 
     /// Returns the refusal `NoSpace` if the leader is held up by a lack of space rather than by load. There are two

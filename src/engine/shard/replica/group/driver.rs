@@ -395,6 +395,7 @@ impl Group {
             .is_enabled()
             .then(|| context.log.last(self.id()).term);
         let written = context.log.append_all_received(accepted, write);
+        context.client_writes.on_entry_appended();
         context.fail_on_error(written);
         // The start of a new term depends on its first entry, so write that entry without the usual delay.
         if term_before.is_some_and(|it| it < context.log.last(self.id()).term) {
@@ -493,6 +494,7 @@ impl Leader<'_> {
             payload,
         };
         let written = context.log.append_entry(&entry, write);
+        context.client_writes.on_entry_appended();
         context.fail_on_error(written);
         if StageSampler::is_sampled(entry.group, position.index) {
             let (entry, batch) = ((entry.group, position.index), context.log.newest());

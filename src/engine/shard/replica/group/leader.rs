@@ -21,13 +21,14 @@ use crate::shard::parts::requests::backoff::RetryBackoff;
 use crate::shard::parts::requests::sequencing::Sequencing;
 use crate::shard::parts::requests::waiters::Waiters;
 use crate::shard::parts::{Environment, Requester};
-use crate::shard::replica::catch_up::CatchUps;
+use crate::shard::replica::catch_up::{CatchUps, LagWatch};
 use crate::shard::replica::checkpoint::{BackupHold, Checkpoints, OutgoingStreams};
 use crate::shard::replica::cleaning::{KeptEntries, KeptProgress};
 use crate::shard::replica::divergence::ChainReports;
 use crate::shard::replica::group::LogTail;
 use crate::shard::replica::group::applying::LoadState;
 use crate::shard::replica::group::commit_progress::CommitProgress;
+use crate::shard::replica::group::congestion::CongestionPasses;
 use crate::shard::replica::group::events::listeners::{EventRoute, Listeners};
 use crate::shard::replica::group::lease::RoundStarts;
 use crate::shard::replica::group::machine::MachineInstance;
@@ -151,6 +152,10 @@ pub(crate) struct LeaderState {
     pub(super) round_starts: RoundStarts,
     /// Rations the entries that free space during a shortage of disk space or memory.
     pub(super) cleanup_budget: CleanupBudget,
+    /// Decides which commands pass while the disk is congested.
+    pub(super) passes: CongestionPasses,
+    /// Notices a member that the disk budget keeps from catching up.
+    pub(crate) lag_watch: LagWatch,
 }
 
 impl Group {
@@ -483,6 +488,8 @@ impl LeaderState {
             last_housekeeping: Index::ZERO,
             last_tick_entry: Index::ZERO,
             cleanup_budget: CleanupBudget::default(),
+            passes: CongestionPasses::default(),
+            lag_watch: LagWatch::default(),
             last_refresh: Index::ZERO,
             serving_since: None,
             no_expiry_before: log_time_max,

@@ -27,6 +27,7 @@ mod backlog;
 pub(crate) mod budget;
 pub(crate) mod cleanup;
 mod commit_progress;
+mod congestion;
 mod connections;
 pub(crate) mod driver;
 pub(crate) mod events;

@@ -70,6 +70,7 @@ pub(super) fn wording_of(request: &OperatorRequest, nodes: &NodeStates) -> Optio
         | Operation::ChangeList(_)
         | Operation::Timing(_)
         | Operation::Io(_)
+        | Operation::Background(_)
         | Operation::Tuning(_)
         | Operation::Services(_)
         | Operation::ServiceState(_)

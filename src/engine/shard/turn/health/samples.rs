@@ -7,13 +7,14 @@ use crate::limits::MemoryUse;
 use crate::limits::monitor::PEER_SILENT_TICKS;
 use crate::shard::control::{SystemGroup, keyspaces};
 use crate::shard::parts::Environment;
+use crate::shard::parts::background_report::background_report;
 use crate::shard::parts::meters::Counts;
 use crate::shard::replica::{Group, ShardContext};
 use crate::shard::turn::shard::Shard;
 use margay_machine::Gauges;
 use margay_types::{GroupId, NodeId, ReplicaNumber, Rules, ShardId};
 use margay_wire::admin::backup_times::LastBackup;
-use margay_wire::admin::{Formation, IoReport, NodeState};
+use margay_wire::admin::{BackgroundReport, Formation, IoReport, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A copy of a shard's state and counters, without details of its groups.
@@ -56,6 +57,8 @@ pub struct ShardSample {
     pub address: Option<String>,
     /// A description of the I/O driver.
     pub driver: IoReport,
+    /// The allowance and the users of the node's background I/O. Only shard 0 fills this in.
+    pub background: Option<BackgroundReport>,
 }
 
 /// Totals over the replicas of a shard, or of a whole node. "Here" in the comments of the fields means that shard or
@@ -196,6 +199,8 @@ impl<S: Environment> Shard<S> {
         ShardSample {
             formation: self.manifest.formation(),
             driver: context.facts.driver.clone(),
+            background: (context.facts.shard == ShardId::FIRST)
+                .then(|| background_report(context.log.disk())),
             state: context.nodes.state_of(context.node),
             is_stopping: self.is_stopping(),
             is_disk_hung: self.health.disk_watch.reason(&self.context).is_some(),

@@ -11,6 +11,7 @@ use crate::shard::control::recovery::lost_groups;
 use crate::shard::control::{
     NOT_READY, SystemGroup, access, audit, cluster_map, keyspaces, options, upgrade,
 };
+use crate::shard::parts::background_report::background_report;
 use crate::shard::parts::links::gather_query::GatherQuery;
 use crate::shard::parts::{Environment, Requester, SiblingMessage, SiblingPayload};
 use crate::shard::repair::forced_recovery::{Replicas, StepOutcome};
@@ -70,6 +71,9 @@ impl<S: Environment> Shard<S> {
             }
             Operation::Io(request) => {
                 respond(to, request, |_| Ok(self.context.facts.driver.clone()))
+            }
+            Operation::Background(request) => {
+                respond(to, request, |_| Ok(background_report(context.log.disk())))
             }
             Operation::Security(request) => {
                 respond(to, request, |_| Ok(self.access.report().clone()))

@@ -4,20 +4,16 @@
 //! state in memory, and can write it to the log again. The module `log::damaged_segments` handles the damaged segments.
 
 use crate::limits::{BATCH_BYTES_MAX, SEGMENT_HEADER_BYTES};
-use crate::storage::device::background_io::BackgroundIo;
+use crate::storage::background::IoClass;
 use crate::storage::device::disk::Disk;
 use crate::storage::format::log_manifest::LogManifest;
 use crate::storage::format::segment::SegmentHeader;
 use crate::storage::log::damaged_segments::ScrubTarget;
 use crate::storage::recovery::reading::scan::{Extent, batch_at};
 use crate::storage::recovery::reading::window::ReadWindow;
-use std::time::Duration;
 
-/// The minimum number of bytes that a scrub verifies between two pauses.
+/// The minimum number of bytes that a scrub verifies between two waits for the allowance for background I/O.
 const BYTES_BETWEEN_PAUSES: u32 = 256 << 10;
-
-/// The length of a pause if no disk budget is configured. Pauses keep a scrub to a small share of the disk's bandwidth.
-const PAUSE: Duration = Duration::from_millis(10);
 
 /// Returns whether the segment's header and all of its batches (durable writes) are intact. A failed read or a missing
 /// file counts as damage.
@@ -58,8 +54,10 @@ pub async fn is_intact<D: Disk>(disk: &D, target: &ScrubTarget) -> Option<bool> 
         };
         offset = batch.end();
         if offset - last_pause_offset >= BYTES_BETWEEN_PAUSES {
-            let pause = disk.background_io_pause((offset - last_pause_offset) as usize, PAUSE);
-            disk.pace(BackgroundIo::Scrub, pause).await.ok()?;
+            let bytes = (offset - last_pause_offset) as usize;
+            disk.pace(IoClass::Maintenance, bytes, || false)
+                .await
+                .ok()?;
             last_pause_offset = offset;
         }
     }

@@ -13,7 +13,7 @@
 //! `MemoryAllowance` has the arithmetic.
 
 use crate::limits::MemoryUse;
-use crate::shard::capacity::memory_allowance::{CheckpointPace, MemoryAllowance};
+use crate::shard::capacity::memory_allowance::{CheckpointPace, MemoryAllowance, StateChange};
 use crate::shard::replica::Groups;
 use margay_types::GroupId;
 use std::collections::BTreeMap;
@@ -42,16 +42,21 @@ impl CheckpointAllowances {
             .map_or(CheckpointPace::Usual, |it| it.1)
     }
 
+    pub(super) fn is_any_hurried(&self) -> bool {
+        let mut checkpoints = self.checkpoints.values();
+        checkpoints.any(|(_, pace)| *pace > CheckpointPace::Usual)
+    }
+
     #[inline]
     pub(super) fn is_slowed(&self, group: GroupId) -> bool {
         self.is_any_slowed && self.pace(group) == CheckpointPace::Slowed
     }
 
     /// Charges a command to the rate limit of a slowed group. Returns whether the command may be admitted.
-    pub(super) fn try_charge(&mut self, group: GroupId, payload_bytes: usize, now_ns: u64) -> bool {
+    pub(super) fn try_charge(&mut self, group: GroupId, change: StateChange, now_ns: u64) -> bool {
         self.checkpoints
             .get_mut(&group)
-            .is_none_or(|it| it.0.try_admit(payload_bytes as u64, now_ns))
+            .is_none_or(|it| it.0.try_admit(change, now_ns))
     }
 
     /// Updates the pace of each checkpoint, and forgets the checkpoints that have ended. Returns the groups whose pace

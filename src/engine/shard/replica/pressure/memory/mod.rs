@@ -27,7 +27,7 @@ use crate::limits::{
     SHRINK_TICKS, UNLOAD_TICKS,
 };
 use crate::shard::capacity::dropping::{LargestStates, ShardReports, is_tiny};
-use crate::shard::capacity::memory_allowance::CheckpointPace;
+use crate::shard::capacity::memory_allowance::{CheckpointPace, StateChange};
 use crate::shard::capacity::{fragmentation, marks};
 use crate::shard::parts::{Environment, Notice, SiblingPayload};
 use crate::shard::replica::group::leader::LeaderState;
@@ -158,21 +158,26 @@ impl MemoryMonitor {
         self.mark > MemoryMark::Free || self.allowances.pace(group) > CheckpointPace::Usual
     }
 
+    /// Returns whether `must_hurry` holds for any checkpoint that this shard has begun.
+    pub(crate) fn must_hurry_any(&self) -> bool {
+        self.mark > MemoryMark::Free || self.allowances.is_any_hurried()
+    }
+
     /// Returns whether the group is slowed, because its checkpoint has used up its allowance of memory.
     #[inline]
     pub(crate) fn is_slowed(&self, group: GroupId) -> bool {
         self.allowances.is_slowed(group)
     }
 
-    /// Returns whether a slowed group may admit a command that grows its state. Such commands are rate limited.
+    /// Returns whether a slowed group may admit a command, and charges the command to its rate limit.
     #[cold]
     pub(crate) fn admit_slowed(
         &mut self,
         group: GroupId,
-        payload_bytes: usize,
+        change: StateChange,
         now_ns: u64,
     ) -> bool {
-        self.allowances.try_charge(group, payload_bytes, now_ns)
+        self.allowances.try_charge(group, change, now_ns)
     }
 
     /// Records the sizes of the largest states that another shard of this node has reported.

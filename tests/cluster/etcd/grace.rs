@@ -92,7 +92,7 @@ fn renewals_and_releases_overtake_the_puts_of_an_import() {
     cluster.nodes[0].kill();
     cluster.nodes[0].add_setting("disk.bandwidth=1MiB");
     cluster.nodes[0].start();
-    let door = Door::start_with(&cluster, &cluster.endpoints(), &["--threads", "1"]);
+    let door = Door::start(&cluster);
     door.call("lease/grant", &json!({"ID": 1, "TTL": 600}));
     let lock = door.call("lock/lock", &json!({"name": base64("job"), "lease": 1}));
     let put = json!({"key": base64("large"), "value": base64(vec![7; 900_000])}).to_string();

@@ -109,21 +109,33 @@ impl DriverThread {
     /// Fails if the queue is full, the client has ended, or this process is a fork of the process that created the
     /// client. The request was not sent.
     pub(super) fn post(&self, request: Request) -> Result<(), ClientError> {
-        let ended = || self.end_reason.error();
-        if self.process_id != process::id() {
-            return Err(self
-                .end_reason
-                .not_reached("the process has forked: each process needs a client of its own"));
-        }
-        let requests = self.requests.as_ref().ok_or_else(ended)?;
-        match requests.try_send(request) {
+        match self.sender()?.try_send(request) {
             Ok(()) => {
                 self.waker.wake_by_ref();
                 Ok(())
             }
             Err(TrySendError::Full(_)) => Err(SubmitError::QueueFull.into()),
-            Err(TrySendError::Disconnected(_)) => Err(ended()),
+            Err(TrySendError::Disconnected(_)) => Err(self.end_reason.error()),
         }
+    }
+
+    /// Works like `post`, but waits if the queue is full. That wait is short, because the thread takes requests from
+    /// the queue whether or not the cluster answers.
+    pub(super) fn post_blocking(&self, request: Request) -> Result<(), ClientError> {
+        let sent = self.sender()?.send(request);
+        self.waker.wake_by_ref();
+        sent.map_err(|_| self.end_reason.error())
+    }
+
+    /// Returns the queue to the thread, unless this process is a fork, which does not have the thread.
+    fn sender(&self) -> Result<&SyncSender<Request>, ClientError> {
+        if self.process_id != process::id() {
+            return Err(self
+                .end_reason
+                .not_reached("the process has forked: each process needs a client of its own"));
+        }
+        let requests = self.requests.as_ref();
+        requests.ok_or_else(|| self.end_reason.error())
     }
 }
 
@@ -180,4 +192,30 @@ fn take_requests(
         progress = Progress::Made;
     }
     progress
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_blocking_post_waits_for_a_full_queue() {
+        let ((requests, queue), (_, ended)) = (sync_channel(1), answer_channel());
+        let (addresses, failure) = (String::new(), OnceLock::new());
+        let thread = DriverThread {
+            requests: Some(requests),
+            waker: Waker::noop().clone(),
+            end_reason: Arc::new(EndReason { addresses, failure }),
+            process_id: process::id(),
+            ended,
+            state: Dispatcher::new(String::new()).state(),
+        };
+        let request = || Request::Contact(answer_channel().0);
+        assert_eq!(thread.post(request()), Ok(()));
+        assert_eq!(thread.post(request()), Err(SubmitError::QueueFull.into()));
+        let reader = thread::spawn(move || queue.iter().count());
+        assert_eq!(thread.post_blocking(request()), Ok(()));
+        drop(thread);
+        assert_eq!(reader.join().unwrap(), 2);
+    }
 }

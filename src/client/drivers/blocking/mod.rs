@@ -35,7 +35,7 @@ use crate::calls::status::ClientState;
 use crate::calls::watch_cell::WatchCell;
 use crate::clock::{nanoseconds, now_ns};
 use crate::drivers::start::new_protocol;
-use crate::error::{ClientError, SubmitError};
+use crate::error::ClientError;
 use crate::options::Options;
 use crate::protocol::SessionKey;
 use crate::protocol::{Contact, Question};
@@ -221,12 +221,11 @@ impl Client {
         })
     }
 
-    /// Closes a session without waiting for it to end. If the request queue is full, this retries until the request
+    /// Closes a session without waiting for it to end. If the request queue is full, this waits until the request
     /// fits, because the session would otherwise stay open.
     pub(crate) fn release(&self, session: SessionKey) {
-        while self.thread.post(Request::Release(session)) == Err(SubmitError::QueueFull.into()) {
-            std::thread::yield_now();
-        }
+        // If the thread has ended, so has the session.
+        let _ = self.thread.post_blocking(Request::Release(session));
     }
 
     pub(crate) fn state(&self) -> &WatchCell<ClientState> {
@@ -410,8 +409,7 @@ impl Client {
     /// Closes all sessions, waits until they are closed, and shuts the client down. Other handles of this client cannot
     /// be used afterwards.
     ///
-    /// If the request queue is full, or this process is a fork of the one that created the client, this only drops the
-    /// handle and returns `Ok`.
+    /// If this process is a fork of the one that created the client, this only drops the handle and returns `Ok`.
     ///
     /// # Errors
     /// Returns `TimedOut` if a session was still not closed at the deadline, or a caller was still waiting for a query.
@@ -423,9 +421,8 @@ impl Client {
             deadline_ns,
             answer,
         };
-        // Posting fails if the thread is gone, in which case there is nothing left to close. It also fails if the queue
-        // is full or the process has forked. No shutdown is requested in those two cases.
-        if self.thread.post(end).is_err() {
+        // Posting fails only if this process has no such thread, in which case it has nothing to close.
+        if self.thread.post_blocking(end).is_err() {
             return Ok(());
         }
         receiver.wait().unwrap_or(Ok(()))

@@ -73,13 +73,14 @@ impl Push {
                 batch.iter().map(Vec::as_slice),
                 self.delay.unwrap_or_default(),
             );
-            let first_id =
-                first_id.map_err(|error| with_pushed_lines(&ids, connection.failure(error)))?;
+            let first_id = first_id.map_err(|error| {
+                with_pushed_lines(ids.len(), batch.len(), connection.failure(error))
+            })?;
             ids.extend((first_id..).take(batch.len()));
             batch = lines
                 .as_mut()
                 .map_or(Ok(Vec::new()), Lines::next_batch)
-                .map_err(|it| with_pushed_lines(&ids, it))?;
+                .map_err(|it| with_pushed_lines(ids.len(), 0, it))?;
         }
         let report = Report {
             keyspace: context.keyspace,
@@ -105,24 +106,41 @@ impl Push {
     }
 }
 
-/// Rewrites the fact `changed` of a failure, to say how many lines the earlier batches have pushed. `pushed` holds the
-/// ids of those items. The original failure describes only the failed batch, and so may claim that nothing has changed.
-fn with_pushed_lines(pushed: &[u64], failure: Failure) -> Failure {
-    if pushed.is_empty() {
+/// Rewrites the fact `changed` of a failure, to say how many lines the earlier batches have `pushed`. The original
+/// failure describes only the failed batch, and so may claim that nothing has changed. If the outcome of that batch is
+/// unknown, the fact also names its `sent` lines, because a repetition could push them twice.
+fn with_pushed_lines(pushed: usize, sent: usize, failure: Failure) -> Failure {
+    if pushed == 0 {
         return failure;
+    }
+    let mut changed = format!("lines 1 to {pushed} were pushed: leave them out of a repetition");
+    if failure.exit() == Exit::OutcomeUnknown {
+        let (first, last) = (pushed + 1, pushed + sent);
+        changed = format!("{changed}; lines {first} to {last} may have been pushed too");
     }
     let facts = failure.facts().filter(|(key, _)| *key != "changed");
     let amended = facts.fold(Failure::new(failure.code()), |all, (key, it)| {
         all.with(key, it)
     });
-    let amended = amended.with(
-        "changed",
-        format!(
-            "lines 1 to {} were pushed: leave them out of a repetition",
-            pushed.len()
-        ),
-    );
+    let amended = amended.with("changed", changed);
     failure
         .remedies()
         .fold(amended, |all, it| all.with("do", it))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use margay_engine::codes::Code;
+
+    #[test]
+    fn only_a_batch_with_an_unknown_outcome_may_have_been_pushed() {
+        let names_the_batch = |code| {
+            let failure = with_pushed_lines(1_024, 10, Failure::new(code));
+            let mut facts = failure.facts();
+            facts.any(|(_, it)| it.contains("lines 1025 to 1034 may have been pushed"))
+        };
+        assert!(names_the_batch(Code::OutcomeUnknown));
+        assert!(!names_the_batch(Code::TimedOut));
+    }
 }

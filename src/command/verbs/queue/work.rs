@@ -473,7 +473,9 @@ impl Worker<'_> {
                 (false, true)
             }
             JobOutcome::NotStarted if !self.is_stopping => {
-                note("the command was not started, because its lease had ended");
+                note(
+                    "the command was not started, because its lease had ended or was not confirmed",
+                );
                 (false, false)
             }
             JobOutcome::NotStarted | JobOutcome::NotRunnable(_) | JobOutcome::Postponed => {

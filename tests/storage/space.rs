@@ -3,14 +3,14 @@
 
 use crate::model::Model;
 use crate::workload::Workload;
-use crate::world::{World, created, directory, found, options, try_recover};
+use crate::world::{World, created, directory, found, options, recovery_options, try_recover};
 use margay_engine::storage::log_manifest::LogManifest;
 use margay_engine::storage::manifest::{ManifestCopy, ManifestKind};
 use margay_engine::storage::payload::{CheckpointPointer, ChunkHeader, TailAction};
-use margay_engine::storage::recovery::{GroupStatus, RecoveryError};
-use margay_engine::storage::{Log, NewEntry};
+use margay_engine::storage::recovery::{GroupStatus, RecoveryError, recover};
+use margay_engine::storage::{Disk, Log, NewEntry, format_log};
 use margay_raft::{EntryKind, HardState, Position, WriteId};
-use margay_simulation::disk::VirtualDisk;
+use margay_simulation::disk::{DiskOptions, VirtualDisk};
 use margay_simulation::disk_fault::{CrashLoss, CrashOutcome, Fault, FaultPlan};
 use margay_types::{GroupId, Index, LogTime, ReplicaNumber, Term};
 use std::time::Duration;
@@ -187,6 +187,44 @@ fn promises_outlast_the_making_of_a_spare() {
     }
 }
 
+/// On a slow disk, filling a whole spare with zeros takes longer than a session's timeout.
+#[test]
+fn a_log_that_needs_a_spare_does_not_wait_until_it_is_filled() {
+    let mut large = recovery_options(0);
+    large.log.segment_bytes = 2 << 20;
+    let disk = VirtualDisk::new(DiskOptions::default());
+    disk.run(disk.create_directory(directory().parent().unwrap()))
+        .unwrap();
+    disk.run(format_log(&disk, &directory(), 1, &large.log))
+        .unwrap();
+    let mut log = disk
+        .run(recover(disk.clone(), &directory(), &large))
+        .unwrap()
+        .log;
+    log.create_group(GROUP, &created(GROUP, ReplicaNumber::new(1)))
+        .unwrap();
+    let pass_time = || disk.advance(disk.now() + Duration::from_millis(1));
+    for index in 1.. {
+        if !log.make_space(100) {
+            break;
+        }
+        append(&mut log, index, WriteId(index));
+        log.submit().unwrap();
+        pass_time();
+        for completion in disk.take_completions() {
+            log.on_written(completion.token, completion.result).unwrap();
+        }
+    }
+    let before = disk.written_bytes();
+    while log.spare_bytes() < 2 * large.log.segment_bytes {
+        pass_time();
+        disk.turn();
+    }
+    let written = disk.written_bytes() - before;
+    assert!(written < 1 << 20 && log.make_space(100), "{written}");
+    disk.drop_tasks();
+}
+
 /// The `created` record of a quiet group keeps the oldest segment, while a busy group fills and frees later ones. One
 /// of those has the record of the quiet group's recovery, also if there is a restart before it could be freed.
 #[test]
@@ -285,6 +323,5 @@ fn append(log: &mut Log<VirtualDisk>, index: u64, write: WriteId) {
 const GROUP: GroupId = GroupId::new(7);
 
 async fn free(disk: &VirtualDisk) -> u64 {
-    use margay_engine::storage::Disk;
     disk.free_bytes(&directory()).await.unwrap()
 }

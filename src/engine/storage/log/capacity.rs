@@ -118,9 +118,11 @@ impl<D: Disk> Log<D> {
     /// Call this before appending a record that can be postponed or refused, such as a proposal or a received entry.
     #[must_use]
     pub fn make_space(&mut self, bytes: usize) -> bool {
-        self.index_items < self.index_items_max
-            && self.has_segment_space(bytes, SpacePurpose::Ordinary)
-            && self.make_memory_space(bytes)
+        if !self.has_segment_space(bytes, SpacePurpose::Ordinary) {
+            self.spares.state().borrow_mut().on_record_refused();
+            return false;
+        }
+        self.index_items < self.index_items_max && self.make_memory_space(bytes)
     }
 
     /// Returns whether records with a total size of `bytes` fit. Unlike [`Self::make_space`], this may use the reserve

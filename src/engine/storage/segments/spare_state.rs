@@ -165,6 +165,16 @@ impl<F: Clone> SpareState<F> {
         };
     }
 
+    /// Called when the log has refused a record for lack of segment space. If the log is waiting for the next spare,
+    /// filling stops early, as in `on_segment_used_up`. On a slow disk the rest of the zeros would take seconds, in which
+    /// not even a keep-alive could be written.
+    #[cold]
+    pub(crate) fn on_record_refused(&mut self) {
+        if self.can_make_spare() {
+            self.short_fills_left = limits::FILL_SUSPEND_SEGMENTS;
+        }
+    }
+
     /// Changes the number of extra spares from `old_extra` to `new_extra`. The log wants these on top of the configured
     /// number.
     pub(crate) fn set_extra_wanted(&mut self, old_extra: usize, new_extra: usize) {

@@ -24,7 +24,7 @@ use super::recent_count::RecentCount;
 use super::timeline::Timeline;
 use crate::limits::{
     DISK_BUDGET_PERCENT, DISK_BURST_NS, DISK_DEBT_NS_MAX, DISK_OPERATION_BYTES,
-    YIELDING_BUDGET_DIVISOR,
+    UPKEEP_BUDGET_DIVISOR, YIELDING_BUDGET_DIVISOR,
 };
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -61,6 +61,8 @@ pub struct DiskBudget {
     yielding_commands: Timeline,
     /// The Raft groups of all shards that have recently met a long backlog.
     congested_groups: RecentCount,
+    /// The commands that all groups have admitted through each of the two upkeep reserves, at the reserve's rate.
+    upkeep: [Timeline; 2],
     /// The time from which the logs count as idle, unless a log books another write before then.
     idle_from_ns: AtomicU64,
 }
@@ -159,6 +161,17 @@ impl DiskBudget {
             self.yielding_commands
                 .book(self.command_cost_ns(bytes, now_ns), now_ns);
         }
+    }
+
+    /// Books a command of `bytes` against the upkeep reserve with the index `reserve`, which all groups share.
+    pub(crate) fn book_upkeep(&self, reserve: usize, bytes: u64, now_ns: u64) {
+        let cost_ns = self.command_cost_ns(bytes, now_ns) * UPKEEP_BUDGET_DIVISOR;
+        self.upkeep[reserve].book(cost_ns, now_ns);
+    }
+
+    /// Returns the debt on the upkeep reserve with the index `reserve`.
+    pub(crate) fn upkeep_debt_ns(&self, reserve: usize, now_ns: u64) -> u64 {
+        self.upkeep[reserve].remaining_ns(now_ns)
     }
 
     pub(crate) const fn congested_groups(&self) -> &RecentCount {

@@ -9,7 +9,9 @@
 //! * **Upkeep**: small commands that keep something alive or release it. They use a *reserve*, which also applies when
 //!   the disk or the state machine is simply slow. Commands that never grow the state, such as renewals, have one
 //!   reserve. Commands that only happen not to, such as a transaction that deletes, have another, so that a flood of
-//!   deletions cannot crowd out the renewals.
+//!   deletions cannot crowd out the renewals. Each congested group is guaranteed an even part of each reserve, and may
+//!   also use what the others leave. Otherwise an import into 200 groups would leave a store of leases only a
+//!   two-hundredth of a reserve that no other group needs.
 //!
 //! Both kinds count against the budget like any other command. So the node stays within its limits however many groups
 //! it has, and the remaining commands make room.
@@ -37,7 +39,7 @@ pub(super) enum UpkeepKind {
 /// The commands that a leader has admitted through one reserve.
 #[derive(Debug, Default)]
 struct Reserve {
-    /// The time until which the admitted commands have used up the reserve's rate.
+    /// The time until which the admitted commands have used up the group's guaranteed part of the reserve.
     spent_until_ns: u64,
     /// The indexes of those commands that are not applied yet.
     unapplied: VecDeque<Index>,
@@ -84,14 +86,21 @@ impl CongestionPasses {
         let reserve = &mut self.reserves[kind as usize];
         // An index from `next` on belongs to a command that a later check has refused.
         reserve.unapplied.retain(|it| applied < *it && *it < next);
-        let is_admitted = reserve.unapplied.len() < UPKEEP_COMMANDS_MAX
-            && reserve.spent_until_ns <= now_ns + BURST_NS;
-        if is_admitted {
+        let is_guaranteed = reserve.spent_until_ns <= now_ns + BURST_NS;
+        let is_left_over =
+            || budget.is_some_and(|it| it.upkeep_debt_ns(kind as usize, now_ns) <= BURST_NS);
+        if reserve.unapplied.len() >= UPKEEP_COMMANDS_MAX || !(is_guaranteed || is_left_over()) {
+            return false;
+        }
+        if is_guaranteed {
             reserve.spent_until_ns =
                 reserve.spent_until_ns.max(now_ns) + cost_ns * UPKEEP_BUDGET_DIVISOR;
-            reserve.unapplied.push_back(next);
         }
-        is_admitted
+        if let Some(budget) = budget {
+            budget.book_upkeep(kind as usize, bytes, now_ns);
+        }
+        reserve.unapplied.push_back(next);
+        true
     }
 
     /// Counts this group as congested. Returns the time that a command of `bytes` would take if the whole budget were
@@ -149,6 +158,32 @@ mod tests {
         assert_eq!(admitted(None, |_| 0), UPKEEP_COMMANDS_MAX as u64);
         assert_eq!(admitted(None, |last| last), 8_000);
         assert_eq!(admitted(Some(&budget()), |last| last), 104);
+    }
+
+    /// Of 100 congested groups, `users` offer a renewal in each millisecond, for 100 seconds. Returns the permille of
+    /// the budget that all renewals get.
+    fn permille_of_renewals(users: usize) -> u64 {
+        let (budget, mut admitted) = (budget(), 0);
+        let mut groups = [(); 100].map(|()| CongestionPasses::default());
+        for now_ns in (5_000..105_000).map(|it| it * MS) {
+            for (number, passes) in groups.iter_mut().enumerate() {
+                passes.try_share(&budget, 90_000, now_ns);
+                let (command, indexes) = ((UpkeepKind::Always, 900), (Index::ZERO, Index::new(1)));
+                let is_user = number < users;
+                admitted += u64::from(
+                    is_user && passes.try_reserve(Some(&budget), command, indexes, now_ns),
+                );
+            }
+        }
+        admitted / 100
+    }
+
+    #[test]
+    fn a_group_gets_what_other_congested_groups_leave_of_the_reserve() {
+        for users in [1, 10, 100] {
+            let permille = permille_of_renewals(users);
+            assert!((60..=75).contains(&permille), "{permille} for {users}");
+        }
     }
 
     #[test]

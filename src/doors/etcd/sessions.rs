@@ -116,7 +116,7 @@ pub(super) type Identity = (ClusterId, GroupId, u64);
 /// The sessions of one thread.
 pub(super) struct Sessions {
     pub(super) writes: Session<Kv>,
-    /// The session for commands that only release something or keep it alive, such as deletions and revocations. An
+    /// The session for commands that only release something or keep it alive, such as unlocks and revocations. An
     /// overloaded leader still admits those. But a session keeps its commands in order, so in `writes` they would wait
     /// behind every put that the leader refuses.
     pub(super) upkeep: Session<Kv>,

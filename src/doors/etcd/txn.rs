@@ -22,15 +22,18 @@ use super::validation::Operation;
 use crate::memory_pool::Reservation;
 use bytes::Bytes;
 use margay_client::QueryLevel;
-use margay_resources::kv::Keys;
 use margay_resources::kv::{
     As, Check, Committed, Compact, Compare, Field, Position, Refused, Relation, Step, Transaction,
     Txn,
 };
+use margay_resources::kv::{KEY_BYTES_MAX, Keys};
 use prost::Message;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio::time::timeout;
+
+/// The most comparisons and reads that a transaction may contain and still count as a release.
+const RELEASE_CHECKS_MAX: usize = 4;
 
 /// Handles `Put`. Tries to add the put to a batch. Otherwise sends it alone, within the rest of the call's timeout.
 pub(super) async fn put(
@@ -178,14 +181,7 @@ pub(super) async fn commit(
     transaction: Transaction<'_>,
 ) -> Result<Committed> {
     let sessions = access.store.sessions();
-    // The deletion of a range may be refused like a put, and would then hold up the releases behind it.
-    let is_release = |step: &Step<'_>| {
-        matches!(
-            step,
-            Step::Delete(Keys::One(_)) | Step::Read(_) | Step::If { .. }
-        )
-    };
-    let session = match transaction.txn.steps.iter().all(is_release) {
+    let session = match is_release(&transaction.txn) {
         true => &sessions.upkeep,
         false => &sessions.writes,
     };
@@ -193,6 +189,23 @@ pub(super) async fn commit(
         true => session.call(&As(access.caller, transaction)).await??,
         false => session.call(&transaction.txn).await??,
     })
+}
+
+/// Returns whether `txn` looks like the release of a lock: it deletes one key, perhaps under a few conditions.
+///
+/// Only such transactions may use the session `upkeep`. An overloaded leader may refuse the deletion of a range or of
+/// many keys like a put, and the releases behind it in the session would then wait too.
+fn is_release(txn: &Txn<'_>) -> bool {
+    let (mut deletions, mut others) = (0, 0);
+    for step in &txn.steps {
+        match step {
+            Step::Delete(Keys::One(key)) if key.len() <= KEY_BYTES_MAX => deletions += 1,
+            Step::Read(_) => others += 1,
+            Step::If { compares, .. } => others += compares.len().max(1),
+            Step::Put(_) | Step::Delete(_) | _ => return false,
+        }
+    }
+    deletions == 1 && others <= RELEASE_CHECKS_MAX
 }
 
 /// Runs a read-only transaction as a query. Falls back to a command if the transaction compares too many keys for a

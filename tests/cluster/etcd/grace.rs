@@ -85,9 +85,9 @@ fn the_lease_that_a_door_grants_for_a_lock_has_a_grace() {
     assert!(answer.value().unwrap().unwrap().due_ns.is_some());
 }
 
-/// The disk budget allows about one of these puts in a second.
+/// The disk budget allows about one of these puts or transactions in a second.
 #[test]
-fn renewals_and_releases_overtake_the_puts_of_an_import() {
+fn renewals_and_releases_overtake_the_puts_and_deletions_of_an_import() {
     let mut cluster = cluster(1);
     cluster.nodes[0].kill();
     cluster.nodes[0].add_setting("disk.bandwidth=1MiB");
@@ -95,24 +95,26 @@ fn renewals_and_releases_overtake_the_puts_of_an_import() {
     let door = Door::start(&cluster);
     door.call("lease/grant", &json!({"ID": 1, "TTL": 600}));
     let lock = door.call("lock/lock", &json!({"name": base64("job"), "lease": 1}));
+    let delete = |key| json!({"request_delete_range": {"key": key}});
+    // Each request changes one short key, and so takes one revision.
+    let bulk_deletions = std::array::from_fn::<_, 10, _>(|number| {
+        let key = base64(number.to_string());
+        door.call("kv/put", &json!({"key": key}));
+        let mut steps = vec![delete(base64(vec![7; 7_000])); 127];
+        steps.push(delete(key));
+        json!({"success": steps}).to_string()
+    });
+    let revision = || number(&door.call("kv/range", &json!({"key": "AA=="}))["header"]["revision"]);
+    let before = revision();
     let put = json!({"key": base64("large"), "value": base64(vec![7; 900_000])}).to_string();
-    let puts = [(); 20].map(|()| door.send("kv/put", "", &put));
-    let version = || {
-        let found = door.call(
-            "kv/range",
-            &json!({"key": base64("large"), "keys_only": true}),
-        );
-        found["kvs"].get(0).map_or(0, |it| number(&it["version"]))
-    };
+    let _import =
+        bulk_deletions.map(|it| [door.send("kv/txn", "", &it), door.send("kv/put", "", &put)]);
     eventually("the import runs", || {
-        (version() > 0).then_some(()).ok_or(())
+        (revision() > before + 1).then_some(()).ok_or(())
     });
     let renewed = door.post("lease/keepalive", "", r#"{"ID": 1}"#).result();
     assert_eq!(renewed["TTL"], "600");
     door.call("lock/unlock", &json!({"key": lock["key"]}));
     door.call("lease/revoke", &json!({"ID": 1}));
-    assert!(
-        version() < puts.len() as u64 / 2,
-        "they waited for the import"
-    );
+    assert!(revision() < before + 10, "they waited for the import");
 }

@@ -166,8 +166,8 @@ impl<F: Clone> SpareState<F> {
     }
 
     /// Called when the log has refused a record for lack of segment space. If the log is waiting for the next spare,
-    /// filling stops early, as in `on_segment_used_up`. On a slow disk the rest of the zeros would take seconds, in which
-    /// not even a keep-alive could be written.
+    /// filling stops early, as in `on_segment_used_up`. On a slow disk the rest of the zeros would take seconds, in
+    /// which not even a keep-alive could be written.
     #[cold]
     pub(crate) fn on_record_refused(&mut self) {
         if self.can_make_spare() {

@@ -28,16 +28,18 @@ use std::collections::{BTreeMap, VecDeque};
 /// group 0 is exempt from the limits per node.
 /// Test: `each_node_has_a_bounded_number_of_steps`.
 pub(super) const STEPS_PER_NODE_MAX: usize = 64;
-/// The maximum number of steps that start for one node in one call of `StepQueue::start`. `LEFT_BYTES_MAX` does not
-/// restrain new steps, because the sizes of their replicas are not known yet.
+/// The maximum number of steps that start for one node in one call of `StepQueue::start`. `LEFT_BYTES_PER_SHARD_MAX`
+/// does not restrain new steps, because the sizes of their replicas are not known yet.
 const STARTS_PER_NODE_MAX: usize = 16;
 /// The maximum number of active query steps in the whole cluster. They need a limit of their own, because a repeated
 /// query step may go to all nodes.
 /// Test: `active_query_steps_are_bounded`.
 const QUERY_STEPS_MAX: usize = 256;
-/// The limit on the bytes that a node's active steps still have to copy. No further step starts for a node that has
-/// reached it.
-const LEFT_BYTES_MAX: u64 = 256 << 20;
+/// The limit on the bytes that a node's active steps still have to copy, for each shard of the node. No further step
+/// starts for a node that has reached its limit. Each shard receives and decodes its own groups, so with a fixed limit,
+/// one large group would leave all other shards idle.
+/// Test: `a_node_fills_as_many_large_groups_as_it_has_shards`.
+const LEFT_BYTES_PER_SHARD_MAX: u64 = 256 << 20;
 /// The time after which a step is repeated.
 const REPEAT_TICKS: u64 = 50;
 /// The time without progress after which a group counts as stuck.
@@ -127,6 +129,12 @@ fn loaded_nodes(placement: &Placement) -> Vec<NodeId> {
         nodes.extend(actual.voters.get(voter_index));
     }
     nodes
+}
+
+/// Returns the number of bytes left to copy at which no further step starts for `node`.
+fn left_bytes_max(mirror: &PlacementMirror, node: NodeId) -> u64 {
+    let row = mirror.rows().iter().find(|it| it.node == node);
+    LEFT_BYTES_PER_SHARD_MAX * u64::from(row.map_or(1, |it| it.shards.max(1)))
 }
 
 impl StepQueue {
@@ -241,12 +249,14 @@ impl StepQueue {
             {
                 let mut nodes = loaded_nodes(placement);
                 nodes.retain(|_| group != GroupId::SYSTEM);
-                let is_full = |(count, started, left_bytes): &(usize, usize, u64)| {
-                    *count >= STEPS_PER_NODE_MAX
-                        || *started >= STARTS_PER_NODE_MAX
-                        || *left_bytes >= LEFT_BYTES_MAX
+                let is_full = |node: &NodeId| {
+                    loads.get(node).is_some_and(|(count, started, left_bytes)| {
+                        *count >= STEPS_PER_NODE_MAX
+                            || *started >= STARTS_PER_NODE_MAX
+                            || *left_bytes >= left_bytes_max(mirror, *node)
+                    })
                 };
-                if nodes.iter().filter_map(|it| loads.get(it)).any(is_full)
+                if nodes.iter().any(is_full)
                     || (wanted_index.is_none() && query_count >= QUERY_STEPS_MAX)
                 {
                     continue;
@@ -468,6 +478,34 @@ mod tests {
         report.learners[0].done_bytes = 1;
         steps.on_report(&report, 2 * STUCK_TICKS);
         assert_eq!(steps.obstacle(report.group), None);
+    }
+
+    #[test]
+    fn a_node_fills_as_many_large_groups_as_it_has_shards() {
+        let active_count = |shards| {
+            let mut sample = Sample::new(4, shards);
+            (0..100).for_each(|_| sample.add_group(&nodes(&[1, 2, 3])));
+            sample.set_state(3, NodeState::Leaving);
+            sample.plan();
+            let ((mirror, layout), mut steps) = (sample.mirror_and_layout(), StepQueue::default());
+            steps.rebuild_queues(&mirror, &layout);
+            let mut report = Report::default();
+            report.learners = vec![Filling::default()];
+            report.learners[0].left_bytes = LEFT_BYTES_PER_SHARD_MAX;
+            for tick in 0..10 {
+                steps.start(&mirror, tick);
+                steps.active.remove(&GroupId::SYSTEM);
+                for group in 1..=100 {
+                    report.group = GroupId::new(group);
+                    steps.on_report(&report, tick);
+                }
+            }
+            steps.active.len()
+        };
+        assert_eq!(
+            [1, 32, 128].map(active_count),
+            [STARTS_PER_NODE_MAX, 32, STEPS_PER_NODE_MAX]
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! A blocking connection to a node that carries one admin request at a time. The connection starts with an exchange of
-//! *hellos*, the handshake messages that state which protocol versions each side supports. The type `Rules` holds such
-//! a version.
+//! A blocking connection to a node that carries one admin request, or one batch of requests, at a time. The connection
+//! starts with an exchange of *hellos*, the handshake messages that state which protocol versions each side supports.
+//! The type `Rules` holds such a version.
 //!
 //! Most callers open a new connection for each request. That is cheap enough because admin requests are rare, and it
 //! avoids stale connections.
@@ -10,8 +10,8 @@ use super::error::OperatorError;
 use super::name::resolve;
 use super::question::{Effect, Question};
 use super::socket::Socket;
-use margay_types::{ClusterId, Rules};
-use margay_wire::admin::read_answer;
+use margay_types::{ClusterId, Rules, ShardId};
+use margay_wire::admin::{Request, read_answer};
 use margay_wire::client::{Answer, response};
 use margay_wire::code::AnyCode;
 use margay_wire::hello::{HELLO_BYTES, Hello, HelloKind};
@@ -19,11 +19,16 @@ use margay_wire::{AnyFrame, AnyKind, Checksums, Code, Refusal, Splitter, WireErr
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
-/// The request id in every frame. A constant is enough, because only one request is in flight per connection.
+/// The id of a single request, and of the first request of a batch. Ids can be reused, because a link sends nothing
+/// more until all its requests have been answered.
 pub(super) const REQUEST_ID: u64 = 1;
 /// The maximum number of bytes that one read takes from the socket.
 const READ_BUFFER_BYTES: usize = 64 << 10;
+
+/// The answer to a request of type `Q`, or the reason why there is none.
+pub(super) type Outcome<Q> = Result<<Q as Request>::Answer, OperatorError>;
 
 /// A connection to a node for admin requests.
 pub(super) struct Link {
@@ -42,14 +47,20 @@ pub(super) struct Link {
 impl Link {
     /// Resolves `address`, connects to the first resulting socket address that accepts, and exchanges hellos.
     pub(super) fn open(address: &str, deadline: Deadline) -> Result<Self, OperatorError> {
-        Self::open_at(address, &resolve(address, deadline)?, deadline)
+        Self::open_at(
+            address,
+            &resolve(address, deadline)?,
+            ShardId::ANY,
+            deadline,
+        )
     }
 
     /// Connects to the first of `socket_addresses` that accepts, and exchanges hellos. `address` names the node, for
-    /// TLS and for error messages.
+    /// TLS and for error messages. The node hands the connection to `shard`, unless that is `ShardId::ANY`.
     pub(super) fn open_at(
         address: &str,
         socket_addresses: &[SocketAddr],
+        shard: ShardId,
         deadline: Deadline,
     ) -> Result<Self, OperatorError> {
         let mut last_error = io::Error::from(ErrorKind::TimedOut);
@@ -69,7 +80,7 @@ impl Link {
                         newest_rules: Rules::FIRST,
                         has_checksums: false,
                     };
-                    link.exchange_hellos()?;
+                    link.exchange_hellos(shard)?;
                     return Ok(link);
                 }
                 // TLS errors have the kind `Other`. Keep an earlier TLS error, because it is more informative than a
@@ -99,25 +110,51 @@ impl Link {
         frame: &[u8],
         deadline: Deadline,
     ) -> Result<Q::Answer, OperatorError> {
+        self.deadline = deadline;
+        self.effect = question.effect();
+        self.send_request::<Q>(frame.to_vec())?;
+        let mut outcomes = self.await_responses::<Q>(1, None)?;
+        outcomes.pop().expect("one response was awaited")
+    }
+
+    /// Sends all `frames`, which are the encoded forms of `questions` with consecutive ids from `REQUEST_ID`. Then waits
+    /// for all responses, and returns them in the order of the requests. Fails if no data moves for `timeout`.
+    pub(super) fn ask_batch<Q: Question>(
+        &mut self,
+        questions: &[Q],
+        frames: Vec<Vec<u8>>,
+        timeout: Duration,
+    ) -> Result<Vec<Outcome<Q>>, OperatorError> {
+        self.effect = match questions.iter().all(|it| it.effect() == Effect::Reads) {
+            true => Effect::Reads,
+            false => Effect::Changes,
+        };
+        for frame in frames {
+            self.deadline = Deadline::after(timeout);
+            self.send_request::<Q>(frame)?;
+        }
+        self.await_responses::<Q>(questions.len(), Some(timeout))
+    }
+
+    /// Sends the frame of a request. Fails with `BadRequest` instead if the node is too old to know the request.
+    fn send_request<Q: Question>(&mut self, mut frame: Vec<u8>) -> Result<(), OperatorError> {
         if self.newest_rules < Q::SINCE {
             return Err(OperatorError::Refused {
                 address: self.address.clone(),
                 refusal: Refusal::BadRequest,
             });
         }
-        self.deadline = deadline;
-        self.effect = question.effect();
-        let mut frame = frame.to_vec();
         if self.has_checksums {
             Checksums::default().add(&mut frame);
         }
-        self.send(&frame)?;
-        self.await_response::<Q>()
+        self.send(&frame)
     }
 
     /// Exchanges hellos with the node. Fails if the node is incompatible or refuses the connection.
-    fn exchange_hellos(&mut self) -> Result<(), OperatorError> {
-        self.send(&Hello::of_client(HelloKind::Admin, ClusterId::ZERO).encode())?;
+    fn exchange_hellos(&mut self, shard: ShardId) -> Result<(), OperatorError> {
+        let mut own_hello = Hello::of_client(HelloKind::Admin, ClusterId::ZERO);
+        own_hello.to_shard = shard;
+        self.send(&own_hello.encode())?;
         let mut bytes = [0; HELLO_BYTES];
         let mut filled = 0;
         while let Some(rest) = bytes.get_mut(filled..).filter(|rest| !rest.is_empty()) {
@@ -175,10 +212,19 @@ impl Link {
             .map_err(|error| self.connection_error(&error))
     }
 
-    fn await_response<Q: Question>(&mut self) -> Result<Q::Answer, OperatorError> {
+    /// Waits for the responses to the `request_count` requests with consecutive ids from `REQUEST_ID`. They may arrive
+    /// in any order. With an `idle_timeout`, each read from the socket gets that much time, instead of all reads
+    /// sharing the deadline.
+    fn await_responses<Q: Question>(
+        &mut self,
+        request_count: usize,
+        idle_timeout: Option<Duration>,
+    ) -> Result<Vec<Outcome<Q>>, OperatorError> {
         let mut splitter = Splitter::default();
         let mut buffer = vec![0; READ_BUFFER_BYTES];
-        loop {
+        let mut outcomes: Vec<_> = (0..request_count).map(|_| None).collect();
+        while outcomes.iter().any(Option::is_none) {
+            self.deadline = idle_timeout.map_or(self.deadline, Deadline::after);
             self.set_timeouts()?;
             let count = match self.stream.read(&mut buffer) {
                 Ok(0) => return Err(self.connection_error(&ErrorKind::UnexpectedEof.into())),
@@ -188,11 +234,15 @@ impl Link {
             for frame in splitter.split_any(buffer.get(..count).unwrap_or_default()) {
                 let frame =
                     frame.map_err(|error| self.connection_error(&io::Error::other(error)))?;
-                if frame.kind == AnyKind::Response && frame.request == REQUEST_ID {
-                    return self.decode_response::<Q>(frame);
+                let mut awaited = (REQUEST_ID..).zip(&mut outcomes);
+                if frame.kind == AnyKind::Response
+                    && let Some((_, outcome)) = awaited.find(|(id, _)| *id == frame.request)
+                {
+                    *outcome = Some(self.decode_response::<Q>(frame));
                 }
             }
         }
+        Ok(outcomes.into_iter().flatten().collect())
     }
 
     fn decode_response<Q: Question>(
@@ -271,7 +321,6 @@ fn connection_error(address: &str, effect: Effect, error: &io::Error) -> Operato
 mod tests {
     use super::*;
     use std::net::TcpListener;
-    use std::time::Duration;
 
     #[test]
     fn a_closed_port_is_reported_as_not_reached_even_after_the_deadline() {

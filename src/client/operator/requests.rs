@@ -7,10 +7,11 @@
 use super::deadline::Deadline;
 use super::error::OperatorError;
 use super::greeter::Greeter;
-use super::link::{Link, REQUEST_ID};
+use super::link::{Link, Outcome, REQUEST_ID};
+use super::name::resolve;
 use super::question::{Effect, Question};
 use crate::error::Conclusion;
-use margay_types::NodeId;
+use margay_types::{NodeId, ShardId};
 use margay_wire::Refusal;
 use margay_wire::admin::{MapRequest, write_request};
 use std::net::SocketAddr;
@@ -43,13 +44,15 @@ pub fn ask_at<Q: Question>(
     deadline: Deadline,
 ) -> Result<Q::Answer, OperatorError> {
     let frame = encode_request(question)?;
-    Link::open_at(address, &[socket_address], deadline)?.ask(question, &frame, deadline)
+    Link::open_at(address, &[socket_address], ShardId::ANY, deadline)?
+        .ask(question, &frame, deadline)
 }
 
 /// A reusable connection for sending many admin requests to one node. If the connection fails, the next request
 /// reconnects.
 pub struct Line {
     address: String,
+    shard: ShardId,
     link: Option<Link>,
 }
 
@@ -57,8 +60,16 @@ impl Line {
     /// Creates a `Line` to the node at `address`. The connection is opened by the first request.
     #[must_use]
     pub const fn to(address: String) -> Self {
+        Self::to_shard(address, ShardId::ANY)
+    }
+
+    /// Creates a `Line` to one shard (event loop) of the node at `address`. Any shard accepts any request, but the
+    /// requests for a group of this shard need not be forwarded between the node's threads.
+    #[must_use]
+    pub const fn to_shard(address: String, shard: ShardId) -> Self {
         Self {
             address,
+            shard,
             link: None,
         }
     }
@@ -79,20 +90,47 @@ impl Line {
         deadline: Deadline,
     ) -> Result<Q::Answer, OperatorError> {
         let frame = encode_request(question)?;
-        let mut link = match self.link.take() {
-            Some(link) => link,
-            None => Link::open(&self.address, deadline)?,
-        };
+        let mut link = self.take_or_open_link(deadline)?;
         let answer = link.ask(question, &frame, deadline);
         // Keep the connection only if the node responded. Otherwise a late response could be mistaken for the response
         // to the next request.
-        let is_answered = answer
-            .as_ref()
-            .err()
-            .is_none_or(|it| it.refusal().is_some());
-        self.link = is_answered.then_some(link);
+        self.link = is_answered(&answer).then_some(link);
         answer
     }
+
+    /// Sends several requests without waiting in between, so that they share one round trip. Returns the answer or the
+    /// refusal for each request, in order. Nothing is retried.
+    ///
+    /// No response is read until all requests have been sent. So either the requests or the responses should be small.
+    ///
+    /// # Errors
+    /// Fails if the connection fails, or if no data moves for `timeout`. See [`OperatorError`].
+    pub fn ask_batch<Q: Question>(
+        &mut self,
+        questions: &[Q],
+        timeout: Duration,
+    ) -> Result<Vec<Outcome<Q>>, OperatorError> {
+        let frames = (REQUEST_ID..).zip(questions);
+        let frames = frames.map(|(id, question)| encode_request_with_id(id, question));
+        let frames = frames.collect::<Result<_, _>>()?;
+        let mut link = self.take_or_open_link(Deadline::after(timeout))?;
+        let outcomes = link.ask_batch(questions, frames, timeout)?;
+        self.link = outcomes.iter().all(is_answered).then_some(link);
+        Ok(outcomes)
+    }
+
+    fn take_or_open_link(&mut self, deadline: Deadline) -> Result<Link, OperatorError> {
+        if let Some(link) = self.link.take() {
+            return Ok(link);
+        }
+        let socket_addresses = resolve(&self.address, deadline)?;
+        Link::open_at(&self.address, &socket_addresses, self.shard, deadline)
+    }
+}
+
+/// Returns whether the node has responded to a request, even if with a refusal.
+fn is_answered<T>(outcome: &Result<T, OperatorError>) -> bool {
+    !outcome.as_ref().is_err_and(|it| it.refusal().is_none())
 }
 
 /// Sends a request to a cluster, and returns the response of the first of `endpoints` that can answer it.
@@ -288,8 +326,12 @@ fn ask_with_deadlines<Q: Question>(
 }
 
 fn encode_request<Q: Question>(question: &Q) -> Result<Vec<u8>, OperatorError> {
+    encode_request_with_id(REQUEST_ID, question)
+}
+
+fn encode_request_with_id<Q: Question>(id: u64, question: &Q) -> Result<Vec<u8>, OperatorError> {
     let mut frame = Vec::new();
-    match write_request(&mut frame, REQUEST_ID, question) {
+    match write_request(&mut frame, id, question) {
         Ok(()) => Ok(frame),
         Err(error) => Err(OperatorError::TooLarge {
             reason: error.to_string(),

@@ -8,7 +8,7 @@ use crate::replacing;
 use crate::shelf::{LARGE_BYTES, Shelves, view};
 use crate::world::World;
 use margay_engine::codes::Code;
-use margay_engine::limits::{BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX};
+use margay_engine::limits::{BACKUP_CHUNKS_IN_FLIGHT_MAX, BACKUP_PIN_TIMEOUT_NS, BACKUP_PINS_MAX};
 use margay_engine::storage::record;
 use margay_machine::{CommandView, Outline, Stream, era_of};
 use margay_simulation::disk_fault::{CrashLoss, FaultPlan};
@@ -299,6 +299,23 @@ fn a_pin_keeps_entries_that_the_machine_has_released() {
     shelves.world.until("they are freed", |world| {
         (world.shard(0).kept_segments().len() < held).then_some(())
     });
+}
+
+#[test]
+fn a_few_chunks_of_a_pin_are_read_at_once() {
+    let mut world = formed(1, 1);
+    pin(&mut world, 0, (GROUP, 1));
+    let mut operator = Client::operate(&mut world, 0, 1);
+    let step = BackupStep::new(GROUP, 1, BackupAction::Chunk(0));
+    // The second round shows that the finished reads no longer count.
+    for _ in 0..2 {
+        let requests =
+            [(); BACKUP_CHUNKS_IN_FLIGHT_MAX + 1].map(|()| operator.send_admin(&mut world, &step));
+        let [served @ .., excess] =
+            requests.map(|it| world.until("an answer", |world| operator.answer(world, it)));
+        assert!(served.iter().all(|it| matches!(it, Told::Done(_))));
+        assert!(matches!(excess, Told::Refused(Refusal::NotReady { .. })));
+    }
 }
 
 #[test]

@@ -9,6 +9,11 @@
 /// Test: `pins_are_limited_and_end_by_themselves`.
 pub const BACKUP_PINS_MAX: usize = 2_048;
 
+/// Maximum number of chunks of one group that a backup requests, or a restore sends, without waiting for a response. A
+/// node reads at most this many chunks of one pin at once, and asks the backup to repeat further requests.
+/// Test: `a_few_chunks_of_a_pin_are_read_at_once`.
+pub const BACKUP_CHUNKS_IN_FLIGHT_MAX: usize = 4;
+
 /// A checkpoint stays pinned for this long after the last request of its backup. If disk space is short, it is released
 /// as soon as its group has a newer checkpoint.
 /// Test: `pins_are_limited_and_end_by_themselves`.

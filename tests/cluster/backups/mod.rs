@@ -1,6 +1,7 @@
 //! `backup` and `restore` with real processes: under load, with killed nodes and commands, and with bad input.
 
 mod interrupted;
+mod parallel;
 mod routine;
 mod stopped_nodes;
 

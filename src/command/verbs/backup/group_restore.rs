@@ -21,11 +21,14 @@ use xxhash_rust::xxh3::Xxh3;
 const ATTEMPTS_MAX: usize = 5;
 
 /// The fixed part of the time that the members have to replicate a state among themselves. The full time is this
-/// constant, plus `--timeout`, plus the time to transfer the state at `REPLICATION_RATE_MIN`.
+/// constant, plus `--timeout`, plus the time to transfer the states that were sent together at `REPLICATION_RATE_MIN`.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The lowest expected speed at which members replicate a state among themselves, in bytes per second.
 const REPLICATION_RATE_MIN: u64 = 2 << 20;
+
+/// The first pause between two polls of the members. It is about the time that a commit takes, and doubles up to `PAUSE`.
+const POLL_PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// The progress of a group's restore, in ascending order. It is a coarser form of the `RestoreStage` that a member
 /// reports.
@@ -55,6 +58,14 @@ impl FillStage {
     }
 }
 
+/// Returns the number of bytes of the backup that `step` carries.
+fn payload_bytes(step: &RestoreStep) -> usize {
+    match &step.action {
+        RestoreAction::Chunk(_, payload) | RestoreAction::Entries(payload) => payload.bytes().len(),
+        _ => 0,
+    }
+}
+
 /// The result of polling the members of a group.
 struct MemberPoll {
     /// The member with which to continue, and its stage. `poll_members` chooses it. `None` if no member answered.
@@ -73,7 +84,7 @@ pub(super) struct GroupRestore<'a, 'b> {
 
 impl GroupRestore<'_, '_> {
     /// Returns the stage of the most advanced member that answers.
-    pub(super) fn poll_stage(&mut self) -> FillStage {
+    pub(super) fn poll_stage(&self) -> FillStage {
         self.poll_members(&[])
             .chosen
             .map_or(FillStage::Nothing, |(fill_stage, _)| fill_stage)
@@ -83,15 +94,21 @@ impl GroupRestore<'_, '_> {
     ///
     /// The wait has two deadlines, and each attempt to send the state resets both. `stall_deadline` expires if the
     /// polls keep finding an obstacle for `--timeout`. `replication_deadline` limits the wait even without an obstacle.
-    pub(super) fn advance_to(&mut self, goal: FillStage) -> Result<(), Failure> {
-        let (timeout, bytes) = (self.nodes.globals.timeout(), self.source.plain_bytes());
-        let replication_timeout =
-            timeout + REPLICATION_TIMEOUT + Duration::from_secs(bytes / REPLICATION_RATE_MIN);
+    /// It allows for `concurrent_bytes`, the estimated size of all states that the nodes replicate at the same time.
+    pub(super) fn advance_to(
+        &mut self,
+        goal: FillStage,
+        concurrent_bytes: u64,
+    ) -> Result<(), Failure> {
+        let timeout = self.nodes.globals.timeout();
+        let replication_timeout = timeout
+            + REPLICATION_TIMEOUT
+            + Duration::from_secs(concurrent_bytes / REPLICATION_RATE_MIN);
         let (mut stall_deadline, mut replication_deadline) = (
             Deadline::after(timeout),
             Deadline::after(replication_timeout),
         );
-        let (mut tried, mut retry_reason) = (Vec::new(), None);
+        let (mut tried, mut retry_reason, mut pause) = (Vec::new(), None, POLL_PAUSE_MIN);
         loop {
             let MemberPoll { chosen, obstacle } = self.poll_members(&tried);
             match chosen {
@@ -128,11 +145,8 @@ impl GroupRestore<'_, '_> {
                 format!("group {}: waiting until a quorum has its state", self.group),
                 0,
             );
-            self.pacer.wait(if goal == FillStage::Open {
-                SHORT_PAUSE
-            } else {
-                PAUSE
-            })?;
+            self.pacer.wait(pause)?;
+            pause = (2 * pause).min(PAUSE);
         }
     }
 
@@ -141,7 +155,7 @@ impl GroupRestore<'_, '_> {
     /// breaks a tie.
     ///
     /// `tried` has one element for each attempt to send the state: the node to which it was sent.
-    fn poll_members(&mut self, tried: &[NodeId]) -> MemberPoll {
+    fn poll_members(&self, tried: &[NodeId]) -> MemberPoll {
         let mut members = self.nodes.members(self.group);
         // The member that receives the state becomes the first leader, and sends the state to the others. Rotate the
         // members by the group's id to spread that work over the nodes.
@@ -197,50 +211,94 @@ impl GroupRestore<'_, '_> {
             bytes,
         };
         let (mut stage, mut number) = (self.step(node, begin)?, 0);
-        let mut hash = Xxh3::new();
+        let (mut hash, mut batch) = (Xxh3::new(), Vec::new());
         source.read_state(group, &mut |chunk| {
             hash.update(&chunk);
-            let bytes = chunk.len();
-            if stage == RestoreStage::WantsChunk(number) {
-                stage = self.step(node, RestoreAction::Chunk(number, Blob::new(chunk)))?;
-                self.pacer.record_transfer(bytes)?;
-            } else {
-                self.pacer.add_progress(bytes)?;
+            self.pacer.add_progress(chunk.len())?;
+            if matches!(stage, RestoreStage::WantsChunk(wanted) if wanted <= number) {
+                batch.push(self.request(RestoreAction::Chunk(number, Blob::new(chunk))));
             }
             number += 1;
+            if batch.len() == self.pacer.chunks_in_flight_max() {
+                self.send_chunks(node, &std::mem::take(&mut batch), &mut stage)?;
+            }
             Ok(())
         })?;
+        self.send_chunks(node, &batch, &mut stage)?;
         source.read_entries(group, &mut |records| {
             while stage == RestoreStage::Reading {
                 self.pacer.wait(SHORT_PAUSE)?;
                 stage = self.step(node, RestoreAction::Look)?;
             }
-            let bytes = records.len();
+            self.pacer.add_progress(records.len())?;
             stage = self.step(node, RestoreAction::Entries(Blob::new(records)))?;
-            Ok(self.pacer.record_transfer(bytes)?)
+            Ok(())
         })?;
         self.step(node, RestoreAction::End(hash.digest128()))
             .map(drop)
     }
 
+    /// Sends the consecutive chunks in `batch` in one round trip, and updates the member's `stage`.
+    ///
+    /// A member that refuses a chunk ignores the following ones. The chunks that it still lacks are then sent again one
+    /// at a time, which also classifies any error.
+    fn send_chunks(
+        &mut self,
+        node: NodeId,
+        batch: &[RestoreStep],
+        stage: &mut RestoreStage,
+    ) -> Result<(), AttemptError> {
+        if batch.len() > 1 {
+            let answers = self.nodes.ask_batch(node, self.group, batch);
+            let stages = answers.into_iter().flatten().flatten();
+            if let Some(latest) = stages
+                .rev()
+                .find(|it| FillStage::of(it) == FillStage::Begun)
+            {
+                *stage = latest;
+            }
+            self.pacer
+                .limit_rate(batch.iter().map(payload_bytes).sum())?;
+        }
+        for step in batch {
+            if matches!(step.action, RestoreAction::Chunk(number, _) if *stage == RestoreStage::WantsChunk(number))
+            {
+                *stage = self.send_step(node, step)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn request(&self, action: RestoreAction) -> RestoreStep {
+        RestoreStep::new(self.group, self.source.hash, action)
+    }
+
+    fn step(&mut self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, AttemptError> {
+        self.send_step(node, &self.request(action))
+    }
+
     /// Sends one step of a state transfer, and returns the member's new stage. Repeats the request after a temporary
     /// refusal, until the timeout. Returns `AttemptError::Retry` if the request fails, or if the member has dropped the
     /// data or stopped accepting it.
-    fn step(&mut self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, AttemptError> {
+    fn send_step(
+        &mut self,
+        node: NodeId,
+        step: &RestoreStep,
+    ) -> Result<RestoreStage, AttemptError> {
         let deadline = self.nodes.globals.deadline();
-        let step = RestoreStep::new(self.group, self.source.hash, action);
         let is_end = matches!(step.action, RestoreAction::End(_));
         // A node refuses a chunk until its allowance for background I/O permits it. Each retry sends the chunk again,
         // so the pause grows.
         let mut pause = SHORT_PAUSE;
         loop {
-            let reason = match self.nodes.ask(node, &step) {
+            let reason = match self.nodes.ask(node, self.group, step) {
                 Ok(RestoreStage::Empty) if is_end => {
                     format!(
                         "node {node} has dropped what it had got: it may have had other bytes than the backup"
                     )
                 }
                 Ok(stage) if FillStage::of(&stage) == FillStage::Begun || is_end => {
+                    self.pacer.limit_rate(payload_bytes(step))?;
                     return Ok(stage);
                 }
                 Ok(RestoreStage::Failed(reason)) => {
@@ -263,11 +321,8 @@ impl GroupRestore<'_, '_> {
 
     /// Sends one request without retrying, and returns the member's stage. `RestoreAction::Look` only asks for the
     /// stage.
-    fn ask(&mut self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, OperatorError> {
-        self.nodes.ask(
-            node,
-            &RestoreStep::new(self.group, self.source.hash, action),
-        )
+    fn ask(&self, node: NodeId, action: RestoreAction) -> Result<RestoreStage, OperatorError> {
+        self.nodes.ask(node, self.group, &self.request(action))
     }
 
     fn unfinished_failure(&self, reason: Option<String>) -> Failure {

@@ -5,7 +5,8 @@
 //! obtained for many groups at once. In both cases, it polls the pin with the action `Look` of the request `HoldStep`.
 //!
 //! The state is fetched in chunks, followed by the *kept entries*. These are log entries that the state machine keeps
-//! as part of its state.
+//! as part of its state. Several chunks are requested at once, and a second thread compresses them, so that the node's
+//! disk, the network and the compression overlap.
 
 use super::manifest::SavedGroup;
 use super::nodes::{NodeConnections, is_deleted};
@@ -15,6 +16,7 @@ use crate::cluster::endpoint_failure;
 use crate::terminal::Globals;
 use margay_client::operator::{Deadline, OperatorError, PAUSE, Question};
 use margay_engine::codes::{Code, Failure};
+use margay_engine::limits::BACKUP_CHUNKS_IN_FLIGHT_MAX;
 use margay_engine::storage::record;
 use margay_machine::CommandView;
 use margay_types::{GroupId, Index, NodeId, OperationId};
@@ -26,6 +28,10 @@ use margay_wire::admin::backup::{
 };
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
+use std::panic::resume_unwind;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread;
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -80,6 +86,28 @@ impl CheckpointProgress {
         self.begun_count += usize::from(is_new);
         (written != before).then(|| written.map_or(timeout, |_| timeout.max(STALL_TIMEOUT)))
     }
+}
+
+/// A piece of a group, on its way from the receiving thread to the compressing thread.
+enum Piece {
+    Chunk(Blob),
+    KeptEntries(Blob),
+}
+
+/// Compresses `pieces` into `files`. Returns the size and the hash of the state's chunks.
+fn write_pieces(pieces: Receiver<Piece>, files: &mut GroupFiles) -> Result<(u64, u128), Failure> {
+    let (mut state_bytes, mut hash) = (0, Xxh3::new());
+    for piece in pieces {
+        match piece {
+            Piece::Chunk(chunk) => {
+                state_bytes += chunk.bytes().len() as u64;
+                hash.update(chunk.bytes());
+                files.state.write(chunk.bytes())?;
+            }
+            Piece::KeptEntries(records) => files.kept.write(records.bytes())?,
+        }
+    }
+    Ok((state_bytes, hash.digest128()))
 }
 
 /// Copies one group into the backup.
@@ -140,13 +168,15 @@ impl GroupSaver<'_, '_> {
             .filter(|it| it.index == index);
         let state = state
             .ok_or_else(|| AttemptError::Retry(format!("node {node} has another checkpoint")))?;
+        let bytes = state.bytes.saturating_add(state.kept_bytes);
+        let _staging_space = target.reserve_staging_space(bytes, self.pacer)?;
         let files = self.copy_checked(node, &state, target)?;
         self.release(node);
         Ok(target.end_group(files, self.pacer)?)
     }
 
     /// Releases the pin. Errors are ignored, because the pin also times out.
-    pub(super) fn release(&mut self, node: NodeId) {
+    pub(super) fn release(&self, node: NodeId) {
         let _ = self.ask(node, BackupAction::Release);
     }
 
@@ -292,18 +322,41 @@ impl GroupSaver<'_, '_> {
     ) -> Result<(GroupFiles, (u64, u128)), AttemptError> {
         self.pacer.begin_task(self.title(), bytes);
         let mut files = target.begin_group(self.group)?;
-        let (mut state_bytes, mut hash) = (0, Xxh3::new());
-        for number in 0..chunks {
-            let piece = self.fetch_piece(node, BackupAction::Chunk(number))?;
-            state_bytes += piece.bytes().len() as u64;
-            hash.update(piece.bytes());
-            files.state.write(piece.bytes())?;
+        let (sender, pieces) = sync_channel(BACKUP_CHUNKS_IN_FLIGHT_MAX);
+        let (fetched, written) = thread::scope(|scope| {
+            let compressor = scope.spawn(|| write_pieces(pieces, &mut files));
+            let fetched = self.fetch_all(node, chunks, &sender);
+            drop(sender);
+            (fetched, compressor.join())
+        });
+        // A write error comes first, because it also makes the fetching fail.
+        let received = written.unwrap_or_else(|panic| resume_unwind(panic))?;
+        fetched.map(|()| (files, received))
+    }
+
+    /// Fetches the `chunks` chunks of the state and then the kept entries, and sends them to `compressor` in order.
+    fn fetch_all(
+        &mut self,
+        node: NodeId,
+        chunks: u32,
+        compressor: &SyncSender<Piece>,
+    ) -> Result<(), AttemptError> {
+        let send = |piece| {
+            let sent = compressor.send(piece);
+            sent.map_err(|_| AttemptError::Retry("its files cannot be written".to_owned()))
+        };
+        let mut missing = 0..chunks;
+        while !missing.is_empty() {
+            for chunk in self.fetch_first_chunks(node, missing.clone())? {
+                send(Piece::Chunk(chunk))?;
+                missing.start += 1;
+            }
         }
         let (mut operation, mut index) = (OperationId::new(0), Index::ZERO);
         loop {
             let piece = self.fetch_piece(node, BackupAction::Entries(operation, index))?;
             let Some(last) = record::records(piece.bytes()).last() else {
-                return Ok((files, (state_bytes, hash.digest128())));
+                return Ok(());
             };
             let last = last.ok().and_then(|it| {
                 Some((
@@ -313,8 +366,43 @@ impl GroupSaver<'_, '_> {
             });
             (operation, index) =
                 last.ok_or_else(|| AttemptError::Retry("a kept entry is damaged".to_owned()))?;
-            files.kept.write(piece.bytes())?;
+            send(Piece::KeptEntries(piece))?;
         }
+    }
+
+    /// Fetches one or more consecutive chunks from the start of `missing`.
+    ///
+    /// A node may refuse all but the first request of a batch, because it is busy or runs an older version. If the
+    /// first request fails too, it is repeated alone, which also classifies the error.
+    fn fetch_first_chunks(
+        &mut self,
+        node: NodeId,
+        missing: Range<u32>,
+    ) -> Result<Vec<Blob>, AttemptError> {
+        let (first, numbers) = (
+            missing.start,
+            missing.take(self.pacer.chunks_in_flight_max()),
+        );
+        let steps: Vec<_> = numbers
+            .map(|it| BackupStep::new(self.group, self.pin_id, BackupAction::Chunk(it)))
+            .collect();
+        let answers = self.nodes.ask_batch(node, self.group, &steps);
+        let mut chunks = Vec::new();
+        for (position, answer) in answers.into_iter().flatten().enumerate() {
+            match answer {
+                Ok(BackupAnswer::Piece(chunk)) if position == chunks.len() => {
+                    self.pacer.record_transfer(chunk.bytes().len())?;
+                    chunks.push(chunk);
+                }
+                // A chunk after a gap is fetched again later.
+                Ok(BackupAnswer::Piece(chunk)) => self.pacer.limit_rate(chunk.bytes().len())?,
+                _ => {}
+            }
+        }
+        if chunks.is_empty() {
+            chunks.push(self.fetch_piece(node, BackupAction::Chunk(first))?);
+        }
+        Ok(chunks)
     }
 
     fn fetch_piece(&mut self, node: NodeId, action: BackupAction) -> Result<Blob, AttemptError> {
@@ -338,7 +426,7 @@ impl GroupSaver<'_, '_> {
     ) -> Result<Result<Q::Answer, OperatorError>, Failure> {
         let (deadline, mut reconnects) = (self.nodes.globals.deadline(), 0);
         loop {
-            match self.nodes.ask(node, question) {
+            match self.nodes.ask(node, self.group, question) {
                 Err(OperatorError::NotReached { .. }) if reconnects < RECONNECTS_MAX => {
                     reconnects += 1
                 }
@@ -351,9 +439,9 @@ impl GroupSaver<'_, '_> {
         }
     }
 
-    fn ask(&mut self, node: NodeId, action: BackupAction) -> Result<BackupAnswer, OperatorError> {
-        self.nodes
-            .ask(node, &BackupStep::new(self.group, self.pin_id, action))
+    fn ask(&self, node: NodeId, action: BackupAction) -> Result<BackupAnswer, OperatorError> {
+        let step = BackupStep::new(self.group, self.pin_id, action);
+        self.nodes.ask(node, self.group, &step)
     }
 
     /// Returns the name of the group for progress messages.

@@ -160,7 +160,7 @@ pub(super) fn read(
     // Margay calls the high part of a revision its *era*. The era can be above 0 even in an etcd file, because the data
     // may originally have come from Margay.
     outline.era = era_of(imported.revision);
-    let content = Content::Frozen(Box::new(imported.state), sink.bytes);
+    let content = Content::Frozen(Box::new(imported.state.into()), sink.bytes);
     Ok((
         Source {
             content,

@@ -8,6 +8,7 @@ use super::nodes::{NodeConnections, is_deleted};
 use super::pacer::Pacer;
 use super::plan::KeyspaceBackup;
 use super::source::Source;
+use super::workers::{map_on_workers, transfer_worker_count};
 use crate::cluster::{Cluster, MachineOffers, endpoint_failure, node_names};
 use crate::terminal::{Console, Globals, refused};
 use margay_engine::codes::{Code, Failure, program};
@@ -49,6 +50,39 @@ pub(super) struct RestoredKeyspace {
     pub(super) bytes: u64,
     /// The number of client sessions in the backup. None of them survives the restore.
     pub(super) sessions: usize,
+}
+
+/// Sends the groups their states, several at a time, and opens the groups once a quorum of each has its state.
+///
+/// All groups reach one stage before any is driven to the next. So no worker waits for the members to replicate a state
+/// while another state is left to send, and no group opens before all are ready.
+fn fill_and_open(
+    groups: &[(GroupId, &Source)],
+    nodes: &NodeConnections,
+    pacer: &mut Pacer<'_>,
+) -> Result<(), Failure> {
+    let worker_count = transfer_worker_count(nodes.shards_max(), pacer);
+    let total_bytes: u64 = groups.iter().map(|(_, it)| it.plain_bytes()).sum();
+    for goal in [FillStage::Received, FillStage::Ready, FillStage::Open] {
+        let mut nodes = nodes.clone();
+        map_on_workers(
+            groups,
+            worker_count,
+            pacer,
+            move |&(group, source), pacer| {
+                let concurrent_bytes = source.plain_bytes().saturating_mul(worker_count as u64);
+                let nodes = &mut nodes;
+                GroupRestore {
+                    nodes,
+                    pacer,
+                    group,
+                    source,
+                }
+                .advance_to(goal, concurrent_bytes.min(total_bytes))
+            },
+        )?;
+    }
+    Ok(())
 }
 
 impl RestoreJob {
@@ -167,18 +201,14 @@ impl RestoreJob {
         if !existed {
             self.note_caveats(pacer);
         }
-        for goal in [FillStage::Received, FillStage::Ready, FillStage::Open] {
-            for (done, &(group, source)) in groups.iter().enumerate() {
-                pacer.begin_part(done, groups.len());
-                GroupRestore {
-                    nodes,
-                    pacer,
-                    group,
-                    source,
-                }
-                .advance_to(goal)
-                .map_err(|it| self.unfinished_failure(&it, &nodes.globals, &keyspace))?;
-            }
+        fill_and_open(&groups, nodes, pacer)
+            .map_err(|it| self.unfinished_failure(&it, &nodes.globals, &keyspace))?;
+        if keyspace
+            .groups
+            .first()
+            .is_some_and(|it| nodes.map.group(*it).is_none())
+        {
+            nodes.refresh();
         }
         let sources = keyspace.groups.iter().zip(&self.sources);
         let empty = sources.filter(|(_, source)| source.is_none());

@@ -14,9 +14,10 @@
 //! * `job` restores one keyspace. It calls `group_restore` for each group.
 //!
 //! The module `saved` reads and verifies the files of one group, for all of these subcommands and for `backup verify`.
+//! The module `workers` lets them work on several groups at once.
 //!
-//! States are streamed, so a command normally has only a small piece of a state in memory. Two cases need a complete
-//! state in memory:
+//! States are streamed, so a command normally has only a few chunks of each of those groups in memory. Two cases need a
+//! complete state in memory:
 //!
 //! * The backup of a stopped node rebuilds each group's state machine, one at a time.
 //! * The module `import` builds a state from a snapshot of etcd.
@@ -52,6 +53,7 @@ mod stopped;
 mod stream;
 mod target;
 mod verify;
+mod workers;
 
 #[cfg(feature = "etcd")]
 pub(super) use import::preview_import;

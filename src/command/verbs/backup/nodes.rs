@@ -1,5 +1,7 @@
-//! Locates the nodes of a cluster for a backup or restore, and keeps one connection to each node open for many
-//! requests.
+//! Locates the nodes of a cluster for a backup or restore, and keeps connections to them open for many requests.
+//!
+//! A request for a group goes directly to the shard (event loop) that runs the group. Otherwise the shard that accepted
+//! the connection would have to forward all the data.
 //!
 //! The nodes are taken from the *cluster map*, which lists the cluster's nodes and the members of each Raft group.
 
@@ -10,9 +12,10 @@ use margay_client::operator::{
     Deadline, Line, OperatorError, Question, ask, keyspace_list, locate,
 };
 use margay_engine::codes::{Code, Failure};
-use margay_types::{GroupId, History, Incarnation, NodeId};
+use margay_types::{GroupId, History, Incarnation, NodeId, ShardId};
 use margay_wire::admin::{Keyspace, Map, MapRequest, NodeInfo, NodeInfoRequest};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The least time that a node gets to identify itself.
@@ -22,6 +25,11 @@ const IDENTITY_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// full timeout again for every group on that node.
 pub(super) const TIMEOUT_BACKOFF: Duration = Duration::from_secs(2);
 
+/// The maximum number of idle connections. Beyond it, the least recently used connection is closed, so that a cluster
+/// with many nodes and shards does not exhaust the command's file descriptors.
+/// Test: `the_least_recently_used_connection_is_closed`.
+const IDLE_CONNECTIONS_MAX: usize = 256;
+
 /// Returns whether the cluster confirms that `keyspace` was deleted, even if a new keyspace has taken its name. Returns
 /// `false` if the cluster does not answer, or answers with a list of keyspaces that is older than `keyspace`.
 pub(super) fn is_deleted(globals: &Globals, keyspace: &Keyspace) -> bool {
@@ -30,17 +38,44 @@ pub(super) fn is_deleted(globals: &Globals, keyspace: &Keyspace) -> bool {
         .is_ok_and(|list| list.index >= keyspace.created && !list.keyspaces.iter().any(is_same))
 }
 
-/// The cluster map, and the connections to the cluster's nodes.
+/// The connections that the threads of a command share.
+#[derive(Default)]
+struct ConnectionPool {
+    /// The idle connections, from the least to the most recently used.
+    idle: VecDeque<(NodeId, ShardId, Line)>,
+    /// The nodes whose requests have timed out, each with the time until which it is skipped.
+    skipped_until: BTreeMap<NodeId, Deadline>,
+}
+
+impl ConnectionPool {
+    fn take(&mut self, node: NodeId, shard: ShardId) -> Option<Line> {
+        let position = self
+            .idle
+            .iter()
+            .rposition(|it| (it.0, it.1) == (node, shard))?;
+        self.idle
+            .remove(position)
+            .map(|(.., connection)| connection)
+    }
+
+    fn put_back(&mut self, node: NodeId, shard: ShardId, connection: Line) {
+        if self.idle.len() == IDLE_CONNECTIONS_MAX {
+            self.idle.pop_front();
+        }
+        self.idle.push_back((node, shard, connection));
+    }
+}
+
+/// The cluster map, and the connections to the cluster's nodes. Each worker thread has a clone. Clones share the
+/// connections, but each refreshes its map by itself.
+#[derive(Clone)]
 pub(super) struct NodeConnections {
     /// The global command-line options. Their endpoints are extended by the cluster's other nodes, and exclude stale
     /// nodes (see `without_stale_nodes`).
     pub(super) globals: Globals,
-    pub(super) map: Map,
+    pub(super) map: Arc<Map>,
     addresses: BTreeMap<NodeId, String>,
-    /// The open connection (`Line`) to each node that has one.
-    connections: BTreeMap<NodeId, Line>,
-    /// The nodes whose requests have timed out, each with the time until which it is skipped.
-    skipped_until: BTreeMap<NodeId, Deadline>,
+    pool: Arc<Mutex<ConnectionPool>>,
 }
 
 impl NodeConnections {
@@ -51,10 +86,9 @@ impl NodeConnections {
         let addresses = locate(&globals.addresses(), &map.nodes, globals.deadline());
         Ok(Self {
             globals,
-            map,
+            map: Arc::new(map),
             addresses,
-            connections: BTreeMap::new(),
-            skipped_until: BTreeMap::new(),
+            pool: Arc::default(),
         })
     }
 
@@ -72,7 +106,7 @@ impl NodeConnections {
                 let deadline = self.globals.deadline();
                 self.addresses = locate(&self.globals.addresses(), &map.nodes, deadline);
             }
-            self.map = map;
+            self.map = Arc::new(map);
         }
     }
 
@@ -96,46 +130,63 @@ impl NodeConnections {
         members
     }
 
-    /// Sends a request to a node, without retries. Fails immediately if a request to that node has recently timed out.
-    /// The connection is kept for reuse if the node has answered, even with a refusal.
+    /// Returns the greatest number of shards that a node has.
+    pub(super) fn shards_max(&self) -> u16 {
+        self.map.nodes.iter().map(|it| it.shards).max().unwrap_or(0)
+    }
+
+    /// Sends a request to the shard of `node` that runs `group`, without retries.
     pub(super) fn ask<Q: Question>(
-        &mut self,
+        &self,
         node: NodeId,
+        group: GroupId,
         question: &Q,
     ) -> Result<Q::Answer, OperatorError> {
+        let mut answers = self.ask_batch(node, group, std::slice::from_ref(question))?;
+        answers.pop().expect("each request has an answer")
+    }
+
+    /// Sends requests to the shard of `node` that runs `group`, in one round trip and without retries. Returns the
+    /// answer or the refusal for each request. Fails immediately if a request to that node has recently timed out.
+    pub(super) fn ask_batch<Q: Question>(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        questions: &[Q],
+    ) -> Result<Vec<Result<Q::Answer, OperatorError>>, OperatorError> {
         let endpoint = self.endpoint(node).ok_or(OperatorError::NoAddress)?;
-        if self
-            .skipped_until
-            .get(&node)
-            .is_some_and(|until| until.left().is_some())
-        {
+        let skipped_until = self.pool().skipped_until.get(&node).copied();
+        if skipped_until.is_some_and(|until| until.left().is_some()) {
             return Err(OperatorError::TimedOut {
                 address: endpoint.address,
             });
         }
-        let connection = self
-            .connections
-            .remove(&node)
-            .map_or_else(|| endpoint.connect().map(|(connection, _)| connection), Ok);
+        let shard_count = self.map.node(node).map(|it| it.shards).filter(|it| *it > 0);
+        let shard = shard_count.map_or(ShardId::ANY, |count| group.shard(count));
+        let idle = self.pool().take(node, shard);
+        let connection = idle.map_or_else(|| endpoint.connect(shard).map(|it| it.0), Ok);
         let deadline = self.globals.deadline();
-        let answer = connection.and_then(|mut connection| {
-            let answer = connection.ask(question, deadline);
-            if answer
-                .as_ref()
-                .err()
-                .is_none_or(|it| it.refusal().is_some())
-            {
-                self.connections.insert(node, connection);
-            }
-            answer
+        let answers = connection.and_then(|mut connection| {
+            let answers = connection.ask_batch(questions, self.globals.timeout())?;
+            self.pool().put_back(node, shard, connection);
+            Ok(answers)
         });
-        if answer.as_ref().is_err_and(|it| {
-            matches!(it, OperatorError::TimedOut { .. }) || deadline.left().is_none()
-        }) {
-            self.skipped_until
-                .insert(node, Deadline::after(TIMEOUT_BACKOFF));
+        if let Err(error) = &answers
+            && error.refusal().is_none()
+        {
+            let mut pool = self.pool();
+            // If the node has restarted, its other connections are broken too. Each of them would cost a retry.
+            pool.idle.retain(|it| it.0 != node);
+            if matches!(error, OperatorError::TimedOut { .. }) || deadline.left().is_none() {
+                pool.skipped_until
+                    .insert(node, Deadline::after(TIMEOUT_BACKOFF));
+            }
         }
-        answer
+        answers
+    }
+
+    fn pool(&self) -> MutexGuard<'_, ConnectionPool> {
+        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -149,10 +200,11 @@ pub(super) struct NodeEndpoint {
 }
 
 impl NodeEndpoint {
-    /// Connects to the node and checks its incarnation. A node of another cluster may have taken over the address, and
-    /// could have groups with the same ids.
-    pub(super) fn connect(&self) -> Result<(Line, NodeInfo), OperatorError> {
-        let (mut connection, address) = (Line::to(self.address.clone()), self.address.clone());
+    /// Connects to a shard of the node, and checks the node's incarnation. A node of another cluster may have taken over
+    /// the address, and could have groups with the same ids.
+    pub(super) fn connect(&self, shard: ShardId) -> Result<(Line, NodeInfo), OperatorError> {
+        let address = self.address.clone();
+        let mut connection = Line::to_shard(address.clone(), shard);
         let info = connection.ask(&NodeInfoRequest, Deadline::after(self.timeout))?;
         (info.incarnation == self.incarnation)
             .then_some((connection, info))
@@ -211,4 +263,19 @@ fn without_stale_nodes(globals: &Globals) -> Result<(Globals, Option<Map>), Fail
         globals.without(stale.into_iter().map(|(address, _)| address.clone())),
         map,
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_least_recently_used_connection_is_closed() {
+        let (mut pool, node) = (ConnectionPool::default(), NodeId::new(1));
+        for shard in (0..).map(ShardId::new).take(IDLE_CONNECTIONS_MAX + 1) {
+            pool.put_back(node, shard, Line::to(String::new()));
+        }
+        let is_idle = [0, 1, 1].map(|shard| pool.take(node, ShardId::new(shard)).is_some());
+        assert_eq!(is_idle, [false, true, false]);
+    }
 }

@@ -9,6 +9,7 @@
 use super::manifest::{Hours, KeyLayout, Manifest, SavedGroup, SavedKeyspace, damaged};
 use super::pacer::Pacer;
 use super::source::{Content, Source};
+use super::workers::{local_worker_count, map_on_workers};
 use margay_engine::codes::{Code, Failure};
 
 use std::path::{Path, PathBuf};
@@ -177,27 +178,22 @@ impl KeyspaceBackup {
         &self,
         pacer: &mut Pacer<'_>,
     ) -> Result<Vec<Option<Source>>, Failure> {
-        let (groups, mut sources) = (&self.keyspace.all_groups, Vec::new());
-        for group in groups {
-            pacer.begin_part(sources.len(), groups.len());
-            pacer.begin_task(format!("checking {}, group {group}", self.keyspace.name), 0);
-            let source = self.newest(*group).cloned().map(|(directory, saved)| {
-                let outline = saved.verify(&directory, pacer)?;
-                let hash = u128::from_str_radix(&saved.state.hash, 16);
-                let hash = hash.map_err(|error| damaged(&directory, error))?;
-                Ok(Source {
-                    content: Content::Saved(directory, Box::new(saved)),
-                    outline,
-                    hash,
-                })
-            });
-            sources.push(
-                source
-                    .transpose()
-                    .map_err(|it: Failure| it.with("keyspace", &self.keyspace.name))?,
-            );
-        }
-        Ok(sources)
+        let (name, groups) = (&self.keyspace.name, &self.keyspace.all_groups);
+        let sources = map_on_workers(groups, local_worker_count(), pacer, |group, pacer| {
+            let Some((directory, saved)) = self.newest(*group).cloned() else {
+                return Ok(None);
+            };
+            pacer.begin_task(format!("checking {name}, group {group}"), 0);
+            let outline = saved.verify(&directory, pacer)?;
+            let hash = u128::from_str_radix(&saved.state.hash, 16);
+            let hash = hash.map_err(|error| damaged(&directory, error))?;
+            Ok(Some(Source {
+                content: Content::Saved(directory, Box::new(saved)),
+                outline,
+                hash,
+            }))
+        });
+        sources.map_err(|it: Failure| it.with("keyspace", name))
     }
 
     /// Returns the newest saved state of a group, with the directory of its backup. The criteria are, in this order:

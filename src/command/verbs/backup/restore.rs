@@ -6,7 +6,7 @@
 //! The keyspaces are then restored one after the other, each in these steps:
 //!
 //! 1. Create the keyspace.
-//! 2. Send each of its Raft groups the saved state.
+//! 2. Send its Raft groups their saved states, several groups at a time.
 //! 3. Wait until a quorum of each group has the state.
 //! 4. Open the groups for clients.
 

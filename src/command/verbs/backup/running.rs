@@ -6,16 +6,18 @@
 //! saved one by one, unless `--one-moment` forbids that.
 //!
 //! In both cases, each leader *pins* a checkpoint, which means that it retains the checkpoint until the backup has
-//! fetched it. The list of keyspaces comes from group 0, which stores the cluster's metadata.
+//! fetched it. The groups of a cut are fetched several at a time. The list of keyspaces comes from group 0, which stores
+//! the cluster's metadata.
 
 use super::cluster_data;
 use super::consistent_cut::{ConsistentCut, Obstacle};
 use super::group_saver::{ATTEMPTS_MAX, DELETED_REASON, GroupSaver, require_not_deleted};
-use super::manifest::{KeyLayout, Manifest, SavedKeyspace};
-use super::nodes::NodeConnections;
+use super::manifest::{KeyLayout, Manifest, SavedGroup, SavedKeyspace};
+use super::nodes::{NodeConnections, is_deleted};
 use super::pacer::{AttemptError, Pacer};
 use super::shards::ShardConnections;
 use super::target::Target;
+use super::workers::{map_on_workers, transfer_worker_count};
 use crate::cluster::{attempts, endpoint_failure, groups_being_restored, keyspaces};
 use crate::terminal::Globals;
 use margay_client::operator::{self, PAUSE};
@@ -24,6 +26,7 @@ use margay_types::{GroupId, Index};
 use margay_wire::admin::backup::BackupAnswer;
 use margay_wire::admin::{Keyspace, KeyspaceList, KeyspaceListRequest, SlotMap, SlotMapRequest};
 use std::hash::{BuildHasher, RandomState};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// The minimum pause between two attempts to take a cut. The pause lets the groups execute the client commands that the
@@ -53,6 +56,14 @@ struct Backup<'a, 'b> {
     /// The assignment of keys to groups, if it has been read.
     slots: Option<SlotMap>,
     manifest: Manifest,
+}
+
+/// A keyspace whose groups the workers are saving.
+struct KeyspaceInProgress {
+    keyspace: Keyspace,
+    keys: KeyLayout,
+    /// The reason why the keyspace has nothing to save, once a worker has found one. Its other groups are then skipped.
+    omission: OnceLock<String>,
 }
 
 /// Saves the keyspaces in `names`, or all keyspaces if `names` is empty. Returns the manifest of the backup.
@@ -141,9 +152,12 @@ fn fresh_keyspace_list(
             Err(AttemptError::Retry(reason)) => return Err(saver.not_taken_failure(&reason)),
         };
         saver.release(node);
-        match saver.nodes.ask(node, &KeyspaceListRequest) {
+        match saver.nodes.ask(node, GroupId::SYSTEM, &KeyspaceListRequest) {
             Ok(list) => {
-                let slots = saver.nodes.ask(node, &SlotMapRequest::All).ok();
+                let slots = saver
+                    .nodes
+                    .ask(node, GroupId::SYSTEM, &SlotMapRequest::All)
+                    .ok();
                 if let Some(slots) = &slots {
                     saver.nodes.update_map(slots.map.clone());
                 }
@@ -258,29 +272,114 @@ impl Backup<'_, '_> {
     }
 
     /// Saves the chosen keyspaces. With a `cut`, fetches the checkpoints that the cut has pinned, and returns
-    /// [`AttemptError::Retry`] if that fails for a keyspace that still exists. Without a cut, pins and fetches one
-    /// group after the other.
+    /// [`AttemptError::Retry`] if that fails for a keyspace that still exists.
     fn save_keyspaces(&mut self, cut: Option<&ConsistentCut>) -> Result<(), AttemptError> {
-        self.manifest.keyspaces.clear();
-        let (mut done, count) = (0, self.group_count());
+        let mut keyspaces = Vec::new();
         for keyspace in self.chosen.clone() {
-            match self.save_keyspace(&keyspace, cut, (done, count)) {
-                Ok(saved) => self.manifest.keyspaces.push(saved),
-                Err(AttemptError::Retry(reason)) if cut.is_some() => {
-                    if require_not_deleted(&self.nodes.globals, &keyspace).is_ok() {
-                        return Err(AttemptError::Retry(format!(
-                            "keyspace {}: {reason}",
-                            keyspace.name
-                        )));
-                    }
-                    self.leave_out(&keyspace, DELETED_REASON)?;
-                }
+            match self.key_layout_of(&keyspace) {
+                Ok(keys) => keyspaces.push(KeyspaceInProgress {
+                    keyspace,
+                    keys,
+                    omission: OnceLock::new(),
+                }),
                 Err(AttemptError::Retry(reason)) => self.leave_out(&keyspace, &reason)?,
-                Err(AttemptError::Fatal(failure)) => return Err(AttemptError::Fatal(failure)),
+                Err(fatal) => return Err(fatal),
             }
-            done += keyspace.groups.len();
+        }
+        let mut saved = self.save_groups(&keyspaces, cut)?.into_iter();
+        self.manifest.keyspaces.clear();
+        for KeyspaceInProgress {
+            keyspace,
+            keys,
+            omission,
+        } in keyspaces
+        {
+            let groups = saved
+                .by_ref()
+                .take(keyspace.groups.len())
+                .flatten()
+                .collect();
+            if let Some(reason) = omission.get() {
+                self.leave_out(&keyspace, reason)?;
+                continue;
+            }
+            let first_group = keyspace.groups.first().copied();
+            if first_group.is_some_and(|it| self.nodes.map.group(it).is_none()) {
+                self.nodes.refresh();
+            }
+            self.manifest.keyspaces.push(SavedKeyspace {
+                replicas: first_group.map_or(0, |it| self.nodes.members(it).len()),
+                name: keyspace.name,
+                machine: keyspace.machine,
+                created: keyspace.created.number(),
+                keys: Some(keys),
+                all_groups: keyspace.groups.iter().map(|it| it.number()).collect(),
+                groups,
+            });
         }
         Ok(())
+    }
+
+    /// Saves all groups of `keyspaces`, and returns their entries for the manifest in order. An entry is `None` only if
+    /// the `omission` of its keyspace is set.
+    ///
+    /// Without a `cut`, pins and fetches one group after the other. That is the fallback for nodes that lack the disk
+    /// space or the pins for many checkpoints at once.
+    fn save_groups(
+        &mut self,
+        keyspaces: &[KeyspaceInProgress],
+        cut: Option<&ConsistentCut>,
+    ) -> Result<Vec<Option<SavedGroup>>, AttemptError> {
+        let groups: Vec<(&KeyspaceInProgress, GroupId)> = keyspaces
+            .iter()
+            .flat_map(|it| it.keyspace.groups.iter().map(move |group| (it, *group)))
+            .collect();
+        let worker_count = cut.map_or(1, |_| {
+            transfer_worker_count(self.nodes.shards_max(), self.pacer)
+        });
+        let (mut nodes, target) = (self.nodes.clone(), self.target);
+        let is_full_backup = self.is_full_backup;
+        map_on_workers(
+            &groups,
+            worker_count,
+            self.pacer,
+            move |&(owner, group), pacer| {
+                let KeyspaceInProgress {
+                    keyspace, omission, ..
+                } = owner;
+                if omission.get().is_some() {
+                    return Ok(None);
+                }
+                let mut saver = GroupSaver {
+                    nodes: &mut nodes,
+                    pacer,
+                    keyspace: Some(keyspace),
+                    group,
+                    pin_id: cut.map_or(0, ConsistentCut::attempt_id),
+                };
+                let saved = match cut {
+                    Some(cut) => saver.save_pinned(cut.pin_of(group), target),
+                    None => saver.save(target),
+                };
+                let reason = match saved.inspect_err(|_| target.remove_group(group)) {
+                    Ok(saved) => return Ok(Some(saved)),
+                    Err(AttemptError::Retry(reason)) if cut.is_none() => reason,
+                    Err(AttemptError::Retry(_)) if is_deleted(&nodes.globals, keyspace) => {
+                        DELETED_REASON.to_owned()
+                    }
+                    Err(AttemptError::Retry(reason)) => {
+                        let name = &keyspace.name;
+                        return Err(AttemptError::Retry(format!("keyspace {name}: {reason}")));
+                    }
+                    Err(fatal) => return Err(fatal),
+                };
+                if !is_full_backup {
+                    return Err(named_keyspace_failure(keyspace, &reason).into());
+                }
+                omission.get_or_init(|| reason);
+                Ok(None)
+            },
+        )
     }
 
     /// Omits a keyspace from the backup because it was deleted, or is still waiting for a restore to give it a state.
@@ -288,8 +387,7 @@ impl Backup<'_, '_> {
     /// already serve clients.
     fn leave_out(&mut self, keyspace: &Keyspace, reason: &str) -> Result<(), Failure> {
         if !self.is_full_backup {
-            return Err(not_taken_failure(keyspace, reason)
-                .remedy("repeat the command without this keyspace"));
+            return Err(named_keyspace_failure(keyspace, reason));
         }
         if reason == BackupAnswer::BEING_RESTORED {
             require_closed(&self.nodes.globals, keyspace)?;
@@ -303,44 +401,6 @@ impl Backup<'_, '_> {
             .left_out
             .push(format!("keyspace {}: {reason}", keyspace.name));
         Ok(())
-    }
-
-    /// Saves the groups of one keyspace. For the progress bar, `done` is the number of groups in the preceding
-    /// keyspaces, and `count` is the number of groups in the whole backup.
-    fn save_keyspace(
-        &mut self,
-        keyspace: &Keyspace,
-        cut: Option<&ConsistentCut>,
-        (done, count): (usize, usize),
-    ) -> Result<SavedKeyspace, AttemptError> {
-        let keys = self.key_layout_of(keyspace)?;
-        let mut groups = Vec::new();
-        for group in keyspace.groups.iter().copied() {
-            self.pacer.begin_part(done + groups.len(), count);
-            let mut saver = GroupSaver {
-                nodes: &mut self.nodes,
-                pacer: self.pacer,
-                keyspace: Some(keyspace),
-                group,
-                pin_id: cut.map_or(0, ConsistentCut::attempt_id),
-            };
-            groups.push(match cut {
-                Some(cut) => saver.save_pinned(cut.pin_of(group), self.target)?,
-                None => saver.save(self.target)?,
-            });
-        }
-        Ok(SavedKeyspace {
-            replicas: keyspace
-                .groups
-                .first()
-                .map_or(0, |it| self.nodes.members(*it).len()),
-            name: keyspace.name.clone(),
-            machine: keyspace.machine.clone(),
-            created: keyspace.created.number(),
-            keys: Some(keys),
-            all_groups: keyspace.groups.iter().map(|it| it.number()).collect(),
-            groups,
-        })
     }
 
     /// Returns how the keys of a keyspace are distributed over its groups. The slot map is read again only if it lacks
@@ -386,6 +446,11 @@ fn require_closed(globals: &Globals, keyspace: &Keyspace) -> Result<(), Failure>
                 .remedy("finish the restore, or name the other keyspaces with --keyspace"))
         }
     }
+}
+
+/// Returns the error for a keyspace that the operator has named, but that has nothing to save.
+fn named_keyspace_failure(keyspace: &Keyspace, reason: &str) -> Failure {
+    not_taken_failure(keyspace, reason).remedy("repeat the command without this keyspace")
 }
 
 fn not_taken_failure(keyspace: &Keyspace, reason: &str) -> Failure {

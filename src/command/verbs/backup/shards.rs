@@ -129,7 +129,11 @@ impl NodeContact {
     fn ask_shard(&self, step: &HoldStep) -> Result<HoldAnswer, OperatorError> {
         let idle = self.idle_connections().pop();
         let mut connection = idle.map_or_else(
-            || self.endpoint.connect().map(|(connection, _)| connection),
+            || {
+                self.endpoint
+                    .connect(ShardId::ANY)
+                    .map(|(connection, _)| connection)
+            },
             Ok,
         )?;
         let answer = connection.ask(step, Deadline::after(self.endpoint.timeout));
@@ -157,7 +161,7 @@ impl NodeContact {
         }
         self.skipped_until = None;
         if self.idle_connections().is_empty() {
-            let (connection, info) = self.endpoint.connect()?;
+            let (connection, info) = self.endpoint.connect(ShardId::ANY)?;
             self.idle_connections().push(connection);
             self.shard_count = info.shards;
         }

@@ -10,6 +10,7 @@ use super::saved::{ChunkConsumer, ChunkSink};
 use margay_machine::{FrozenHost, Outline};
 use margay_types::GroupId;
 use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
 
 /// The verified state of one group.
 pub(super) struct Source {
@@ -24,12 +25,13 @@ pub(super) struct Source {
 pub(super) enum Content {
     /// The directory of a backup, and the group's entry in that backup's manifest.
     Saved(PathBuf, Box<SavedGroup>),
-    /// A state that was built in memory from a snapshot of etcd, and its encoded size in bytes.
+    /// A state that was built in memory from a snapshot of etcd, and its encoded size in bytes. The lock lets a worker
+    /// thread borrow the state, which is not `Sync`.
     #[cfg_attr(
         not(feature = "etcd"),
         expect(dead_code, reason = "only an import makes one")
     )]
-    Frozen(Box<FrozenHost>, u64),
+    Frozen(Box<Mutex<FrozenHost>>, u64),
 }
 
 impl Source {
@@ -66,6 +68,7 @@ impl Source {
             Content::Saved(directory, saved) => saved.read_state(directory, new_group, consume),
             Content::Frozen(state, _) => {
                 let mut chunks = ChunkSink::new(consume);
+                let state = state.lock().unwrap_or_else(PoisonError::into_inner);
                 state.encode_to(&mut chunks);
                 chunks.finish()
             }

@@ -1,9 +1,10 @@
 //! Writes and reads a backup as a stream: a tar archive of the backup's files, with the manifest last. Both directions
 //! use a *private folder*, a temporary directory in `TMPDIR` that only its owner can access.
 //!
-//! The writer first writes the files of one Raft group to the private folder, verifies them there, and then sends them.
-//! It therefore needs space for one group. If a group is saved again after a failed attempt, its files can occur more
-//! than once in the archive. The last copy wins, as with `tar`.
+//! The writer first writes the files of a Raft group to the private folder, verifies them there, and then sends them.
+//! The module `target` limits the space that this takes. Files enter the archive in the order in which their groups are
+//! finished. If a group is saved again after a failed attempt, its files can occur more than once in the archive. The
+//! last copy wins, as with `tar`.
 //!
 //! The reader unpacks the complete archive into the private folder, because a restore verifies its files before it
 //! creates anything.
@@ -21,8 +22,8 @@ use std::io::{self, BufReader, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use tempfile::TempDir;
 
 const PIECE_BYTES: usize = 64 << 10;
@@ -110,6 +111,8 @@ impl Write for &InterruptibleFile {
 /// Writes a tar archive to standard output, and owns the private folder in which the files are staged.
 pub(super) struct ArchiveWriter {
     output: InterruptibleFile,
+    /// Held while a file is being sent, so that the files of several workers are not interleaved.
+    send_lock: Mutex<()>,
     pub(super) folder: TempDir,
 }
 
@@ -131,11 +134,19 @@ impl ArchiveWriter {
         }
         let folder = private_folder()
             .map_err(|error| super::files::write_failure(&std::env::temp_dir(), error))?;
-        Ok(Self { output, folder })
+        Ok(Self {
+            output,
+            send_lock: Mutex::default(),
+            folder,
+        })
     }
 
     /// Appends a file to the archive, and deletes the file.
     pub(super) fn send(&self, path: &Path) -> Result<(), Failure> {
+        let _guard = self
+            .send_lock
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let send = || {
             let (mut file, mut header) = (File::open(path)?, tar::Header::new_gnu());
             let size = file.metadata()?.len();
@@ -148,8 +159,9 @@ impl ArchiveWriter {
             header.set_cksum();
             let block = header.as_bytes();
             let padding = io::repeat(0).take(size.next_multiple_of(block.len() as u64) - size);
+            let entry = block.chain(&mut file).chain(padding);
             io::copy(
-                &mut block.chain(&mut file).chain(padding),
+                &mut BufReader::with_capacity(PIECE_BYTES, entry),
                 &mut &self.output,
             )?;
             fs::remove_file(path)

@@ -11,7 +11,7 @@
 
 use super::files::{Writer, write_failure};
 use super::manifest::{MANIFEST, MANIFEST_HASH, Manifest, SavedGroup, ballots_of, format_hash};
-use super::pacer::Pacer;
+use super::pacer::{Pacer, SHORT_PAUSE};
 use super::stream::{ArchiveWriter, is_backup_file_name};
 use margay_engine::codes::Failure;
 use margay_types::{GroupId, History};
@@ -20,6 +20,39 @@ use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The maximum uncompressed size of the groups that a streamed backup stages at once. A larger group is staged alone.
+/// The limit matters because the temporary folder is often in memory.
+/// Test: `staging_space_is_limited_unless_a_group_is_alone`.
+const STAGED_BYTES_MAX: u64 = 256 << 20;
+
+/// Space for one group in the temporary folder of a streamed backup. Dropping it releases the space.
+pub(super) struct StagingSpace<'a> {
+    /// The sum of all reservations.
+    staged_bytes: &'a AtomicU64,
+    bytes: u64,
+}
+
+impl<'a> StagingSpace<'a> {
+    fn try_reserve(staged_bytes: &'a AtomicU64, bytes: u64) -> Option<Self> {
+        let add_if_fitting = |staged: u64| {
+            let sum = staged.checked_add(bytes)?;
+            (staged == 0 || sum <= STAGED_BYTES_MAX).then_some(sum)
+        };
+        let added = staged_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, add_if_fitting);
+        added.ok().map(|_| Self {
+            staged_bytes,
+            bytes,
+        })
+    }
+}
+
+impl Drop for StagingSpace<'_> {
+    fn drop(&mut self) {
+        self.staged_bytes.fetch_sub(self.bytes, Ordering::AcqRel);
+    }
+}
 
 /// The directory into which a backup is being written. It is removed on drop, unless `finish` has renamed it.
 pub(super) struct Target {
@@ -35,6 +68,8 @@ pub(super) struct Target {
     is_renamed: bool,
     /// The archive to which finished files are sent, if the backup is a stream.
     stream: Option<ArchiveWriter>,
+    /// The sum of the reservations that `reserve_staging_space` has made, and that still exist.
+    staged_bytes: AtomicU64,
 }
 
 /// The two files of a Raft group that is being saved. `state` receives the checkpointed state. `kept` receives the log
@@ -113,7 +148,24 @@ impl Target {
             parent,
             is_renamed: false,
             stream: None,
+            staged_bytes: AtomicU64::new(0),
         })
+    }
+
+    /// Waits until a streamed backup may stage another group of `bytes` bytes. The caller must keep the result until
+    /// `end_group` has returned. Returns `None` at once if the backup is not a stream.
+    pub(super) fn reserve_staging_space(
+        &self,
+        bytes: u64,
+        pacer: &mut Pacer<'_>,
+    ) -> Result<Option<StagingSpace<'_>>, Failure> {
+        while self.stream.is_some() {
+            if let Some(space) = StagingSpace::try_reserve(&self.staged_bytes, bytes) {
+                return Ok(Some(space));
+            }
+            pacer.wait(SHORT_PAUSE)?;
+        }
+        Ok(None)
     }
 
     /// Creates the two files of a group, replacing those of an earlier attempt.
@@ -267,4 +319,20 @@ pub(super) fn backup_files(directory: &Path) -> io::Result<Vec<OsString>> {
         names.push(entry.file_name());
     }
     Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn staging_space_is_limited_unless_a_group_is_alone() {
+        let staged_bytes = AtomicU64::new(0);
+        let reserve = |bytes| StagingSpace::try_reserve(&staged_bytes, bytes);
+        let halves = [STAGED_BYTES_MAX / 2; 2].map(reserve);
+        assert!(halves.iter().all(Option::is_some) && reserve(1).is_none());
+        drop(halves);
+        let large = reserve(10 * STAGED_BYTES_MAX);
+        assert!(large.is_some() && reserve(1).is_none());
+    }
 }

@@ -4,6 +4,7 @@
 use super::import;
 use super::manifest::Manifest;
 use super::pacer::Pacer;
+use super::workers::{local_worker_count, map_on_workers};
 use super::{report, stream};
 use crate::terminal::{Console, Outcome};
 use clap::Args;
@@ -31,13 +32,18 @@ impl Verify {
         let groups: Vec<_> = keyspaces
             .flat_map(|it| it.groups.iter().map(|group| (&it.name, group)))
             .collect();
-        for (done, (keyspace, group)) in groups.iter().enumerate() {
-            pacer.begin_part(done, groups.len());
-            pacer.begin_task(format!("checking {keyspace}, group {}", group.group), 0);
-            group
-                .verify(directory, &mut pacer)
-                .map_err(|it| it.with("keyspace", keyspace))?;
-        }
+        map_on_workers(
+            &groups,
+            local_worker_count(),
+            &mut pacer,
+            |(keyspace, group), pacer| {
+                pacer.begin_task(format!("checking {keyspace}, group {}", group.group), 0);
+                let outline = group.verify(directory, pacer);
+                outline
+                    .map(drop)
+                    .map_err(|it| it.with("keyspace", keyspace))
+            },
+        )?;
         drop(pacer);
         report::print(console, &self.directory, &manifest, None);
         Ok(Exit::Done)

@@ -7,7 +7,7 @@
 //! If a kept entry is unreadable, the replica fetches it from another member, and asks the backup to retry. If a chunk
 //! is unreadable, the backup run fails, and the next run writes a new checkpoint.
 
-use crate::limits::{BACKUP_REPAIR_TIMEOUT_NS, KEPT_IDS_MAX};
+use crate::limits::{BACKUP_CHUNKS_IN_FLIGHT_MAX, BACKUP_REPAIR_TIMEOUT_NS, KEPT_IDS_MAX};
 use crate::shard::parts::{Environment, Requester};
 use crate::shard::replica::checkpoint::pins::{NOT_READY, PIN_GONE, PinKey};
 use crate::shard::replica::cleaning::id_of;
@@ -27,8 +27,8 @@ const PIECE_DELAY_NS_MAX: u64 = 2_000_000_000;
 /// The state of the disk reads for one pin.
 #[derive(Debug, Default)]
 pub(super) struct PinReader {
-    /// Whether a read is in flight. Further requests are refused until it completes.
-    is_reading: bool,
+    /// The number of pieces that are being read, or that wait for the allowance for background I/O.
+    reads_in_flight: usize,
     /// The kept entries that the last read could not load, and that have yet to be requested from the other members.
     unreadable: Vec<EntryId>,
     /// The lowest entry that the last read could not load, and the time at which a read first failed on that entry.
@@ -73,11 +73,12 @@ impl Group {
         piece: BackupPiece,
     ) -> Result<Option<BackupAnswer>, Refusal> {
         let (key, now_ns) = ((self.id(), run), context.now_ns);
+        let reads_max = reads_max(context, piece);
         let Some(pin) = context.pins.get_mut(key).filter(|it| it.pinned.is_some()) else {
             return Ok(Some(BackupAnswer::Ended(PIN_GONE.to_owned())));
         };
         pin.last_request_ns = now_ns;
-        if pin.reader.is_reading {
+        if pin.reader.reads_in_flight >= reads_max {
             return Err(NOT_READY);
         }
         if let (BackupPiece::Entries(..), Some((id, since_ns))) = (piece, pin.reader.awaited) {
@@ -107,6 +108,21 @@ impl Group {
     }
 }
 
+/// Returns how many reads of one pin may be in flight, including that of `piece`.
+///
+/// Only chunks are read concurrently, and only while memory and the allowance for background I/O are available. A piece
+/// that has waited for `PIECE_DELAY_NS_MAX` is sent regardless of the allowance, so many waiting pieces would exceed it.
+fn reads_max<S: Environment>(context: &ShardContext<S>, piece: BackupPiece) -> usize {
+    let background = context.log.disk().background();
+    let is_concurrent = matches!(piece, BackupPiece::Chunk(_))
+        && !context.memory.is_full()
+        && background.delay(IoClass::Operator).is_none();
+    match is_concurrent {
+        true => BACKUP_CHUNKS_IN_FLIGHT_MAX,
+        false => 1,
+    }
+}
+
 /// Spawns the disk read of `piece`. Its result reaches the shard as a `ColdResult::BackupRead`.
 fn begin_read<S: Environment>(
     context: &mut ShardContext<S>,
@@ -118,7 +134,7 @@ fn begin_read<S: Environment>(
     let pin = context.pins.get_mut(key).ok_or(NOT_READY)?;
     let pinned = pin.readable(log.durable()).ok_or(NOT_READY)?;
     let disk = log.disk().clone();
-    // The piece is paced after the read, when its size is known. The backup asks for one piece at a time.
+    // The piece is paced after the read, when its size is known.
     let deliver = async move |bytes: usize, read: BackupRead| {
         let due_ns = disk.background().now_ns() + PIECE_DELAY_NS_MAX;
         let is_overdue = || disk.background().now_ns() >= due_ns;
@@ -161,7 +177,7 @@ fn begin_read<S: Environment>(
             }));
         }
     }
-    pin.reader.is_reading = true;
+    pin.reader.reads_in_flight += 1;
     Ok(())
 }
 
@@ -201,7 +217,8 @@ pub(crate) fn on_read_for_backup<S: Environment>(
         }
     };
     if let Some(pin) = context.pins.get_mut(key) {
-        pin.reader.is_reading = false;
+        // The pin may have been released and reserved again since the read began.
+        pin.reader.reads_in_flight = pin.reader.reads_in_flight.saturating_sub(1);
     }
     let Some(piece) = piece else {
         return context.refuse(to, ResponseHead::default(), &NOT_READY);

@@ -412,9 +412,9 @@ pub const PEER_BACKLOG_BYTES_MAX: u64 = 2 * PEER_APPEND_BACKLOG_BYTES_MAX as u64
 
 // Loads: reads of entries from disk.
 
-/// Maximum number of concurrent disk reads with which a shard loads entries to apply or replicate them. All its groups
-/// share the limit, and further reads wait for a free slot. Each read needs up to about [`APPEND_BYTES_MAX`] of memory
-/// for its result, plus a read buffer (see [`LOAD_SPAN_BYTES_MAX`]) while it runs.
+/// Maximum number of concurrent loads with which a shard reads entries to apply or replicate them. All its groups share
+/// the limit, and further loads wait for a free slot. Each load needs up to about [`APPEND_BYTES_MAX`] of memory for
+/// its result, plus read buffers (see [`LOAD_STRIDE_BYTES`]) while it runs.
 /// Tests: `a_read_without_a_slot_waits_for_another_to_finish`,
 /// `groups_that_wait_to_read_what_they_must_apply_all_have_their_turn`.
 pub const LOADS_MAX: usize = 32;
@@ -430,6 +430,31 @@ pub const LOAD_SPAN_BYTES_MAX: usize = 128 * KIB;
 /// Largest gap between two batches that are still fetched with a single read. Skipping a smaller gap with a second read
 /// would take longer than reading it.
 pub const LOAD_GAP_BYTES_MAX: usize = 64 * KIB;
+/// A load plans no further disk read once its reads amount to this size, or to twice its limit for the result if that
+/// is more. It then returns fewer entries. So groups with few and with many entries advance through the log in similar
+/// steps, and can share their reads.
+/// Test: `groups_that_replay_together_read_the_log_once`.
+pub const LOAD_STRIDE_BYTES: usize = MIB;
+/// Maximum number of disk reads that one load has in flight.
+pub const LOAD_READS_MAX: usize = 4;
+/// Maximum total size of the recent reads that a log keeps for other loads. Beyond this, the oldest are dropped.
+/// Test: `cached_reads_are_bounded_and_expire`.
+pub const LOAD_CACHE_BYTES_MAX: usize = 8 * MIB;
+const _: () = assert!(LOAD_STRIDE_BYTES + BATCH_BYTES_MAX <= LOAD_CACHE_BYTES_MAX / 2);
+/// Time without a load after which a log frees the reads that it has kept.
+pub const LOAD_CACHE_IDLE_NS: u64 = 1_000_000_000;
+/// Maximum number of chunks that are being read, or wait to be used, while one checkpoint is read in order.
+pub const CHUNK_READS_MAX: usize = 4;
+
+// Scans: reads of whole segments, by recovery and by scrubbing.
+
+/// Size of one read of a scan. It is large enough to use the full bandwidth of a device.
+pub const SCAN_READ_BYTES: usize = MIB;
+const _: () = assert!(SCAN_READ_BYTES.is_multiple_of(WRITE_UNIT_BYTES));
+/// Maximum number of reads that recovery has in flight for one log. Besides their buffers, it holds the reads that
+/// contain the current batch, and one copy of that batch: 8 MiB in all, whatever the size of a segment.
+/// Test: `a_scan_overlaps_a_bounded_number_of_reads`.
+pub const SCAN_READS_MAX: usize = 4;
 
 // Catch-ups: the paced sending of old entries to a follower that is far behind.
 

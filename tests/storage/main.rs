@@ -14,6 +14,8 @@ mod damage;
 mod file_systems;
 #[path = "forgery.rs"]
 mod forgery;
+#[path = "large_segments.rs"]
+mod large_segments;
 #[path = "model.rs"]
 mod model;
 #[path = "mutants.rs"]

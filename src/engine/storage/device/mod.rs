@@ -3,6 +3,7 @@
 pub mod block;
 pub mod disk;
 pub(crate) mod disk_budget;
+pub(crate) mod read_queue;
 pub(crate) mod recent_count;
 #[cfg(test)]
 pub(crate) mod test_disk;

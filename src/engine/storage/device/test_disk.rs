@@ -56,6 +56,8 @@ pub(crate) struct TestDisk {
     pub(crate) budget: Option<Arc<DiskBudget>>,
     /// The number of calls of `read` so far.
     pub(crate) read_count: Rc<Cell<usize>>,
+    /// The total size of those reads.
+    pub(crate) read_bytes: Rc<Cell<usize>>,
     /// If set, a read of any file fails with `EIO` if its range includes this offset.
     pub(crate) unreadable_offset: Rc<Cell<Option<u64>>>,
 }
@@ -203,6 +205,7 @@ impl Disk for TestDisk {
         let start = usize::try_from(offset_bytes).unwrap().min(file.len());
         let length = buffer.written_bytes().min(file.len() - start);
         self.read_count.set(self.read_count.get() + 1);
+        self.read_bytes.set(self.read_bytes.get() + length);
         let read = offset_bytes..offset_bytes + length as u64;
         if self
             .unreadable_offset

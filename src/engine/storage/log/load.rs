@@ -8,21 +8,27 @@
 //! term. A segment's file is not reused while it is being read.
 //!
 //! Items that are close together are fetched by a single read, including the bytes between them. Otherwise a log of
-//! small batches would need one disk access per batch, and a follower that has been down might never catch up.
+//! small batches would need one disk access per batch, and a follower that has been down might never catch up. The
+//! module `read_cache` shares these reads with the other groups.
 //!
 //! ```text
 //!   segment   ..[ entries ]other records[ entries ]...[ entries ]......far......[ entries ]..
 //!               └────────────────── one read ───────────────────┘               └─ another ─┘
 //! ```
 
-use crate::limits::{LOAD_GAP_BYTES_MAX, LOAD_SPAN_BYTES_MAX};
+use crate::limits::{CHUNK_READS_MAX, LOAD_GAP_BYTES_MAX, LOAD_SPAN_BYTES_MAX, LOAD_STRIDE_BYTES};
 use crate::storage::contents::RecordAddress;
+use crate::storage::device::block::Slice;
 use crate::storage::device::disk::Disk;
+use crate::storage::device::read_queue::{ReadQueue, contiguous};
 use crate::storage::error::StorageError;
 use crate::storage::format::payload::{ChunkHeader, CreatedRecord};
-use crate::storage::format::record::{RecordError, RecordKind, RecordView};
+use crate::storage::format::record::{
+    RECORD_HEADER_BYTES, RecordError, RecordKind, RecordView, claimed_bytes,
+};
 use crate::storage::log::Log;
-use crate::storage::log::span::{ItemReadCache, SegmentSpan};
+use crate::storage::log::read_cache::FetchedSpan;
+use crate::storage::log::span::SegmentSpan;
 use crate::storage::memory::index::IndexItem;
 use margay_types::{GroupId, Index};
 use std::collections::VecDeque;
@@ -69,45 +75,28 @@ impl<F: Clone> CoalescedRead<F> {
         true
     }
 
-    /// Reads the items, and appends the requested entries among them to `loaded`. Returns whether the caller should
-    /// continue with the next read.
+    /// Appends the requested entries among the items to `loaded`. Returns whether the caller should continue with the
+    /// next read.
     ///
-    /// If the combined read fails, each item is read separately. An unreadable sector between the items then causes no
-    /// error.
-    async fn load<D: Disk<File = F>>(
+    /// If `fetched` lacks an item because a read has failed, that item is read separately. An unreadable sector between
+    /// the items then causes no error.
+    async fn append_entries<D: Disk<File = F>>(
         &self,
         disk: &D,
-        read_cache: &ItemReadCache,
+        fetched: &FetchedSpan,
         request: LoadRequest,
         loaded: &mut LoadedEntries,
     ) -> Result<bool, StorageError> {
-        let is_single = self.items.len() == 1;
-        let whole = match is_single.then(|| read_cache.take(&self.items[0])).flatten() {
-            Some(read) => Ok(read),
-            None => self.span.read(disk).await,
-        };
         for item in &self.items {
-            let part = self.span.part(item.offset, item.length);
-            let separate = match (&whole, self.items.len()) {
-                (Ok(_), _) => None,
-                (Err(error), 1) => return Err(error.clone()),
-                (Err(_), _) => Some(part.read(disk).await?),
-            };
-            let (block, start) = match (&whole, &separate) {
-                (_, Some((block, skipped))) => (block, *skipped),
-                (Ok((block, skipped)), None) => {
-                    (block, skipped + (item.offset - self.span.offset) as usize)
+            let span = self.span.part(item.offset, item.length);
+            let parts = match fetched.parts(item.offset..item.offset + item.length) {
+                Some(parts) => parts,
+                None => {
+                    let (block, skipped) = span.read(disk).await?;
+                    vec![block.slice(skipped..skipped + item.length as usize)]
                 }
-                (Err(_), None) => unreachable!("then it was read alone"),
             };
-            let bytes = block.bytes().get(start..start + item.length as usize);
-            let picker = RecordPicker::for_request(request, &part);
-            if !picker.append_wanted(item, bytes.unwrap_or_default(), loaded)? {
-                if let Ok((block, _)) = whole
-                    && loaded.last < item.last
-                {
-                    read_cache.insert(*item, (block, start));
-                }
+            if !RecordPicker::for_request(request, &span).append_wanted(item, &parts, loaded)? {
                 return Ok(false);
             }
         }
@@ -115,16 +104,18 @@ impl<F: Clone> CoalescedRead<F> {
     }
 }
 
-/// Reads the chunks of a checkpoint in order.
+/// Reads the chunks of a checkpoint in order, with up to `CHUNK_READS_MAX` reads in flight.
 pub struct ChunkReader<D: Disk> {
     disk: D,
     group: GroupId,
     /// The index of the checkpoint.
     at: Index,
-    /// The number of the next chunk to read.
+    /// The number of the next chunk to return.
     number: u32,
-    /// The locations of the chunks that have not been read yet.
+    /// The locations of the chunks that have not been returned yet.
     remaining: VecDeque<SegmentSpan<D::File>>,
+    /// The reads of the first chunks of `remaining`.
+    reads: ReadQueue<'static, Result<Vec<u8>, StorageError>>,
     /// The running hash of the chunks read so far, and the hash of all chunks according to the pointer. `None` for an
     /// unfinished checkpoint, which has no pointer yet.
     hashes: Option<(Box<Xxh3>, [u8; 16])>,
@@ -137,10 +128,15 @@ impl<D: Disk> ChunkReader<D> {
     /// Fails if the chunk is unreadable or damaged, or if a different record is at its address. Reading the last chunk
     /// also fails if the hash of all chunks differs from the hash in the checkpoint's pointer.
     pub async fn next(&mut self) -> Option<Result<Vec<u8>, StorageError>> {
+        let chunks = (self.number..).zip(&self.remaining);
+        for (number, span) in chunks.take(CHUNK_READS_MAX).skip(self.reads.len()) {
+            let (disk, span, checkpoint) = (self.disk.clone(), span.clone(), (self.group, self.at));
+            self.reads
+                .push(async move { read_chunk(&disk, checkpoint, number, &span).await });
+        }
+        let read = self.reads.next().await?;
         let span = self.remaining.pop_front()?;
-        let number = self.number;
         self.number += 1;
-        let read = read_chunk(&self.disk, (self.group, self.at), number, &span).await;
         if let (Ok(chunk), Some((hash, whole))) = (&read, &mut self.hashes) {
             hash.update(chunk);
             if self.remaining.is_empty() && hash.digest128().to_le_bytes() != *whole {
@@ -176,7 +172,8 @@ async fn read_chunk<D: Disk>(
 
 impl<D: Disk> Log<D> {
     /// Reads the group's entries from `first` to `last` inclusive. Only durable entries are read. The result is limited
-    /// to `bytes_max` bytes, except that the first entry may exceed the limit.
+    /// to `bytes_max` bytes, except that the first entry may exceed the limit. It may also end earlier if the entries
+    /// are spread thinly among other records.
     ///
     /// The future returns [`StorageError::Absent`] if the log does not have the first entry on disk,
     /// [`StorageError::Record`] if an entry is damaged, [`StorageError::Unreadable`] if a disk read fails, and
@@ -214,7 +211,7 @@ impl<D: Disk> Log<D> {
                 *sum += item.length as usize;
                 (!is_enough).then_some(item)
             });
-        let reads = self.plan_reads(items);
+        let reads = self.plan_reads(items, LOAD_STRIDE_BYTES.max(bytes_max.saturating_mul(2)));
         let request = LoadRequest {
             group,
             last,
@@ -223,15 +220,20 @@ impl<D: Disk> Log<D> {
         let disk = self.disk.clone();
         let read_cache = self.read_cache.clone();
         async move {
+            let fetched = read_cache
+                .fetch(&disk, reads.iter().map(|it| &it.span))
+                .await;
+            let items = reads.iter().flat_map(|it| &it.items);
+            let item_bytes: usize = items.map(|it| it.length as usize).sum();
             let mut loaded = LoadedEntries {
-                bytes: Vec::new(),
+                bytes: Vec::with_capacity(item_bytes.min(bytes_max)),
                 last: first.previous(),
             };
-            for coalesced in &reads {
-                if !coalesced
-                    .load(&disk, &read_cache, request, &mut loaded)
-                    .await?
-                {
+            for (coalesced, fetched) in reads.iter().zip(&fetched) {
+                let appended = coalesced
+                    .append_entries(&disk, fetched, request, &mut loaded)
+                    .await;
+                if !appended.inspect_err(|_| read_cache.clear())? {
                     break;
                 }
             }
@@ -299,6 +301,7 @@ impl<D: Disk> Log<D> {
             at: next.map_or(Index::ZERO, |next| next.at),
             hashes: None,
             number: 0,
+            reads: ReadQueue::default(),
             remaining: chunks.map(|address| self.record_span(*address)).collect(),
         }
     }
@@ -318,6 +321,7 @@ impl<D: Disk> Log<D> {
                 .pointer
                 .map(|it| (Box::default(), it.stream_hash)),
             number: 0,
+            reads: ReadQueue::default(),
             remaining: chunks.map(|address| self.record_span(*address)).collect(),
         })
     }
@@ -349,17 +353,23 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Combines neighbouring items into reads. An item that is in the read cache stays alone, because it needs no read.
-    fn plan_reads(&self, items: impl Iterator<Item = IndexItem>) -> Vec<CoalescedRead<D::File>> {
-        let mut reads: Vec<CoalescedRead<D::File>> = Vec::new();
+    /// Combines neighbouring items into reads. Leaves out the remaining items once the reads amount to `read_bytes`.
+    fn plan_reads(
+        &self,
+        items: impl Iterator<Item = IndexItem>,
+        read_bytes: usize,
+    ) -> Vec<CoalescedRead<D::File>> {
+        let (mut reads, mut planned_bytes) = (Vec::<CoalescedRead<D::File>>::new(), 0);
         for item in items {
-            let last = reads
-                .last_mut()
-                .filter(|it| !self.read_cache.contains(&it.items[0]));
-            if !last.is_some_and(|last| last.try_extend(item)) {
-                let span = self.span(item.segment, item.offset, item.length);
-                reads.push(CoalescedRead::new(span, item));
+            if reads.last_mut().is_some_and(|last| last.try_extend(item)) {
+                continue;
             }
+            planned_bytes += reads.last().map_or(0, |last| last.span.aligned().len());
+            if planned_bytes >= read_bytes {
+                break;
+            }
+            let span = self.span(item.segment, item.offset, item.length);
+            reads.push(CoalescedRead::new(span, item));
         }
         reads
     }
@@ -378,6 +388,7 @@ impl<D: Disk> Log<D> {
         SegmentSpan {
             file: segment.live.file.clone(),
             segment: number,
+            first_sequence: segment.live.first_sequence,
             offset,
             length,
             _pin: Rc::clone(&segment.pin),
@@ -429,19 +440,23 @@ impl RecordPicker {
         RecordView::parse(bytes).map_err(|cause| self.damage_error(self.last, cause))
     }
 
-    /// Appends the wanted entries of `item` to `loaded`, skipping all other records in `bytes`. Returns whether the
-    /// caller should continue with the next item.
+    /// Appends the wanted entries of `item` to `loaded`, skipping all other records. `parts` are the consecutive parts
+    /// of the item's bytes. Returns whether the caller should continue with the next item.
     fn append_wanted(
         &self,
         item: &IndexItem,
-        bytes: &[u8],
+        parts: &[Slice],
         loaded: &mut LoadedEntries,
     ) -> Result<bool, StorageError> {
-        let mut offset = 0;
+        let (mut offset, mut joined) = (0, Vec::new());
         while loaded.last < item.last.min(self.last) {
             let next = loaded.last.next();
-            let rest = bytes.get(offset..).unwrap_or_default();
-            let record = RecordView::parse(rest).map_err(|cause| self.damage_error(next, cause))?;
+            let parts = || parts.iter().map(|part| &**part);
+            let header = contiguous(parts(), offset, RECORD_HEADER_BYTES, &mut joined);
+            let length = header.first_chunk().map_or(header.len(), claimed_bytes);
+            let bytes = contiguous(parts(), offset, length, &mut joined);
+            let record =
+                RecordView::parse(bytes).map_err(|cause| self.damage_error(next, cause))?;
             offset += record.bytes().len();
             let is_entry = matches!(record.kind(), RecordKind::Entry(_));
             if !is_entry || record.group() != self.group || record.index() < next {

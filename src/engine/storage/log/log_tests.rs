@@ -657,6 +657,8 @@ fn a_damaged_record_is_named_when_it_is_read() {
 
 #[path = "log_checkpoint_tests.rs"]
 mod checkpoints;
+#[path = "log_read_tests.rs"]
+mod reads;
 #[path = "log_room_tests.rs"]
 mod room;
 #[path = "log_scrub_tests.rs"]

@@ -56,6 +56,7 @@ pub(crate) mod kept;
 pub(crate) mod load;
 mod opening;
 pub(crate) mod pinned;
+mod read_cache;
 mod received;
 pub(crate) mod reclamation;
 pub(crate) mod relocation;
@@ -190,7 +191,7 @@ pub struct Log<D: Disk> {
     /// is complete.
     pub(super) next_head_group: Option<GroupId>,
     pub(super) failure: Option<StorageError>,
-    read_cache: span::ItemReadCache,
+    read_cache: read_cache::ReadCache,
     /// The reusable buffer for the result of `on_written`.
     reported: Vec<(GroupId, WriteId)>,
 }

@@ -78,7 +78,7 @@ impl<D: Disk> Log<D> {
             leftover_block: None,
             next_head_group: Some(GroupId::SYSTEM),
             failure: None,
-            read_cache: super::span::ItemReadCache::default(),
+            read_cache: super::read_cache::ReadCache::default(),
             reported: Vec::new(),
             options,
             disk,

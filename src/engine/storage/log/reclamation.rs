@@ -408,8 +408,9 @@ impl<D: Disk> Log<D> {
     }
 
     /// Informs the log that the time `elapsed` has passed. A log that has written little for a while keeps fewer spare
-    /// segments.
+    /// segments, and one that has not read for a while frees its cached reads.
     pub fn on_time(&mut self, elapsed: Duration) {
+        self.read_cache.on_time(elapsed);
         let trimmer = &mut self.spares.state().borrow_mut().trimmer;
         trimmer.advance_time(elapsed, self.written_bytes);
     }

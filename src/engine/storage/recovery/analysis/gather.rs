@@ -16,13 +16,12 @@ use crate::limits::SEGMENT_HEADER_BYTES;
 use crate::storage::device::disk::Disk;
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::{LogManifest, SegmentEntry};
-use crate::storage::format::names::HeaderHash;
-use crate::storage::format::segment::SegmentHeader;
+use crate::storage::format::names::{HeaderHash, SegmentName};
+use crate::storage::format::segment::{SegmentError, SegmentHeader};
 use crate::storage::format::witness::WitnessItem;
 use crate::storage::recovery::analysis::chain::{Chain, Link, ScannedSegment, SegmentCondition};
 use crate::storage::recovery::analysis::merge::FactMerger;
 use crate::storage::recovery::reading::fact::FoundAddress;
-use crate::storage::recovery::reading::read::read_segment;
 use crate::storage::recovery::reading::runs::FoundRecords;
 use crate::storage::recovery::reading::scan::Extent;
 use crate::storage::recovery::reading::scan::{FoundBatch, read_witnessed, scan};
@@ -52,6 +51,10 @@ pub(crate) enum Detail {
 
 /// Reads and scans every segment that the manifest lists.
 ///
+/// A segment that begins like a *spare* (an unused segment) is scanned to its end too. The log switches to a spare
+/// without writing the manifest, so nothing on disk proves that a spare is unused. If the first writes to it were lost,
+/// a batch anywhere in the file may be the only evidence that acknowledged data is missing.
+///
 /// # Errors
 /// Fails if a segment has a newer format, or if this process cannot open it, for example for lack of permission.
 /// Unreadable data is not an error. Later steps decide what its loss means.
@@ -62,35 +65,39 @@ pub(crate) async fn scan_segments<D: Disk>(
     detail: Detail,
 ) -> Result<ScannedLog, StorageError> {
     let mut scanned = ScannedLog::default();
+    let mut window = ReadWindow::new(disk, log_dir, manifest).with_read_ahead();
     for entry in &manifest.segments {
-        let number = entry.name.number;
-        let segment = read_segment(disk, log_dir, number, manifest.segment_bytes).await?;
-        let header = segment.header(manifest.log_id, entry.name)?;
-        let found = scan(&segment.bytes, manifest.log_id, entry.name)
-            .filter(|(batch, _)| is_from_current_use(batch, header.as_ref()));
-        let summary = |records| match detail {
-            Detail::Records => BatchSummary::from_records(records),
-            Detail::Headers => BatchSummary::default(),
+        window.open(entry.name.number).await;
+        window.open_error().map_or(Ok(()), Err)?;
+        let has_full_size = window.has_full_size().await;
+        let (header, looks_like_spare) = read_header(&mut window, entry.name).await?;
+        let mut batches = Vec::new();
+        let on_batch = |batch: FoundBatch, records| {
+            if is_from_current_use(&batch, header.as_ref()) {
+                let summary = match detail {
+                    Detail::Records => BatchSummary::from_records(records),
+                    Detail::Headers => BatchSummary::default(),
+                };
+                batches.push(FoundBatch { summary, ..batch });
+            }
         };
-        let found = found.map(|(batch, records)| FoundBatch {
-            summary: summary(records),
-            ..batch
-        });
-        let mut batches: Vec<FoundBatch> = found.collect();
+        scan(&mut window, entry.name, on_batch).await;
         drop_directory_copies(&mut batches);
         if let Some(first) = batches.first_mut() {
             mark_if_header_differs(first, entry, header.as_ref());
         }
         let is_written = !batches.is_empty() || header.is_some();
-        let condition = match (segment.has_full_size, segment.is_readable, is_written) {
-            (false, _, _) => SegmentCondition::Missing,
-            (true, _, true) => SegmentCondition::Written,
-            (true, false, false) if segment.has_readable_spare_header(entry.name) => {
+        let condition = match window.first_unreadable() {
+            _ if !has_full_size => SegmentCondition::Missing,
+            _ if is_written => SegmentCondition::Written,
+            None if looks_like_spare => SegmentCondition::Spare,
+            None => SegmentCondition::Torn,
+            // If any data had been written, a new header would have been written with it. But the header must be
+            // readable to show that, because an unreadable header reads as zeros, and so looks blank too.
+            Some(offset) if looks_like_spare && offset >= SEGMENT_HEADER_BYTES => {
                 SegmentCondition::UnreadableSpare
             }
-            (true, false, false) => SegmentCondition::Unreadable,
-            (true, true, false) if segment.looks_like_spare(entry.name) => SegmentCondition::Spare,
-            (true, true, false) => SegmentCondition::Torn,
+            Some(_) => SegmentCondition::Unreadable,
         };
         scanned.batches.append(&mut batches);
         scanned.segments.push(ScannedSegment {
@@ -100,6 +107,36 @@ pub(crate) async fn scan_segments<D: Disk>(
         });
     }
     Ok(scanned)
+}
+
+/// Reads the header of a segment, and returns two values:
+///
+/// * The header, if it is intact and has the expected log id, number and *generation* (count of the file's reuses).
+/// * Whether the segment looks like a spare: its header is blank, or is an intact header of an earlier generation.
+///
+/// # Errors
+/// Fails if a newer version of Margay wrote the header.
+async fn read_header<D: Disk>(
+    window: &mut ReadWindow<'_, D>,
+    name: SegmentName,
+) -> Result<(Option<SegmentHeader>, bool), StorageError> {
+    let extent = Extent {
+        segment: name,
+        offset: 0,
+        length: u32::try_from(SEGMENT_HEADER_BYTES).expect("one write unit"),
+    };
+    match SegmentHeader::parse(window.bytes(&extent).await) {
+        Ok(header) => {
+            let is_expected = header.log_id == window.log_id() && header.name == name;
+            let is_earlier = header.name.generation < name.generation;
+            Ok((is_expected.then_some(header), is_earlier))
+        }
+        Err(cause @ SegmentError::Newer { .. }) => Err(StorageError::Segment {
+            segment: name.number,
+            cause,
+        }),
+        Err(cause) => Ok((None, matches!(cause, SegmentError::Blank))),
+    }
 }
 
 /// Returns whether the batch belongs to the current use of its segment. Segment files are reused without being erased,

@@ -3,14 +3,13 @@
 //! The files are called *segments*. A segment contains *batches*, each of which is one durable write with many records.
 //! Four modules process a segment in turn:
 //!
-//! 1. `read` loads the segment into memory.
+//! 1. `window` streams the segment through a few buffers. It uses `read`, which tolerates read errors.
 //! 2. `scan` finds the batches in it.
 //! 3. `runs` decodes the records of each batch.
 //! 4. `summary` reduces the records to *facts* about Raft groups, for example that some entries exist. `fact` defines
 //!    them.
 //!
-//! `window` reads single batches without loading a whole segment. `relocated` parses records that contain copies of
-//! entries. `scrub` checks a segment while the log is running.
+//! `relocated` parses records that contain copies of entries. `scrub` checks a segment while the log is running.
 //!
 //! Nothing here writes to the disk, or decides which batches belong to the log. The module `analysis` makes that
 //! decision.

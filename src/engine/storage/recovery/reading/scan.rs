@@ -12,12 +12,14 @@
 //! * optionally a *witness*, which describes earlier batches and contains copies of their directories.
 
 use crate::limits;
+use crate::storage::device::disk::Disk;
 use crate::storage::format::batch::{BATCH_HEADER_BYTES, BatchHeader, BatchView};
 use crate::storage::format::directory::Directory;
 use crate::storage::format::names::{HeaderHash, SegmentName};
 use crate::storage::format::witness::{Witness, WitnessItem};
 use crate::storage::recovery::reading::runs::{FoundRecords, read_prefix, read_runs};
 use crate::storage::recovery::reading::summary::BatchSummary;
+use crate::storage::recovery::reading::window::ReadWindow;
 
 /// A range of bytes in a segment (a file of the log), usually those of one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,26 +66,45 @@ impl FoundBatch {
     }
 }
 
-/// Returns all batches in `segment` that have an intact header, with their records, ordered by offset. `bytes` is the
-/// whole file, with zeros for unreadable parts.
-pub(crate) fn scan(
-    bytes: &[u8],
-    log_id: u32,
+/// Passes each batch in `segment` that has an intact header to `on_batch`, with its records, in the order of their
+/// offsets. Reads the segment to its end.
+pub(crate) async fn scan<D: Disk>(
+    window: &mut ReadWindow<'_, D>,
     segment: SegmentName,
-) -> impl Iterator<Item = (FoundBatch, FoundRecords)> {
-    // Skip the segment's own header.
-    let mut at = limits::WRITE_UNIT_BYTES;
-    let next = move || {
-        let rest = bytes.get(at..);
-        let rest = rest.filter(|rest| rest.len() >= BATCH_HEADER_BYTES)?;
-        let batch = batch_at(rest, at, log_id, segment);
-        at += match &batch {
+    mut on_batch: impl FnMut(FoundBatch, FoundRecords),
+) {
+    let mut at = limits::SEGMENT_HEADER_BYTES;
+    while at < window.segment_bytes() {
+        let found = read_batch(window, segment, at).await;
+        at += match &found {
             Some((batch, _)) if batch.is_intact => batch.header.length as usize,
             Some(_) | None => limits::WRITE_UNIT_BYTES,
         };
-        Some(batch)
+        if let Some((batch, records)) = found {
+            on_batch(batch, records);
+        }
+    }
+}
+
+/// Reads the batch at offset `at` of `segment`, and parses it like `batch_at`.
+pub(crate) async fn read_batch<D: Disk>(
+    window: &mut ReadWindow<'_, D>,
+    segment: SegmentName,
+    at: usize,
+) -> Option<(FoundBatch, FoundRecords)> {
+    let log_id = window.log_id();
+    let mut extent = Extent {
+        segment,
+        offset: u32::try_from(at).ok()?,
+        length: u32::try_from(BATCH_HEADER_BYTES).ok()?,
     };
-    std::iter::from_fn(next).flatten()
+    let (header, _) = BatchHeader::parse(window.bytes(&extent).await).ok()?;
+    // A reused file is full of batches of its earlier use. Do not fetch their bytes, which may mean copying them.
+    if header.segment != segment {
+        return None;
+    }
+    extent.length = header.length;
+    batch_at(window.bytes(&extent).await, at, log_id, segment)
 }
 
 /// Parses the batch at the start of `bytes`, with its records. Returns `None` unless its header is intact, and names

@@ -3,13 +3,13 @@
 //! A disk can corrupt stored data silently. If a scrub finds the damage early, the running replicas still have their
 //! state in memory, and can write it to the log again. The module `log::damaged_segments` handles the damaged segments.
 
-use crate::limits::{BATCH_BYTES_MAX, SEGMENT_HEADER_BYTES};
+use crate::limits::SEGMENT_HEADER_BYTES;
 use crate::storage::background::IoClass;
 use crate::storage::device::disk::Disk;
 use crate::storage::format::log_manifest::LogManifest;
 use crate::storage::format::segment::SegmentHeader;
 use crate::storage::log::damaged_segments::ScrubTarget;
-use crate::storage::recovery::reading::scan::{Extent, batch_at};
+use crate::storage::recovery::reading::scan::{Extent, read_batch};
 use crate::storage::recovery::reading::window::ReadWindow;
 
 /// The minimum number of bytes that a scrub verifies between two waits for the allowance for background I/O.
@@ -28,7 +28,6 @@ pub async fn is_intact<D: Disk>(disk: &D, target: &ScrubTarget) -> Option<bool> 
         segments: Vec::new(),
     };
     let mut window = ReadWindow::new(disk, &target.directory, &manifest);
-    let segment_bytes = u32::try_from(target.segment_bytes).ok()?;
     let mut offset = u32::try_from(SEGMENT_HEADER_BYTES).ok()?;
     let header = Extent {
         segment: target.name,
@@ -40,14 +39,7 @@ pub async fn is_intact<D: Disk>(disk: &D, target: &ScrubTarget) -> Option<bool> 
     }
     let mut last_pause_offset = offset;
     for sequence in target.first_sequence..=target.last_sequence {
-        let batch_bytes_max = u32::try_from(BATCH_BYTES_MAX).ok()?;
-        let extent = Extent {
-            segment: target.name,
-            offset,
-            length: batch_bytes_max.min(segment_bytes.saturating_sub(offset)),
-        };
-        let bytes = window.bytes(&extent).await;
-        let found = batch_at(bytes, offset as usize, target.log_id, target.name);
+        let found = read_batch(&mut window, target.name, offset as usize).await;
         let found = found.filter(|(batch, _)| batch.is_intact && batch.header.sequence == sequence);
         let Some((batch, _)) = found else {
             return window.open_error().is_none().then_some(false);

@@ -1,53 +1,74 @@
-//! Reads batches (the log's durable writes) from the log's files, which are called segments. The reads go through the
-//! *window*, a buffer that holds a few mebibytes of one segment.
+//! Reads batches (the log's durable writes) from the log's files, which are called segments.
 //!
-//! Callers mostly read batches in log order. So each disk read also fetches the bytes after the requested batch, and
-//! the window moves only when a requested batch is not completely inside it.
+//! All shards of a node recover at once, so holding a whole segment in memory for each would take gigabytes on a large
+//! server. Instead, a segment is read in *pieces* of `SCAN_READ_BYTES`. The *window* consists of the pieces that the
+//! last requested range touches, and the buffers of earlier pieces are reused.
 //!
 //! ```text
-//!   segment  ├──────────────┼═══════ window ════════┼──────────────────┤
-//!                           ^ requested batch
+//!   segment  ├────────┼────────┼════════┼════════┼╌╌╌╌╌╌╌╌┼╌╌╌╌╌╌╌╌┼────────┤
+//!                                    └ batch ┘    reads in flight
 //! ```
 
-use crate::limits::BATCH_BYTES_MAX;
+use crate::limits::{SCAN_READ_BYTES, SCAN_READS_MAX};
+use crate::storage::device::block::Block;
 use crate::storage::device::disk::{Disk, OpenMode};
+use crate::storage::device::read_queue::{ReadQueue, contiguous};
 use crate::storage::error::StorageError;
 use crate::storage::format::log_manifest::LogManifest;
 use crate::storage::format::segment::segment_path;
-use crate::storage::recovery::reading::read::{is_process_error, read_into};
+use crate::storage::recovery::reading::read::{TolerantRead, is_process_error, read_tolerantly};
 use crate::storage::recovery::reading::scan::Extent;
-use std::io;
+use std::collections::VecDeque;
 use std::path::Path;
 
-/// The size of the window. It holds the largest possible batch, or many small batches.
-const WINDOW_BYTES: usize = 2 * BATCH_BYTES_MAX;
-
-/// A buffered reader for the segment files of a log.
+/// A buffered reader for the segment files of a log. It is efficient for ranges that are requested in log order.
 pub struct ReadWindow<'a, D: Disk> {
     disk: &'a D,
     directory: &'a Path,
     manifest: &'a LogManifest,
-    /// The number of the current segment, and its file. The inner `None` means that the file could not be opened.
-    file: Option<(u32, Option<D::File>)>,
-    /// The offset in the segment at which the window starts.
+    /// The number of the current segment.
+    number: Option<u32>,
+    /// The file of the current segment, or `None` if it could not be opened.
+    file: Option<D::File>,
+    /// The lowest offset in the current segment that was found to be unreadable.
+    first_unreadable: Option<usize>,
+    /// The offset in the segment of the first of `pieces`.
     start: usize,
-    /// The content of the window.
-    bytes: Vec<u8>,
+    pieces: VecDeque<Block>,
+    /// The reads of the pieces that follow `pieces`.
+    reads: ReadQueue<'a, TolerantRead>,
+    reads_max: usize,
+    free_buffers: Vec<Block>,
+    /// A copy of the last requested range, if it lies in several pieces.
+    joined: Vec<u8>,
     open_error: Option<StorageError>,
 }
 
 impl<'a, D: Disk> ReadWindow<'a, D> {
-    /// Creates a window without reading anything.
+    /// Creates a window that reads one piece at a time, and only when the piece is needed.
     pub fn new(disk: &'a D, directory: &'a Path, manifest: &'a LogManifest) -> Self {
         Self {
             disk,
             directory,
             manifest,
+            number: None,
             file: None,
+            first_unreadable: None,
             start: 0,
-            bytes: Vec::new(),
+            pieces: VecDeque::new(),
+            reads: ReadQueue::default(),
+            reads_max: 1,
+            free_buffers: Vec::new(),
+            joined: Vec::new(),
             open_error: None,
         }
+    }
+
+    /// Makes the window keep `SCAN_READS_MAX` reads in flight. This suits a caller that reads whole segments while the
+    /// log is not being written.
+    pub(crate) fn with_read_ahead(mut self) -> Self {
+        self.reads_max = SCAN_READS_MAX;
+        self
     }
 
     /// Returns the error if a segment could not be opened because this process lacks permission or resources. Such a
@@ -60,54 +81,96 @@ impl<'a, D: Disk> ReadWindow<'a, D> {
         self.manifest.log_id
     }
 
+    pub(crate) fn segment_bytes(&self) -> usize {
+        usize::try_from(self.manifest.segment_bytes).unwrap_or(usize::MAX)
+    }
+
+    /// Returns the lowest offset that was unreadable, among the pieces that were needed since the window moved to the
+    /// current segment.
+    pub(crate) fn first_unreadable(&self) -> Option<usize> {
+        self.first_unreadable
+    }
+
+    /// Returns whether the file of the current segment could be opened, and has at least the size of a segment.
+    pub(crate) async fn has_full_size(&self) -> bool {
+        let Some(file) = &self.file else { return false };
+        let size = self.disk.size_bytes(file).await;
+        size.is_ok_and(|size| size >= self.manifest.segment_bytes)
+    }
+
     /// Reads the byte range `extent` of a segment. Unreadable parts are returned as zeros. The result is shorter than
     /// requested if the range reaches beyond the end of the segment.
     pub async fn bytes(&mut self, extent: &Extent) -> &[u8] {
-        let (Ok(offset), Ok(length)) = (
-            usize::try_from(extent.offset),
-            usize::try_from(extent.length),
-        ) else {
+        self.open(extent.segment.number).await;
+        let offset = extent.offset as usize;
+        let end = offset.saturating_add(extent.length as usize);
+        let end = end.min(self.segment_bytes());
+        if offset >= end {
             return &[];
-        };
-        let is_in_window = self.file.as_ref().is_some_and(|(number, _)| {
-            *number == extent.segment.number
-                && self.start <= offset
-                && offset + length <= self.start + self.bytes.len()
-        });
-        if !is_in_window {
-            self.move_to(extent.segment.number, offset, length).await;
         }
-        let from = offset - self.start;
-        let end = (from + length).min(self.bytes.len());
-        self.bytes.get(from..end).unwrap_or_default()
+        self.move_to(offset - offset % SCAN_READ_BYTES);
+        while self.end() < end {
+            self.read_next_piece().await;
+        }
+        let pieces = self.pieces.iter().map(Block::bytes);
+        contiguous(pieces, offset - self.start, end - offset, &mut self.joined)
     }
 
-    /// Refills the window from `offset` in segment `number`. The window gets at least `length` bytes, unless the
-    /// segment ends earlier.
-    async fn move_to(&mut self, number: u32, offset: usize, length: usize) {
-        if self
-            .file
-            .as_ref()
-            .is_none_or(|(current, _)| *current != number)
-        {
-            let path = segment_path(self.directory, number);
-            let opened = self.disk.open(&path, OpenMode::Existing).await;
-            if let Err(error) = &opened
-                && is_process_error(error)
-            {
-                let error = io::Error::from(error.kind());
-                self.open_error = Some(StorageError::io("open", &path, error));
+    /// Makes segment `number` the current segment, unless it is already.
+    pub(crate) async fn open(&mut self, number: u32) {
+        if self.number == Some(number) {
+            return;
+        }
+        self.restart_at(0);
+        let path = segment_path(self.directory, number);
+        self.file = match self.disk.open(&path, OpenMode::Existing).await {
+            Ok(file) => Some(file),
+            Err(error) => {
+                if is_process_error(&error) {
+                    self.open_error = Some(StorageError::io("open", &path, error));
+                }
+                None
             }
-            self.file = Some((number, opened.ok()));
+        };
+        (self.number, self.first_unreadable) = (Some(number), None);
+    }
+
+    /// Returns the offset of the piece that follows the window.
+    fn end(&self) -> usize {
+        self.start + self.pieces.len() * SCAN_READ_BYTES
+    }
+
+    /// Makes the window begin with the piece at offset `start`.
+    fn move_to(&mut self, start: usize) {
+        if !(self.start..=self.end()).contains(&start) {
+            return self.restart_at(start);
         }
-        let segment_bytes = usize::try_from(self.manifest.segment_bytes).unwrap_or(usize::MAX);
-        let rest_of_segment = segment_bytes.saturating_sub(offset);
-        self.start = offset;
-        self.bytes.clear();
-        self.bytes
-            .resize(rest_of_segment.min(length.max(WINDOW_BYTES)), 0);
-        if let Some((_, Some(file))) = &self.file {
-            read_into(self.disk, file, offset, &mut self.bytes).await;
+        let passed = self.pieces.drain(..(start - self.start) / SCAN_READ_BYTES);
+        self.free_buffers.extend(passed);
+        self.start = start;
+    }
+
+    /// Empties the window, and cancels the reads in flight.
+    fn restart_at(&mut self, start: usize) {
+        self.free_buffers.extend(self.pieces.drain(..));
+        (self.start, self.reads) = (start, ReadQueue::default());
+    }
+
+    /// Starts as many reads as are allowed, and extends the window by one piece. The segment must have that piece.
+    async fn read_next_piece(&mut self) {
+        let offsets = (self.end()..self.segment_bytes()).step_by(SCAN_READ_BYTES);
+        for offset in offsets.take(self.reads_max).skip(self.reads.len()) {
+            let length = SCAN_READ_BYTES.min(self.segment_bytes() - offset);
+            let reused = self.free_buffers.pop();
+            let reused = reused.filter(|it| it.written_bytes() == length);
+            let buffer = reused.unwrap_or_else(|| Block::for_reading(length));
+            let read = read_tolerantly(self.disk, self.file.clone(), offset, buffer);
+            self.reads.push(read);
         }
+        let read = self.reads.next().await;
+        let read = read.expect("a read was started for the next piece");
+        let unreadable = self.first_unreadable.into_iter();
+        self.first_unreadable = unreadable.chain(read.first_unreadable).min();
+        self.pieces.push_back(read.block);
     }
 }

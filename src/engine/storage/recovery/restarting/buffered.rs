@@ -12,7 +12,7 @@ use crate::storage::error::StorageError;
 use crate::storage::format::segment::segment_path;
 use crate::storage::manifest::{self, ManifestCopy, ManifestKind};
 use crate::storage::recovery::analysis::chain::{Chain, Link};
-use crate::storage::recovery::reading::read::read_into;
+use crate::storage::recovery::reading::read::read_tolerantly;
 use crate::storage::recovery::reading::scan::{FoundBatch, batch_at};
 use crate::storage::recovery::restarting::files::LogFiles;
 use margay_types::mutant::{self, Mutant};
@@ -76,20 +76,17 @@ async fn rewrite_batch<D: Disk>(log: &LogFiles<D>, batch: &FoundBatch) -> Result
     } else {
         offset
     };
-    let mut bytes = vec![0; batch.end() as usize - start];
+    let buffer = Block::for_reading(batch.end() as usize - start);
     let file = log.open(segment.number).await?;
-    let is_fully_read = read_into(&log.disk, &file, start, &mut bytes).await;
-    let reread = bytes.get(offset - start..);
+    let read = read_tolerantly(&log.disk, Some(file), start, buffer).await;
+    let is_fully_read = read.first_unreadable.is_none();
+    let reread = read.block.bytes().get(offset - start..);
     let reread = reread.and_then(|it| batch_at(it, offset, log.manifest.log_id, segment));
     if !is_fully_read || !reread.is_some_and(|(it, _)| it.is_intact && it.hash == batch.hash) {
         let error = io::Error::other("the page cache showed a batch that the disk lacks");
         let path = segment_path(&log.directory, segment.number);
         return Err(StorageError::io("read", &path, error));
     }
-    log.write(
-        segment.number,
-        start as u64,
-        Block::copy_of(&bytes).as_slice(),
-    )
-    .await
+    log.write(segment.number, start as u64, read.block.as_slice())
+        .await
 }

@@ -15,9 +15,10 @@ use margay_types::{GroupId, Index, Rules};
 use std::fmt;
 use std::time::Duration;
 
-/// The maximum number of chunks that wait for the decoding thread. Reading from disk pauses at this limit.
+/// The maximum number of chunks that wait for the decoding thread. Reading from disk pauses at this limit, for
+/// `POLL_INTERVAL`. The waiting chunks must keep the thread busy during that pause, or the limit would cap its speed.
 /// Test: `a_state_of_many_chunks_arrives_whole`.
-const CHUNKS_WAITING_MAX: usize = 4;
+const CHUNKS_WAITING_MAX: usize = 16;
 
 /// The interval at which the reading task polls the decoding thread.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
